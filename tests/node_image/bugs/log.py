@@ -1,4 +1,4 @@
-"""Scenes about the log: what a follower checks, keeps and tells of it, and what is durable when it is counted."""
+"""Scenarios for bugs in log replication and durability."""
 
 from __future__ import annotations
 
@@ -13,69 +13,69 @@ from raftstorm.node_image.raft.messages import AppendAccepted, AppendEntries, He
 from raftstorm.node_image.storage import Storage, recover
 from raftstorm.node_image.storage.snapshot_file import SNAPSHOT_FILE, encode_snapshot
 from raftstorm.node_image.variants import variant
-from tests.node_image.bugs.scenes import Bugs, scene
+from tests.node_image.bugs.scenarios import Bugs, scenario
 from tests.node_image.driver.test_node import CONFIG, LATER, Host
-from tests.node_image.raft.pump import Packet, Pump, entries
+from tests.node_image.raft.manual_cluster import ManualCluster, Packet, entries
 
 
-def append(pump: Pump, message: AppendEntries) -> None:
-    """n1 gets it from n2."""
-    pump.deliver(Packet("n2", "n1", message))
-    pump.collect("n1")
+def append(cluster: ManualCluster, message: AppendEntries) -> None:
+    """Delivers a message from n2 to n1."""
+    cluster.deliver(Packet("n2", "n1", message))
+    cluster.collect("n1")
 
 
-@scene("no-previous-check")
-def the_entry_before_is_of_another_term(bugs: Bugs) -> bool:
-    pump = Pump(bugs=bugs)
-    pump.boot("n1", 1, 1, 1)
-    append(pump, AppendEntries(3, 2, 2, 0, entries(3, 3)))
-    return pump.terms("n1") == [1, 1]
+@scenario("no-previous-check")
+def previous_entry_has_another_term(bugs: Bugs) -> bool:
+    cluster = ManualCluster(bugs=bugs)
+    cluster.boot("n1", 1, 1, 1)
+    append(cluster, AppendEntries(3, 2, 2, 0, entries(3, 3)))
+    return cluster.terms("n1") == [1, 1]
 
 
-@scene("cut-at-every-append")
-def an_earlier_append_comes_again(bugs: Bugs) -> bool:
-    pump = Pump(bugs=bugs)
+@scenario("cut-at-every-append")
+def earlier_append_is_duplicated(bugs: Bugs) -> bool:
+    cluster = ManualCluster(bugs=bugs)
     for message in (AppendEntries(1, 0, 0, 0, entries(1, 1, 1, 1)), AppendEntries(1, 0, 0, 0, entries(1, 1))):
-        append(pump, message)
-    return pump.terms("n1") == [1, 1, 1]
+        append(cluster, message)
+    return cluster.terms("n1") == [1, 1, 1]
 
 
-@scene("match-from-last-index")
+@scenario("match-from-last-index")
 def a_deposed_leader_hears_a_heartbeat(bugs: Bugs) -> bool:
-    pump = Pump(bugs=bugs)
-    pump.boot("n1", 2, 1, 2, 2)
-    pump.deliver(Packet("n2", "n1", Heartbeat(3, 0, 1)))
-    pump.collect("n1")
-    return not any(answer.match > 1 for answer in pump.sent_of(AppendAccepted, "n1"))
+    cluster = ManualCluster(bugs=bugs)
+    cluster.boot("n1", 2, 1, 2, 2)
+    cluster.deliver(Packet("n2", "n1", Heartbeat(3, 0, 1)))
+    cluster.collect("n1")
+    return not any(response.match > 1 for response in cluster.sent_of(AppendAccepted, "n1"))
 
 
-@scene("count-follower-before-sync")
+@scenario("count-follower-before-sync")
 def a_followers_disk_is_slow(bugs: Bugs) -> bool:
-    pump = Pump(bugs=bugs)
-    pump.held = {"n1"}
-    append(pump, AppendEntries(1, 0, 0, 0, entries(1, 1)))
-    early = pump.sent_of(AppendAccepted)
-    pump.sync("n1")
-    assert pump.sent_of(AppendAccepted) == [AppendAccepted(1, 1)]
+    cluster = ManualCluster(bugs=bugs)
+    cluster.held = {"n1"}
+    append(cluster, AppendEntries(1, 0, 0, 0, entries(1, 1)))
+    early = cluster.sent_of(AppendAccepted)
+    cluster.sync("n1")
+    assert cluster.sent_of(AppendAccepted) == [AppendAccepted(1, 1)]
     return not early
 
 
-@scene("count-own-before-sync")
-def a_leaders_disk_is_slow_and_one_of_two_followers_away(bugs: Bugs) -> bool:
-    pump = Pump(bugs=bugs)
-    pump.elect("n1")
-    pump.partition("12", "3")
-    pump.held = {"n1"}
-    pump.propose("n1", b"x")
-    pump.settle()
-    return pump.nodes["n1"].commit == 1
+@scenario("count-own-before-sync")
+def leader_disk_is_slow_and_one_follower_is_unreachable(bugs: Bugs) -> bool:
+    cluster = ManualCluster(bugs=bugs)
+    cluster.elect("n1")
+    cluster.partition("12", "3")
+    cluster.held = {"n1"}
+    cluster.propose("n1", b"x")
+    cluster.settle()
+    return cluster.nodes["n1"].commit == 1
 
 
 class KilledHost(Host):
-    """Knows what of its files is left when it is killed: what was synced."""
+    """A host that tracks which file contents are synced and would survive a kill."""
 
-    def carry_out(self, effects: Iterable[Effect]) -> None:
-        super().carry_out(effects)
+    def perform(self, effects: Iterable[Effect]) -> None:
+        super().perform(effects)
         if not self.tokens:
             return
         self.at_sync = dict(self.files)
@@ -93,7 +93,7 @@ class KilledHost(Host):
         return Node(CONFIG, self.durable, random.Random(2), self.clocks).raft.last_index
 
 
-def keeps_what_it_acknowledged(bugs: Bugs, after_s: float) -> bool:
+def keeps_acknowledged_entries(bugs: Bugs, after_s: float) -> bool:
     [bug] = bugs or [None]
     host = KilledHost(replace(CONFIG, bug=bug))
     host.sync()
@@ -106,17 +106,17 @@ def keeps_what_it_acknowledged(bugs: Bugs, after_s: float) -> bool:
     return kept
 
 
-@scene("ack-before-sync")
+@scenario("ack-before-sync")
 def killed_at_once_after_an_append(bugs: Bugs) -> bool:
-    return keeps_what_it_acknowledged(bugs, 0.0)
+    return keeps_acknowledged_entries(bugs, 0.0)
 
 
-@scene("never-sync")
+@scenario("never-sync")
 def killed_long_after_an_append(bugs: Bugs) -> bool:
-    return keeps_what_it_acknowledged(bugs, 10.0)
+    return keeps_acknowledged_entries(bugs, 10.0)
 
 
-@scene("accept-torn-record")
+@scenario("accept-torn-record")
 def a_log_ends_within_a_value(bugs: Bugs) -> bool:
     written = [replace(entry, data=b"v" * 40) for entry in entries(1, 1, 1)]
     storage = Storage(recover({}))
@@ -127,17 +127,17 @@ def a_log_ends_within_a_value(bugs: Bugs) -> bool:
     return list(recovered.entries) == written[:1]
 
 
-@scene("keep-log-after-snapshot")
-def a_snapshot_ends_where_a_deposed_leader_has_entries_of_its_own(bugs: Bugs) -> bool:
-    pump = Pump(bugs=bugs)
-    pump.boot("n1", 2, 1, 2, 2, 2)
-    pump.deliver(Packet("n2", "n1", InstallSnapshot(3, 2, 3, pump.configuration, 0, b"a\nb", True)))
-    pump.collect("n1")
-    return pump.machines["n1"].commands == [b"a", b"b"]
+@scenario("keep-log-after-snapshot")
+def snapshot_ends_at_a_conflicting_entry(bugs: Bugs) -> bool:
+    cluster = ManualCluster(bugs=bugs)
+    cluster.boot("n1", 2, 1, 2, 2, 2)
+    cluster.deliver(Packet("n2", "n1", InstallSnapshot(3, 2, 3, cluster.configuration, 0, b"a\nb", True)))
+    cluster.collect("n1")
+    return cluster.machines["n1"].commands == [b"a", b"b"]
 
 
-@scene("revive-cut-entries")
-def a_snapshot_ends_where_a_leader_had_cut_the_log(bugs: Bugs) -> bool:
+@scenario("revive-cut-entries")
+def snapshot_covers_a_truncation(bugs: Bugs) -> bool:
     storage = Storage(recover({}))
     for run in (entries(1, 1, 1, 1), entries(2, 2)):
         storage.append(None, run)
@@ -148,21 +148,21 @@ def a_snapshot_ends_where_a_leader_had_cut_the_log(bugs: Bugs) -> bool:
     return recovered.entries == []
 
 
-@scene("lose-what-replaces-a-write")
+@scenario("lose-what-replaces-a-write")
 def a_leaders_entries_replace_those_that_are_being_written(bugs: Bugs) -> bool:
-    pump = Pump(bugs=bugs)
-    pump.held = {"n1"}
-    append(pump, AppendEntries(1, 0, 0, 0, entries(1, 1, 1)))
-    append(pump, AppendEntries(2, 0, 0, 0, entries(1, 2, 2)))
-    pump.sync("n1")
-    pump.restart("n1")
-    return pump.terms("n1") == [2, 2]
+    cluster = ManualCluster(bugs=bugs)
+    cluster.held = {"n1"}
+    append(cluster, AppendEntries(1, 0, 0, 0, entries(1, 1, 1)))
+    append(cluster, AppendEntries(2, 0, 0, 0, entries(1, 2, 2)))
+    cluster.sync("n1")
+    cluster.restart("n1")
+    return cluster.terms("n1") == [2, 2]
 
 
-@scene("cut-at-snapshot")
+@scenario("cut-at-snapshot")
 def a_follower_has_the_snapshots_last_entry_and_more(bugs: Bugs) -> bool:
-    pump = Pump(bugs=bugs)
-    append(pump, AppendEntries(1, 0, 0, 0, entries(1, 1, 1, 1)))
-    pump.deliver(Packet("n2", "n1", InstallSnapshot(1, 2, 1, pump.configuration, 0, b"a\nb", True)))
-    pump.collect("n1")
-    return pump.nodes["n1"].last_index == 3
+    cluster = ManualCluster(bugs=bugs)
+    append(cluster, AppendEntries(1, 0, 0, 0, entries(1, 1, 1, 1)))
+    cluster.deliver(Packet("n2", "n1", InstallSnapshot(1, 2, 1, cluster.configuration, 0, b"a\nb", True)))
+    cluster.collect("n1")
+    return cluster.nodes["n1"].last_index == 3

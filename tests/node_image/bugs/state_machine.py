@@ -1,4 +1,4 @@
-"""Scenes about the state machine: what commands do to it, its sessions, its snapshots, and time."""
+"""Scenarios for bugs in commands, sessions, snapshots and expiry."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from raftstorm.node_image.raft import Entry, EntryKind
 from raftstorm.node_image.replica import StateMachine
 from raftstorm.node_image.replica.command import Command, Operation, encode
 from raftstorm.node_image.variants import variant
-from tests.node_image.bugs.commit import bench
-from tests.node_image.bugs.scenes import Bugs, scene
+from tests.node_image.bugs.commit import create_host
+from tests.node_image.bugs.scenarios import Bugs, scenario
 from tests.node_image.driver.test_node import ALONE, LATER, Host, started
 from tests.node_image.replica.test_replica import following
 
@@ -23,22 +23,22 @@ def machine(bugs: Bugs) -> StateMachine:
     return variant(StateMachine, bugs)(1000)
 
 
-def add(at: StateMachine, numbers: Iterable[int]) -> None:
-    """Commands of these numbers, of one session, add one each."""
+def add(target: StateMachine, numbers: Iterable[int]) -> None:
+    """Applies one counter increment per sequence number, all in one session."""
     for number in numbers:
         data = encode(Command(Operation.COUNTER_ADD, "s", number, 0, "k", 1))
-        at.apply(Entry(1, at.applied + 1, EntryKind.COMMAND, data))
+        target.apply(Entry(1, target.applied + 1, EntryKind.COMMAND, data))
 
 
-@scene("apply-retries")
-def a_command_comes_twice(bugs: Bugs) -> bool:
+@scenario("apply-retries")
+def command_is_retried(bugs: Bugs) -> bool:
     counting = machine(bugs)
     add(counting, [1, 2, 2])
     return bool(counting.read("k") == 2)
 
 
-@scene("snapshot-without-sessions")
-def a_command_comes_again_after_a_snapshot(bugs: Bugs) -> bool:
+@scenario("snapshot-without-sessions")
+def command_is_retried_after_a_snapshot(bugs: Bugs) -> bool:
     before, after = machine(bugs), machine(bugs)
     add(before, [1])
     after.restore(before.snapshot())
@@ -46,17 +46,17 @@ def a_command_comes_again_after_a_snapshot(bugs: Bugs) -> bool:
     return bool(after.read("k") == 1)
 
 
-@scene("session-expiry-by-clock")
-def a_command_comes_again_after_a_while(bugs: Bugs) -> bool:
-    counting = bench(bugs)
+@scenario("session-expiry-by-clock")
+def command_is_retried_after_a_delay(bugs: Bugs) -> bool:
+    counting = create_host(bugs)
     for _ in range(2):
-        counting.ask(**ADD, session="s", seq=1, opened=0)
+        counting.send(**ADD, session="s", seq=1, opened=0)
         counting.commit()
         counting.now += 10
     return bool(counting.value("k") == 1)
 
 
-@scene("skip-after-snapshot")
+@scenario("skip-after-snapshot")
 def two_commands_follow_a_snapshot(bugs: Bugs) -> bool:
     before, after = machine(bugs), machine(bugs)
     add(before, [1])
@@ -65,8 +65,8 @@ def two_commands_follow_a_snapshot(bugs: Bugs) -> bool:
     return bool(after.read("k") == 3)
 
 
-@scene("reapply-after-snapshot")
-def a_node_comes_back_from_its_snapshot(bugs: Bugs) -> bool:
+@scenario("reapply-after-snapshot")
+def node_restarts_from_its_snapshot(bugs: Bugs) -> bool:
     [bug] = bugs or [None]
     config = replace(ALONE, bug=bug)
     host = started(config)
@@ -86,52 +86,52 @@ def stale(host: Host, key: str = "k") -> Any:
     return host.replies[-1]["value"]
 
 
-@scene("cas-at-proposal")
-def two_expect_the_same(bugs: Bugs) -> bool:
-    told = bench(bugs)
+@scenario("cas-at-proposal")
+def two_cas_expect_the_same_value(bugs: Bugs) -> bool:
+    leader = create_host(bugs)
     for new in (1, 2):
-        told.ask(op="cas", key="k", expected=None, new=new)
-    told.commit(2)
-    return sorted(answer["matched"] for answer in told.answers()) == [False, True]
+        leader.send(op="cas", key="k", expected=None, new=new)
+    leader.commit(2)
+    return sorted(response["matched"] for response in leader.responses()) == [False, True]
 
 
-@scene("range-at-proposal")
-def two_claim_a_name(bugs: Bugs) -> bool:
-    told = bench(bugs)
+@scenario("range-at-proposal")
+def two_clients_claim_one_name(bugs: Bugs) -> bool:
+    leader = create_host(bugs)
     for number in (1, 2):
-        told.ask(op="txn", steps=[["none", "name/", None], ["w", f"name/{number}", number]])
-    told.commit(2)
-    return [answer["ok"] for answer in told.answers()] == [True, False]
+        leader.send(op="txn", steps=[["none", "name/", None], ["w", f"name/{number}", number]])
+    leader.commit(2)
+    return [response["ok"] for response in leader.responses()] == [True, False]
 
 
-@scene("transaction-in-parts")
+@scenario("transaction-in-parts")
 def a_transfer_has_two_steps(bugs: Bugs) -> bool:
-    told = bench(bugs)
+    leader = create_host(bugs)
     steps = [["add", "a", -1], ["add", "b", 1]]
-    told.ask(op="txn", steps=steps)
-    told.commit()
-    transferred = told.answers()
-    total = sum(told.value(key) or 0 for key in ("a", "b"))
+    leader.send(op="txn", steps=steps)
+    leader.commit()
+    transferred = leader.responses()
+    total = sum(leader.value(key) or 0 for key in ("a", "b"))
     if not transferred:
-        told.commit()
-        transferred = told.answers()
-    assert [answer["value"] for answer in transferred] == [steps]
+        leader.commit()
+        transferred = leader.responses()
+    assert [response["value"] for response in transferred] == [steps]
     return total == 0
 
 
-@scene("expiry-by-clock")
+@scenario("expiry-by-clock")
 def two_nodes_apply_the_same_log_at_different_times(bugs: Bugs) -> bool:
-    early, late = bench(bugs), bench(bugs)
+    early, late = create_host(bugs), create_host(bugs)
     for _ in range(2):
-        early.ask(op="acquire", key="l", ttl_ms=1000)
+        early.send(op="acquire", key="l", ttl_ms=1000)
         early.commit()
         early.now += 2
     late.replica.commit(early.raft.log, late.now)
     return early.replica.snapshot_data() == late.replica.snapshot_data()
 
 
-class SetClock(Host):
-    """Its wall clock can be set."""
+class AdjustableClockHost(Host):
+    """A host with an adjustable wall clock."""
 
     ahead_s = 1e9
 
@@ -140,10 +140,10 @@ class SetClock(Host):
         return Clocks(self.now, self.now + self.ahead_s)
 
 
-@scene("expiry-by-wall-clock")
+@scenario("expiry-by-wall-clock")
 def the_wall_clock_is_set_forward(bugs: Bugs) -> bool:
     [bug] = bugs or [None]
-    host = SetClock(replace(ALONE, bug=bug))
+    host = AdjustableClockHost(replace(ALONE, bug=bug))
     host.sync()
     host.run_until(LATER)
     host.request(op="acquire", key="l", ttl_ms=2000)
@@ -158,26 +158,26 @@ def the_wall_clock_is_set_forward(bugs: Bugs) -> bool:
     return not early
 
 
-@scene("forward-again")
-def the_leader_changes_before_it_has_answered(bugs: Bugs) -> bool:
+@scenario("forward-again")
+def leader_changes_before_responding(bugs: Bugs) -> bool:
     [bug] = bugs or [None]
-    asked = following(bug=bug)
-    asked.ask(**ADD)
-    assert len(asked.sent()) == 1
-    asked.raft.leader = "n3"
-    asked.replica.leadership_changed()
-    return asked.sent() == []
+    follower = following(bug=bug)
+    follower.send(**ADD)
+    assert len(follower.sent()) == 1
+    follower.raft.leader = "n3"
+    follower.replica.leadership_changed()
+    return follower.sent() == []
 
 
-@scene("keep-refused-steps")
-def a_condition_fails_behind_a_write(bugs: Bugs) -> bool:
-    told = bench(bugs)
-    told.ask(op="txn", steps=[["append", "a", 1], ["at-least", "b", 1]])
-    told.commit()
-    return told.value("a") is None
+@scenario("keep-refused-steps")
+def condition_fails_after_a_write(bugs: Bugs) -> bool:
+    leader = create_host(bugs)
+    leader.send(op="txn", steps=[["append", "a", 1], ["at-least", "b", 1]])
+    leader.commit()
+    return leader.value("a") is None
 
 
-@scene("merge-snapshot")
+@scenario("merge-snapshot")
 def a_follower_has_a_member_that_was_removed(bugs: Bugs) -> bool:
     removed, behind = machine(bugs), machine(bugs)
     for number, operation in enumerate((Operation.SET_ADD, Operation.SET_REMOVE), 1):

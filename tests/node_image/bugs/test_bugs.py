@@ -1,4 +1,4 @@
-"""The catalogue, and every bug of it: its rule holds without its switch, and is broken with it."""
+"""The bug catalogue: each bug's rule holds without it and is violated with it."""
 
 from __future__ import annotations
 
@@ -15,26 +15,26 @@ from raftstorm.node_image.raft.log import Log
 from raftstorm.node_image.replica import Replica
 from raftstorm.node_image.storage import recover
 from raftstorm.node_image.variants import variant
-from tests.node_image.bugs.scenes import SCENES
+from tests.node_image.bugs.scenarios import SCENARIOS
 from tests.node_image.driver.test_node import ALONE, LATER, started
-from tests.node_image.raft.pump import Pump, T
+from tests.node_image.raft.manual_cluster import ManualCluster, T
 
 for module in ("votes", "log", "commit", "reads", "state_machine", "membership", "liveness"):
     import_module(f"tests.node_image.bugs.{module}")
 for package in ("raft", "replica", "storage", "driver"):
-    import_module(f"raftstorm.node_image.{package}.mistakes")
+    import_module(f"raftstorm.node_image.{package}.injected_bugs")
 
 every_bug = pytest.mark.parametrize("bug", BUGS.values(), ids=BUGS)
 
 
 @every_bug
-def test_the_rule_holds_without_the_bug_and_is_broken_with_it(bug: Bug) -> None:
-    play = SCENES[bug.name]
-    assert (play(frozenset()), play(frozenset({bug.name}))) == (True, False)
+def test_rule_holds_without_the_bug_and_fails_with_it(bug: Bug) -> None:
+    run = SCENARIOS[bug.name]
+    assert (run(frozenset()), run(frozenset({bug.name}))) == (True, False)
 
 
 @every_bug
-def test_an_entry_of_the_catalogue_is_whole(bug: Bug) -> None:
+def test_catalogue_entry_is_complete(bug: Bug) -> None:
     assert BUGS[bug.name] is bug
     assert bug.name == bug.name.lower().replace(" ", "-")
     assert bug.group in GROUPS
@@ -45,45 +45,45 @@ def test_an_entry_of_the_catalogue_is_whole(bug: Bug) -> None:
         assert 30 < len(sentence) < 130
 
 
-def test_the_catalogue_is_in_the_order_of_its_groups_and_has_no_other_mistakes() -> None:
+def test_catalogue_is_grouped_and_matches_variants_and_scenarios() -> None:
     groups = [bug.group for bug in BUGS.values()]
     assert groups == sorted(groups, key=GROUPS.index)
-    assert {name for _, name in variants._VARIANTS} == set(BUGS) == set(SCENES)
+    assert {name for _, name in variants._VARIANTS} == set(BUGS) == set(SCENARIOS)
 
 
-@pytest.mark.parametrize("right", [Log, Raft, Replica, GroupCommit, recover])
-def test_without_a_bug_the_code_is_the_right_one_itself(right: object) -> None:
-    assert variant(right, frozenset()) is right
-    assert variant(right, frozenset({"wall-clock-lease"})) is right
+@pytest.mark.parametrize("correct", [Log, Raft, Replica, GroupCommit, recover])
+def test_variant_is_the_original_without_a_matching_bug(correct: object) -> None:
+    assert variant(correct, frozenset()) is correct
+    assert variant(correct, frozenset({"wall-clock-lease"})) is correct
 
 
-def test_two_bugs_at_one_place_are_refused() -> None:
+def test_conflicting_bugs_are_rejected() -> None:
     with pytest.raises(AssertionError, match="two bugs replace the same code: forget-term, forget-vote"):
-        Pump(bugs=["forget-vote", "forget-term"])
+        ManualCluster(bugs=["forget-vote", "forget-term"])
 
 
-# --- in quiet times nobody notices --------------------------------------------------------------------------------
+# Bugs are harmless without faults
 
 
 @every_bug
-def test_a_quiet_cluster_commits_and_reads(bug: Bug) -> None:
-    pump = Pump(5, bugs=[bug.name])
-    pump.elect("n1")
+def test_fault_free_cluster_commits_and_reads(bug: Bug) -> None:
+    cluster = ManualCluster(5, bugs=[bug.name])
+    cluster.elect("n1")
     for number in range(20):
-        pump.propose("n1", b"%d" % number)
-        pump.settle()
-        pump.wait(T / 4)
-    pump.nodes["n2"].read_index(7, pump.now)
-    pump.settle()
-    assert pump.leaders() == ["n1"]
-    assert pump.reads["n2"] == [(7, 21)]
-    assert {tuple(machine.commands) for machine in pump.machines.values()} == {
+        cluster.propose("n1", b"%d" % number)
+        cluster.settle()
+        cluster.wait(T / 4)
+    cluster.nodes["n2"].read_index(7, cluster.now)
+    cluster.settle()
+    assert cluster.leaders() == ["n1"]
+    assert cluster.reads["n2"] == [(7, 21)]
+    assert {tuple(machine.commands) for machine in cluster.machines.values()} == {
         tuple(b"%d" % number for number in range(20))
     }
 
 
 @every_bug
-def test_a_quiet_node_serves_and_makes_snapshots(bug: Bug) -> None:
+def test_fault_free_node_serves_requests_and_takes_snapshots(bug: Bug) -> None:
     host = started(replace(ALONE, bug=bug.name))
     host.run_until(LATER + 2)
     for number in range(1, 26):

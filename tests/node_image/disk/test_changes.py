@@ -1,4 +1,4 @@
-"""Changes of one file, against making them one after the other."""
+"""Unsynced file changes, compared with a naive implementation."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from raftstorm.node_image.disk.changes import (
     torn,
     written_bytes,
 )
-from tests.node_image.disk.memory import changed
+from tests.node_image.disk.memory_store import changed
 
 SIZES = st.integers(0, 1500)
 CHANGES = st.one_of(st.builds(Write, SIZES, st.binary(max_size=1200)), st.builds(Resize, SIZES))
@@ -27,7 +27,7 @@ SEEDS = st.integers(0, 1 << 32).map(Random)
 
 
 @given(st.binary(max_size=1500), st.lists(CHANGES), SIZES, SIZES)
-def test_a_piece_of_a_file_looks_as_the_whole_does(
+def test_overlay_of_a_slice_matches_the_whole_file(
     content: bytes, changes: list[Change], offset: int, size: int
 ) -> None:
     whole = changed(content, changes)
@@ -38,48 +38,46 @@ def test_a_piece_of_a_file_looks_as_the_whole_does(
 
 
 @given(st.binary(max_size=1500), st.lists(CHANGES), st.data())
-def test_changes_may_be_made_again_on_top_of_some_of_them(
-    content: bytes, changes: list[Change], data: st.DataObject
-) -> None:
-    """A sync that is under way has made some of them already."""
+def test_changes_are_idempotent(content: bytes, changes: list[Change], data: st.DataObject) -> None:
+    """A sync in progress may already have applied some of the changes."""
     made = data.draw(st.integers(0, len(changes)))
     assert changed(changed(content, changes[:made]), changes) == changed(content, changes)
 
 
 @given(st.binary(max_size=1500), st.lists(CHANGES), SEEDS)
-def test_a_power_failure_leaves_nothing_that_never_was(content: bytes, changes: list[Change], rng: Random) -> None:
-    """Each byte is one that was there at some time since the sync, or nothing; and so is the size."""
-    left = changed(content, survivors(changes, len(content), rng))
+def test_power_failure_invents_no_data(content: bytes, changes: list[Change], rng: Random) -> None:
+    """Every byte is zero or existed at some time since the sync, and likewise for the size."""
+    surviving = changed(content, survivors(changes, len(content), rng))
     states = [changed(content, changes[:number]) for number in range(len(changes) + 1)]
-    assert any(size_is_between(len(left), len(before), len(after)) for before, after in pairs(states))
-    for place, byte in enumerate(left):
-        assert byte in {0} | {state[place] for state in states if place < len(state)}
+    assert any(size_is_between(len(surviving), len(before), len(after)) for before, after in pairs(states))
+    for position, byte in enumerate(surviving):
+        assert byte in {0} | {state[position] for state in states if position < len(state)}
 
 
-def test_all_of_it_may_go_and_all_of_it_may_stay() -> None:
+def test_power_failure_can_lose_or_keep_everything() -> None:
     changes: list[Change] = [Write(0, b"a" * 700), Write(700, b"b" * 700)]
-    left = {changed(b"", survivors(changes, 0, Random(seed))) for seed in range(300)}
-    assert b"" in left
-    assert b"a" * 700 + b"b" * 700 in left
-    assert any(0 < len(content) < 700 for content in left), "a torn first write"
-    assert any(700 < len(content) < 1400 for content in left), "a torn second write"
-    zeros = [content for content in left if bytes(SECTOR_BYTES) in content]
+    surviving = {changed(b"", survivors(changes, 0, Random(seed))) for seed in range(300)}
+    assert b"" in surviving
+    assert b"a" * 700 + b"b" * 700 in surviving
+    assert any(0 < len(content) < 700 for content in surviving), "a torn first write"
+    assert any(700 < len(content) < 1400 for content in surviving), "a torn second write"
+    zeros = [content for content in surviving if bytes(SECTOR_BYTES) in content]
     assert zeros, "a sector that was lost, and later ones were not"
 
 
 @given(st.lists(CHANGES), SEEDS)
-def test_a_torn_write_stays_in_part(changes: list[Change], rng: Random) -> None:
+def test_torn_write_survives_partially(changes: list[Change], rng: Random) -> None:
     changes.append(Write(3000, b"the last"))
     assert can_tear(changes, 1500)
-    left = torn(changes, 1500, rng)
-    assert left[:-1] == changes[:-1]
-    assert isinstance(left[-1], Write)
-    assert b"the last".startswith(left[-1].data)
-    assert 0 < len(left[-1].data) < len(b"the last")
-    assert written_bytes(left) < written_bytes(changes)
+    surviving = torn(changes, 1500, rng)
+    assert surviving[:-1] == changes[:-1]
+    assert isinstance(surviving[-1], Write)
+    assert b"the last".startswith(surviving[-1].data)
+    assert 0 < len(surviving[-1].data) < len(b"the last")
+    assert written_bytes(surviving) < written_bytes(changes)
 
 
-def test_what_cannot_be_torn() -> None:
+def test_untearable_writes() -> None:
     assert not can_tear([], 0)
     assert not can_tear([Resize(100), Write(3, b"x"), Write(9, b"")], 0)
     assert not can_tear([Write(600, b"within a sector that is there")], 1024)
@@ -92,18 +90,18 @@ WITHIN = st.integers(0, 3 * SECTOR_BYTES).flatmap(
 
 
 @given(st.lists(WITHIN, min_size=1, max_size=6), SEEDS)
-def test_a_sector_that_has_content_is_written_as_a_whole_or_not_at_all(writes: list[Write], rng: Random) -> None:
-    """As disks do it, and in order: logs that lie in files of zeros rely on that."""
+def test_existing_sectors_are_overwritten_atomically(writes: list[Write], rng: Random) -> None:
+    """Logs in preallocated, zeroed files rely on this."""
     content = bytes(4 * SECTOR_BYTES)
     states = [changed(content, writes[:number]) for number in range(len(writes) + 1)]
-    lefts = [changed(content, survivors(writes, len(content), rng))]
+    outcomes = [changed(content, survivors(writes, len(content), rng))]
     if can_tear(writes, len(content)):
-        lefts.append(changed(content, torn(writes, len(content), rng)))
-    for left in lefts:
-        assert len(left) == len(content)
+        outcomes.append(changed(content, torn(writes, len(content), rng)))
+    for surviving in outcomes:
+        assert len(surviving) == len(content)
         for begin in range(0, len(content), SECTOR_BYTES):
             sector = slice(begin, begin + SECTOR_BYTES)
-            assert left[sector] in {state[sector] for state in states}
+            assert surviving[sector] in {state[sector] for state in states}
 
 
 def size_is_between(size: int, one: int, other: int) -> bool:

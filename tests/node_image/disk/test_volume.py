@@ -1,4 +1,4 @@
-"""Files, names and crashes: against a model that keeps every state that there was."""
+"""The volume under crashes, compared with a model that remembers every past state."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from raftstorm.node_image.disk.damage import damage, repair
 from raftstorm.node_image.disk.namespace import Inode
 from raftstorm.node_image.disk.volume import ROOT, Node, Volume
-from tests.node_image.disk.memory import MemoryStore
+from tests.node_image.disk.memory_store import MemoryStore
 
 NAMES = st.sampled_from([b"a", b"b", b"c"])
 SEEDS = st.integers(0, 1 << 32)
@@ -48,9 +48,9 @@ def content(disk: Volume, inode: Inode) -> bytes:
     return disk.read(inode, 0, 1 << 20)
 
 
-class Storm(RuleBasedStateMachine):
-    """One folder. Beside the volume: what each file holds, every content that it had since its last sync, and every
-    state of the folder since that was synced."""
+class VolumeFuzzer(RuleBasedStateMachine):
+    """Applies random operations to one directory, and tracks every state that it and its files have had since their
+    last sync."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -137,49 +137,49 @@ class Storm(RuleBasedStateMachine):
     def lose_power(self, seed: int, tear: bool) -> None:
         outage = self.disk.lose_power(Random(seed), tear=tear)
         tree = dict(self.disk.entries(ROOT))
-        assert tree in self.trees, "names as they never were together"
-        assert outage.names or tree == self.trees[-1], "a change of names went, and nobody said so"
+        assert tree in self.trees, "the directory is in a state that never existed"
+        assert outage.names or tree == self.trees[-1], "a lost directory change was not reported"
         for inode in tree.values():
             left, states = content(self.disk, inode), self.since[inode]
             if len(states) == 1:
-                assert left == states[0], "what was synced is not there"
+                assert left == states[0], "synced data was lost"
             for place, byte in enumerate(left):
                 assert byte in {0} | {state[place] for state in states if place < len(state)}
             self.contents[inode], self.since[inode] = left, [left]
         self.tree, self.trees = tree, [dict(tree)]
 
     @invariant()
-    def processes_see_what_was_done(self) -> None:
+    def check_visible_state(self) -> None:
         assert dict(self.disk.entries(ROOT)) == self.tree
         for inode in self.tree.values():
             assert content(self.disk, inode) == self.contents[inode]
             assert self.disk.node(inode).size == len(self.contents[inode])
 
 
-def test_files_and_names_are_as_they_were_done_and_as_they_were_synced() -> None:
-    run_state_machine_as_test(Storm)
+def test_random_operations_match_the_model() -> None:
+    run_state_machine_as_test(VolumeFuzzer)
 
 
 @given(SEEDS, st.binary(min_size=1, max_size=3000))
-def test_what_was_synced_with_its_folder_stays(seed: int, written: bytes) -> None:
+def test_file_synced_with_its_directory_survives(seed: int, written: bytes) -> None:
     disk = volume()
     inode = durable(disk, b"a", written)
     outage = disk.lose_power(Random(seed))
     assert (outage.lost_bytes, outage.names, content(disk, inode)) == (0, [], written)
 
 
-def outcomes(doing: Callable[[Volume], object], seeds: int = 40) -> set[tuple[tuple[bytes, bytes], ...]]:
-    """What power failures leave after the same things were done: names with contents."""
+def outcomes(operations: Callable[[Volume], object], seeds: int = 40) -> set[tuple[tuple[bytes, bytes], ...]]:
+    """Returns the trees of names and contents that power failures can leave after the given operations."""
     found = set()
     for seed in range(seeds):
         disk = volume()
-        doing(disk)
+        operations(disk)
         disk.lose_power(Random(seed))
         found.add(tuple((name, content(disk, inode)) for name, inode in disk.entries(ROOT)))
     return found
 
 
-def test_a_file_that_was_synced_in_a_folder_that_was_not_may_be_gone() -> None:
+def test_synced_file_in_an_unsynced_directory_may_vanish() -> None:
     def create(disk: Volume) -> None:
         inode = make(disk, b"a")
         disk.write(inode, 0, b"x")
@@ -188,7 +188,7 @@ def test_a_file_that_was_synced_in_a_folder_that_was_not_may_be_gone() -> None:
     assert outcomes(create) == {(), ((b"a", b"x"),)}
 
 
-def test_a_rename_has_happened_or_not_and_never_half() -> None:
+def test_rename_is_atomic() -> None:
     def replace(disk: Volume) -> None:
         durable(disk, b"a", b"old")
         disk.rename(ROOT, b"tmp", ROOT, b"a") if durable(disk, b"tmp", b"new") else None
@@ -196,7 +196,7 @@ def test_a_rename_has_happened_or_not_and_never_half() -> None:
     assert outcomes(replace) == {((b"a", b"old"), (b"tmp", b"new")), ((b"a", b"new"),)}
 
 
-def test_a_rename_of_what_was_not_synced_may_leave_an_empty_file() -> None:
+def test_rename_of_an_unsynced_file_may_leave_it_empty() -> None:
     def replace(disk: Volume) -> None:
         durable(disk, b"a", b"old")
         disk.write(make(disk, b"tmp"), 0, b"new")
@@ -206,7 +206,7 @@ def test_a_rename_of_what_was_not_synced_may_leave_an_empty_file() -> None:
     assert ((b"a", b""),) in outcomes(replace)
 
 
-def test_a_removed_file_may_be_back() -> None:
+def test_removed_file_may_reappear() -> None:
     def remove(disk: Volume) -> None:
         durable(disk, b"a", b"x")
         disk.unlink(ROOT, b"a")
@@ -214,7 +214,7 @@ def test_a_removed_file_may_be_back() -> None:
     assert outcomes(remove) == {(), ((b"a", b"x"),)}
 
 
-def test_after_a_sync_that_failed_the_next_one_has_nothing_to_do() -> None:
+def test_failed_sync_discards_its_changes() -> None:
     disk = volume()
     inode = durable(disk, b"a", b"old")
     disk.write(inode, 0, b"new")
@@ -223,7 +223,7 @@ def test_after_a_sync_that_failed_the_next_one_has_nothing_to_do() -> None:
     assert content(disk, inode) == b"old"
 
 
-def test_a_folder_whose_sync_failed_is_as_it_was() -> None:
+def test_failed_directory_sync_reverts_its_entries() -> None:
     disk = volume()
     durable(disk, b"a", b"x")
     disk.rename(ROOT, b"a", ROOT, b"b")
@@ -231,7 +231,7 @@ def test_a_folder_whose_sync_failed_is_as_it_was() -> None:
     assert [name for name, _ in disk.entries(ROOT)] == [b"a"]
 
 
-def test_an_open_file_without_a_name_is_there_until_it_is_closed() -> None:
+def test_unlinked_file_exists_until_it_is_closed() -> None:
     disk = volume()
     inode = durable(disk, b"a", b"x")
     disk.opened(inode)
@@ -246,7 +246,7 @@ def test_an_open_file_without_a_name_is_there_until_it_is_closed() -> None:
     assert disk.store.files == {}
 
 
-def test_folders_go_with_what_is_in_them() -> None:
+def test_lost_directory_takes_its_contents_with_it() -> None:
     disk = volume()
     folder = disk.create(ROOT, b"d", Node(stat.S_IFDIR | 0o755))
     make(disk, b"f", folder)
@@ -261,7 +261,7 @@ def test_folders_go_with_what_is_in_them() -> None:
         disk.node(folder)
 
 
-def test_a_flipped_bit_is_one_bit_and_can_be_put_back() -> None:
+def test_bit_flip_changes_one_bit_and_can_be_repaired() -> None:
     disk = volume()
     inode = durable(disk, b"1", b"first")
     done = damage(disk, "1", 3, 1)
@@ -272,7 +272,7 @@ def test_a_flipped_bit_is_one_bit_and_can_be_put_back() -> None:
 
 
 @pytest.mark.parametrize("byte", [0, 3])
-def test_a_file_that_ends_too_soon_can_be_made_whole(byte: int) -> None:
+def test_truncation_can_be_repaired(byte: int) -> None:
     disk = volume()
     inode = durable(disk, b"1", b"first")
     done = damage(disk, "1", byte, None)
@@ -283,8 +283,8 @@ def test_a_file_that_ends_too_soon_can_be_made_whole(byte: int) -> None:
 
 
 @pytest.mark.parametrize(("path", "byte"), [("0", 0), ("1", 5), ("2", 0), ("3", 0)])
-def test_only_what_is_durable_can_be_damaged(path: str, byte: int) -> None:
-    """Not what is not there, nor a file that is about to be changed."""
+def test_only_durable_bytes_can_be_damaged(path: str, byte: int) -> None:
+    """Missing bytes and files with unsynced changes are rejected."""
     disk = volume()
     durable(disk, b"1", b"first")
     disk.write(durable(disk, b"3", b"third"), 5, b"more")
@@ -293,7 +293,7 @@ def test_only_what_is_durable_can_be_damaged(path: str, byte: int) -> None:
         damage(disk, path, byte, None)
 
 
-def test_how_much_of_a_file_has_something_newer_behind_it() -> None:
+def test_settled_size_excludes_the_last_sync() -> None:
     disk = volume()
     inode = durable(disk, b"1", b"first")
 
@@ -318,7 +318,7 @@ def test_how_much_of_a_file_has_something_newer_behind_it() -> None:
     assert settled() == 0, "the end may be torn"
 
 
-def test_what_was_written_since_is_not_repaired() -> None:
+def test_rewritten_file_is_not_repaired() -> None:
     disk = volume()
     inode = durable(disk, b"1", b"x" * 100)
     done = damage(disk, "1", 40, 3)

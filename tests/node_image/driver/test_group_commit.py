@@ -1,4 +1,4 @@
-"""Which writes and syncs go out when, and which Readys are settled by them: conversations with the disk."""
+"""The order of writes and syncs, and when Readys become durable."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def token(effects: list[Effect]) -> int:
 
 
 class Disk:
-    """Carries out effects, and remembers the files."""
+    """Performs effects on in-memory files."""
 
     def __init__(self, *bugs: str) -> None:
         self.files: dict[str, bytes] = {}
@@ -63,7 +63,7 @@ class Disk:
         return [entry.index for entry in recover(self.files).entries]
 
 
-def test_a_ready_is_settled_by_its_sync_and_not_before() -> None:
+def test_ready_is_durable_only_after_its_sync() -> None:
     disk = Disk()
     disk.log.submit(ready(1, entry=1))
     effects = disk.flush()
@@ -73,7 +73,7 @@ def test_a_ready_is_settled_by_its_sync_and_not_before() -> None:
     assert disk.take_durable() == [1]
 
 
-def test_what_gathers_while_a_sync_runs_shares_the_next_one() -> None:
+def test_readys_queued_during_a_sync_share_the_next_one() -> None:
     disk = Disk()
     disk.log.submit(ready(1, entry=1))
     first = disk.flush()
@@ -89,7 +89,7 @@ def test_what_gathers_while_a_sync_runs_shares_the_next_one() -> None:
     assert disk.stored() == [1, 2, 3, 4]
 
 
-def test_a_ready_that_stores_nothing_is_settled_at_once_when_all_before_it_is_durable() -> None:
+def test_empty_ready_waits_only_for_earlier_ones() -> None:
     disk = Disk()
     disk.log.submit(ready(1))
     assert disk.flush() == []
@@ -104,7 +104,7 @@ def test_a_ready_that_stores_nothing_is_settled_at_once_when_all_before_it_is_du
     assert disk.take_durable() == [2, 3]
 
 
-def test_a_received_snapshot_is_durable_before_anything_behind_it_is_written() -> None:
+def test_received_snapshot_is_durable_before_later_writes() -> None:
     disk = Disk()
     disk.log.submit(ready(1, entry=1))
     disk.log.submit(ready(2, snapshot=7, term=2))
@@ -125,7 +125,7 @@ def test_a_received_snapshot_is_durable_before_anything_behind_it_is_written() -
     assert (recovered.snapshot and recovered.snapshot.index, disk.stored(), recovered.hard_state.term) == (7, [8], 2)
 
 
-def test_an_own_snapshot_goes_beside_the_syncs() -> None:
+def test_local_snapshot_is_stored_concurrently_with_syncs() -> None:
     disk = Disk()
     disk.log.submit(ready(1, entry=1))
     sync = disk.flush()
@@ -145,7 +145,7 @@ def test_an_own_snapshot_goes_beside_the_syncs() -> None:
     assert disk.stored() == [2]
 
 
-def test_a_received_snapshot_waits_for_an_own_one_and_its_marker_stands() -> None:
+def test_received_snapshot_waits_for_a_local_one_and_supersedes_it() -> None:
     disk = Disk()
     disk.log.submit(ready(1, entry=1))
     disk.finish(disk.flush())
@@ -162,7 +162,7 @@ def test_a_received_snapshot_waits_for_an_own_one_and_its_marker_stands() -> Non
     assert (recovered.snapshot and recovered.snapshot.index, recovered.marked_index, disk.stored()) == (9, 9, [10])
 
 
-def test_with_the_bug_readys_settle_at_once_and_syncs_come_late() -> None:
+def test_ack_before_sync_bug_settles_at_once_and_syncs_late() -> None:
     disk = Disk("ack-before-sync")
     disk.log.submit(ready(1, entry=1))
     assert kinds(disk.flush(10.0)) == ["Write"]

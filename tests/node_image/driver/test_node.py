@@ -1,4 +1,4 @@
-"""The node as a whole, by hand: what leaves before its sync, and what must not (paper, figure 2)."""
+"""A whole node, driven manually: what may be sent before a sync, and what must wait (paper, figure 2)."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ from raftstorm.node_image.storage import Corrupt
 CONFIG = NodeConfig(node="n1", peers=frozenset({"n1", "n2", "n3"}), snapshot_every_entries=10)
 ALONE = replace(CONFIG, peers=frozenset({"n1"}))
 LATER = 5.0
-"""After a start, by then no lease of before can bar votes."""
+"""A time by which a started node no longer withholds its vote."""
 
 
 class Host:
-    """A node, and the files that its effects make. Syncs wait until `sync` is called."""
+    """A node with in-memory files. Its syncs complete only when `sync` is called."""
 
     def __init__(self, config: NodeConfig = CONFIG, files: dict[str, bytes] | None = None) -> None:
         self.files = dict(files or {})
@@ -43,13 +43,13 @@ class Host:
         self.replies: list[dict[str, Any]] = []
         self.syncs = 0
         self.node = Node(config, self.files, random.Random(1), self.clocks)
-        self.carry_out(self.node.start(self.clocks))
+        self.perform(self.node.start(self.clocks))
 
     @property
     def clocks(self) -> Clocks:
         return Clocks(self.now, 0.0)
 
-    def carry_out(self, effects: Iterable[Effect]) -> None:
+    def perform(self, effects: Iterable[Effect]) -> None:
         for effect in effects:
             match effect:
                 case Write(file, data):
@@ -68,25 +68,25 @@ class Host:
                     self.traces.append(record)
 
     def sync(self) -> None:
-        """Finish what the disk was asked for until now."""
+        """Completes the pending disk operations."""
         tokens, self.tokens = self.tokens, []
         for token in tokens:
-            self.carry_out(self.node.synced(token, self.clocks))
+            self.perform(self.node.synced(token, self.clocks))
 
     def sync_all(self) -> None:
         while self.tokens:
             self.sync()
 
     def receive(self, message: Any, sender: str = "n2") -> None:
-        self.carry_out(self.node.peer_message(sender, message, self.clocks))
+        self.perform(self.node.peer_message(sender, message, self.clocks))
 
     def request(self, **request: Any) -> None:
-        self.carry_out(self.node.client_line(1, {"id": 0, **request}, self.clocks))
+        self.perform(self.node.client_line(1, {"id": 0, **request}, self.clocks))
 
     def run_until(self, time: float) -> None:
         while self.node.deadline() <= time:
             self.now = max(self.now, self.node.deadline())
-            self.carry_out(self.node.tick(self.clocks))
+            self.perform(self.node.tick(self.clocks))
             self.sync_all()
         self.now = time
 
@@ -106,7 +106,7 @@ def entries(first: int, last: int, term: int = 1) -> tuple[Entry, ...]:
     return tuple(Entry(term, index, EntryKind.NOOP, b"") for index in range(first, last + 1))
 
 
-def test_a_vote_leaves_when_it_is_durable() -> None:
+def test_vote_is_sent_once_durable() -> None:
     host = started()
     host.receive(RequestVote(3, 0, 0))
     assert host.taken() == []
@@ -115,7 +115,7 @@ def test_a_vote_leaves_when_it_is_durable() -> None:
     assert Node(CONFIG, host.files, random.Random(2), host.clocks).raft.vote == "n2"
 
 
-def test_entries_are_accepted_when_they_are_durable() -> None:
+def test_entries_are_acknowledged_once_durable() -> None:
     host = started()
     host.receive(AppendEntries(1, 0, 0, 0, entries(1, 3)))
     assert not any(isinstance(message, AppendAccepted) for message in host.taken())
@@ -123,20 +123,20 @@ def test_entries_are_accepted_when_they_are_durable() -> None:
     assert host.taken() == [AppendAccepted(1, 3)]
 
 
-def test_what_others_committed_is_applied_before_it_is_durable_here() -> None:
+def test_committed_entries_are_applied_before_they_are_locally_durable() -> None:
     host = started()
     host.receive(AppendEntries(1, 0, 0, 3, entries(1, 3)))
     assert host.node.replica.applied == 3
 
 
-def test_with_the_bug_answers_leave_at_once() -> None:
+def test_ack_before_sync_bug_responds_at_once() -> None:
     host = started(replace(CONFIG, bug="ack-before-sync"))
     host.receive(RequestVote(3, 0, 0))
     assert host.taken() == [VoteResponse(3, True)]
     assert host.tokens == []
 
 
-def test_before_the_first_sync_a_node_takes_no_part() -> None:
+def test_node_does_not_participate_before_its_first_sync() -> None:
     host = Host()
     host.receive(RequestVote(3, 0, 0))
     host.request(op="read", key="k", mode="stale")
@@ -146,7 +146,7 @@ def test_before_the_first_sync_a_node_takes_no_part() -> None:
     assert host.replies[0]["definite"] is True
 
 
-def test_a_node_alone_commits_by_its_own_disk() -> None:
+def test_single_node_commits_after_its_own_sync() -> None:
     host = started(ALONE)
     host.run_until(LATER + 2)
     host.request(op="write", key="k", value=1)
@@ -155,14 +155,14 @@ def test_a_node_alone_commits_by_its_own_disk() -> None:
     assert host.replies[0]["ok"] is True
 
 
-def test_requests_that_come_together_share_one_sync() -> None:
+def test_batched_requests_share_one_sync() -> None:
     host = started(ALONE)
     host.run_until(LATER + 2)
     before = host.syncs
     for value in range(100):
         request = {"id": value, "op": "write", "key": "k", "value": value}
         assert host.node.client_line(1, request, host.clocks, more=True) == []
-    host.carry_out(host.node.settle(host.clocks))
+    host.perform(host.node.settle(host.clocks))
     host.sync()
     assert host.syncs == before + 1
     assert [reply["id"] for reply in host.replies] == list(range(100))
@@ -179,7 +179,7 @@ def test_requests_during_a_sync_share_the_next_one() -> None:
     assert len(host.replies) == 100
 
 
-def test_a_snapshot_is_made_every_so_many_entries_and_the_node_comes_back_from_it() -> None:
+def test_snapshot_is_taken_by_entry_count_and_restored() -> None:
     host = started(ALONE)
     host.run_until(LATER + 2)
     for value in range(25):
@@ -192,10 +192,12 @@ def test_a_snapshot_is_made_every_so_many_entries_and_the_node_comes_back_from_i
     again.run_until(3.0)
     again.request(op="read", key="k", mode="stale")
     assert again.replies[-1]["value"] == 24
-    assert again.node.replica.applied_hash != host.node.replica.applied_hash, "a new leader's entry is behind the last"
+    assert again.node.replica.applied_hash != host.node.replica.applied_hash, (
+        "a new leader's entry follows the last one"
+    )
 
 
-def test_damaged_files_are_refused() -> None:
+def test_damaged_files_are_rejected() -> None:
     host = started(ALONE)
     host.run_until(LATER + 2)
     [file] = host.files
@@ -219,11 +221,11 @@ def test_trace_records_come_at_changes_checkpoints_and_intervals() -> None:
     host.now += INTERVAL_S
     host.receive(HeartbeatResponse(4, 0))
     assert (host.traces[-1]["event"], host.traces[-1]["vote"]) == ("interval", None)
-    host.carry_out(host.node.stop(host.clocks))
+    host.perform(host.node.stop(host.clocks))
     assert host.traces[-1]["event"] == "stop"
 
 
-def test_a_trace_record_tells_of_the_log_its_members_and_the_reads() -> None:
+def test_trace_record_reports_log_members_and_reads() -> None:
     host = started()
     host.receive(AppendEntries(4, 0, 0, 2, entries(1, 3, term=4)))
     record = host.node.stop(host.clocks)[0].record  # type: ignore[union-attr]
@@ -237,14 +239,14 @@ def test_a_trace_record_tells_of_the_log_its_members_and_the_reads() -> None:
     host.receive(HeartbeatResponse(4, 0))
     assert host.traces[-1]["durable_index"] == 3
     assert host.traces[-1]["reads"] == {"stale": 1, "sequential": 2}
-    [asked] = [sent for sent in host.sent if isinstance(sent, ReadIndexRequest)]
-    host.receive(ReadIndexResponse(4, asked.request, 2))
+    [request] = [sent for sent in host.sent if isinstance(sent, ReadIndexRequest)]
+    host.receive(ReadIndexResponse(4, request.request, 2))
     host.now += INTERVAL_S
     host.receive(HeartbeatResponse(4, 0))
     assert host.traces[-1]["reads"] == {"stale": 1, "sequential": 2, "leader": 1}
 
 
-def test_equal_checkpoints_have_equal_hashes_whatever_the_batches() -> None:
+def test_checkpoint_hashes_do_not_depend_on_batching() -> None:
     whole, pieces = started(), started()
     whole.receive(AppendEntries(1, 0, 0, 130, entries(1, 130)))
     for index in range(1, 131):
@@ -254,7 +256,7 @@ def test_equal_checkpoints_have_equal_hashes_whatever_the_batches() -> None:
     assert hashes[0][128] == hashes[1][128]
 
 
-def test_a_snapshot_is_made_every_so_many_bytes() -> None:
+def test_snapshot_is_taken_by_log_size() -> None:
     """Large commands fill the memory sooner than many small ones."""
     config = replace(ALONE, snapshot_every_entries=1000, snapshot_every_bytes=5000, trailing_bytes=1000)
     host = started(config)
@@ -286,6 +288,6 @@ def test_a_snapshot_is_made_every_so_many_bytes() -> None:
         ({"bug": "no-such-bug"}, "unknown bug no-such-bug"),
     ],
 )
-def test_a_configuration_that_cannot_work_is_refused(wrong: dict[str, Any], why: str) -> None:
+def test_invalid_configuration_is_rejected(wrong: dict[str, Any], why: str) -> None:
     with pytest.raises(ValueError, match=why):
         replace(CONFIG, **wrong)

@@ -1,4 +1,4 @@
-"""Messages between nodes: what is encoded comes back, and nothing else gets in."""
+"""The wire format: messages survive a round trip, and malformed input is rejected."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ BY_KIND: dict[type, st.SearchStrategy[Any]] = {
 messages: st.SearchStrategy[PeerMessage] = st.one_of(*BY_KIND.values())
 
 
-def test_no_kind_of_message_is_left_out() -> None:
+def test_every_message_type_is_covered() -> None:
     assert set(BY_KIND) == {*raft.Message.__args__, *replica.ReplicaMessage.__args__}
 
 
@@ -79,7 +79,7 @@ def test_round_trip(message: PeerMessage) -> None:
 
 
 @given(messages, st.data())
-def test_damaged_bytes_are_another_message_or_refused(message: PeerMessage, data: st.DataObject) -> None:
+def test_damaged_bytes_decode_or_raise_wire_error(message: PeerMessage, data: st.DataObject) -> None:
     whole = bytearray(encode(message))
     whole[data.draw(st.integers(0, len(whole) - 1))] ^= data.draw(st.integers(1, 255))
     kept = bytes(whole[: data.draw(st.integers(0, len(whole)))])
@@ -88,7 +88,7 @@ def test_damaged_bytes_are_another_message_or_refused(message: PeerMessage, data
 
 
 @given(st.binary(max_size=60))
-def test_any_bytes_are_a_message_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_decode_or_raise_wire_error(data: bytes) -> None:
     decoded = decoded_or_none(data)
     assert decoded is None or decode(encode(decoded)) == decoded
 
@@ -132,11 +132,11 @@ def decoded_or_none(data: bytes) -> PeerMessage | None:
         [22, [[1, {"value": msgpack.ExtType(5, b"x")}]]],
     ],
 )
-def test_wrong_fields_are_refused(fields: Any) -> None:
+def test_wrong_fields_are_rejected(fields: Any) -> None:
     with pytest.raises(WireError):
         decode(msgpack.packb(fields))
 
 
-def test_deep_nesting_is_refused() -> None:
+def test_deep_nesting_is_rejected() -> None:
     with pytest.raises(WireError):
         decode(b"\x91" * 100_000)

@@ -1,5 +1,4 @@
-"""Play scripts: `python -m tests.node_image.interaction [--rewrite] [FILE ...]`. Without --rewrite it only says which
-ones go otherwise than they are written; with it, it writes how they go."""
+"""Runs the interaction scripts and lists those whose output has changed. With --rewrite it updates them."""
 
 from __future__ import annotations
 
@@ -7,7 +6,7 @@ import argparse
 import sys
 from pathlib import Path
 
-from tests.node_image.interaction.script import played, scripts
+from tests.node_image.interaction.script import run_script, scripts
 
 
 def main() -> int:
@@ -18,13 +17,13 @@ def main() -> int:
     differ = 0
     for path in options.files or scripts():
         text = path.read_text("utf-8")
-        now = played(text)
-        if now == text:
+        actual = run_script(text)
+        if actual == text:
             continue
         differ += 1
-        print(f"{path.name} {'is rewritten' if options.rewrite else 'goes otherwise'}")
+        print(f"{path.name} {'was rewritten' if options.rewrite else 'differs'}")
         if options.rewrite:
-            path.write_text(now, "utf-8")
+            path.write_text(actual, "utf-8")
     return 0 if options.rewrite or not differ else 1
 
 

@@ -1,6 +1,6 @@
-"""Scripts: text that is read by people, with commands in it.
+"""Runs golden scripts of commands and their expected output.
 
-    # What this is about.
+    # A comment.
     add-nodes 3
     ----
     ok
@@ -9,39 +9,41 @@
     ----
       n1 is pre-candidate in term 0
 
-A command is a line; under `----` stands what came of it, up to the next empty line. Everything else is for people."""
+Each command is one line. Its output follows `----` and ends at the next empty line. Lines that start with # are
+comments.
+"""
 
 from __future__ import annotations
 
 from pathlib import Path
 from typing import Final
 
-from tests.node_image.interaction.conversation import COMMANDS, Conversation
+from tests.node_image.interaction.interpreter import COMMANDS, Interpreter
 
 FOLDER: Final = Path(__file__).parent
-RULE: Final = "----"
+SEPARATOR: Final = "----"
 
 
 def scripts() -> list[Path]:
     return sorted(FOLDER.glob("*.txt"))
 
 
-def played(text: str) -> str:
-    """The script with what comes of its commands now. Raises ValueError, with the line, for one that is no script."""
-    conversation = Conversation()
-    made: list[str] = []
+def run_script(text: str) -> str:
+    """Returns the script with its current output. Raises ValueError for an unknown command."""
+    interpreter = Interpreter()
+    output: list[str] = []
     lines = text.split("\n")
     at = 0
     while at < len(lines):
         line = lines[at]
-        made.append(line)
+        output.append(line)
         at += 1
         if not line or line.startswith("#"):
             continue
         if line.split()[0] not in COMMANDS:
-            raise ValueError(f"line {at}: there is no command {line.split()[0]}")
-        made += [RULE, *conversation.run(line).splitlines()]
-        if at < len(lines) and lines[at] == RULE:
+            raise ValueError(f"line {at}: unknown command {line.split()[0]}")
+        output += [SEPARATOR, *interpreter.run(line).splitlines()]
+        if at < len(lines) and lines[at] == SEPARATOR:
             while at < len(lines) and lines[at]:
                 at += 1
-    return "\n".join(made)
+    return "\n".join(output)

@@ -1,5 +1,6 @@
-"""Conversations between nodes, as they should go. `python -m tests.node_image.interaction --rewrite` writes how they go
-now: read the difference before you believe it."""
+"""Golden scripts of message exchanges. Update them with `python -m tests.node_image.interaction --rewrite`, and review
+the diff.
+"""
 
 from __future__ import annotations
 
@@ -7,30 +8,30 @@ from pathlib import Path
 
 import pytest
 
-from tests.node_image.interaction.script import played, scripts
+from tests.node_image.interaction.script import run_script, scripts
 
 
 @pytest.mark.parametrize("script", scripts(), ids=lambda path: path.stem)
-def test_the_conversation_goes_as_written(script: Path) -> None:
+def test_script_output_is_unchanged(script: Path) -> None:
     text = script.read_text("utf-8")
-    assert played(text).splitlines() == text.splitlines()
+    assert run_script(text).splitlines() == text.splitlines()
 
 
-def test_a_conversation_that_goes_otherwise_is_noticed() -> None:
+def test_changed_output_is_detected() -> None:
     text = "add-nodes 3\n----\nok\n\npropose n1 x\n----\nat 1/1\n"
     assert (
-        played(text)
+        run_script(text)
         == "add-nodes 3\n----\nok\n\npropose n1 x\n----\nrefused: not the leader; the leader is not known\n"
     )
 
 
-def test_what_is_no_command_is_said_with_its_line() -> None:
-    with pytest.raises(ValueError, match="line 2: there is no command vote"):
-        played("# Hello.\nvote n1\n")
+def test_unknown_command_reports_its_line() -> None:
+    with pytest.raises(ValueError, match="line 2: unknown command vote"):
+        run_script("# Hello.\nvote n1\n")
 
 
-def test_a_script_without_answers_gets_them() -> None:
-    assert played("# One.\nadd-nodes 1\n\nstatus\n").splitlines() == [
+def test_missing_output_is_filled_in() -> None:
+    assert run_script("# One.\nadd-nodes 1\n\nstatus\n").splitlines() == [
         "# One.",
         "add-nodes 1",
         "----",

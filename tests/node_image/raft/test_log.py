@@ -1,4 +1,4 @@
-"""The log's own rules, as tables: entries are written as their terms."""
+"""The in-memory log. Entries are written as their terms."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import pytest
 
 from raftstorm.node_image.raft.log import Log
 from raftstorm.node_image.raft.types import Entry, EntryKind
-from tests.node_image.raft.pump import entries
+from tests.node_image.raft.manual_cluster import entries
 
 
 def terms(log: Log) -> list[int]:
@@ -14,7 +14,7 @@ def terms(log: Log) -> list[int]:
 
 
 @pytest.mark.parametrize(
-    ("committed", "previous", "sent", "match", "cut_from", "after"),
+    ("committed", "previous", "sent", "match", "truncated_from", "after"),
     [
         (0, (3, 2), (2, 2), 5, None, [1, 1, 2, 2, 2]),
         (0, (0, 0), (1, 1), 2, None, [1, 1, 2]),
@@ -43,13 +43,13 @@ def test_merge(
     previous: tuple[int, int],
     sent: tuple[int, ...],
     match: int,
-    cut_from: int | None,
+    truncated_from: int | None,
     after: list[int],
 ) -> None:
     """Figure 2, AppendEntries, receiver, steps 2 to 4."""
     log = Log(0, 0, entries(1, 1, 1, 2))
     log.commit_to(committed)
-    assert log.merge(*previous, entries(previous[0] + 1, *sent)) == (match, cut_from)
+    assert log.merge(*previous, entries(previous[0] + 1, *sent)) == (match, truncated_from)
     assert terms(log) == after
 
 
@@ -67,7 +67,7 @@ def test_merge(
     ],
 )
 def test_find_conflict_hint(index: int, term: int, expected: tuple[int, int]) -> None:
-    """The place to try next after a conflict (5.3). The log: index 2 is a snapshot's end, of term 2."""
+    """Paper 5.3. The log starts after a snapshot at index 2, term 2."""
     log = Log(2, 2, entries(3, 4, 4, 4, 6, 6))
     assert log.find_conflict_hint(index, term) == expected
 
@@ -76,7 +76,9 @@ def test_find_conflict_hint(index: int, term: int, expected: tuple[int, int]) ->
     ("max_entries", "max_bytes", "expected"),
     [(10, 1000, 4), (2, 1000, 2), (10, 25, 2), (10, 30, 3), (10, 5, 1)],
 )
-def test_slice_keeps_both_limits_but_gives_at_least_one(max_entries: int, max_bytes: int, expected: int) -> None:
+def test_slice_respects_both_limits_but_returns_at_least_one_entry(
+    max_entries: int, max_bytes: int, expected: int
+) -> None:
     log = Log(0, 0, [Entry(1, index, EntryKind.COMMAND, b"0123456789") for index in range(1, 6)])
     found, size = log.slice(2, max_entries, max_bytes)
     assert [entry.index for entry in found] == list(range(2, 2 + expected))
@@ -86,12 +88,12 @@ def test_slice_keeps_both_limits_but_gives_at_least_one(max_entries: int, max_by
 @pytest.mark.parametrize(
     ("max_entries", "max_bytes", "before"), [(10, 1000, 0), (2, 1000, 2), (10, 25, 2), (10, 30, 1), (0, 1000, 4)]
 )
-def test_a_tail_keeps_both_limits(max_entries: int, max_bytes: int, before: int) -> None:
+def test_tail_respects_both_limits(max_entries: int, max_bytes: int, before: int) -> None:
     log = Log(0, 0, [Entry(1, index, EntryKind.COMMAND, b"0123456789") for index in range(1, 6)])
     assert log.tail_before(4, max_entries, max_bytes) == before
 
 
-def test_what_is_cut_is_handed_out_again() -> None:
+def test_replaced_entries_are_stored_again() -> None:
     log = Log(0, 0, entries(1, 1))
     log.append(entries(2, 1, 1))
     assert log.take_unstable() == entries(2, 1, 1)
@@ -100,7 +102,7 @@ def test_what_is_cut_is_handed_out_again() -> None:
     assert log.take_unstable() == ()
 
 
-def test_compaction_keeps_what_was_not_handed_out_and_the_term_at_the_edge() -> None:
+def test_compaction_keeps_unstable_entries_and_the_boundary_term() -> None:
     log = Log(0, 0, ())
     log.append(entries(1, 1, 1, 2))
     log.take_unstable()
@@ -112,7 +114,7 @@ def test_compaction_keeps_what_was_not_handed_out_and_the_term_at_the_edge() -> 
     assert (log.offset, log.term(3), log.term(2), log.term(4)) == (3, 2, None, 3)
 
 
-def test_a_gap_in_recovered_entries_is_refused() -> None:
+def test_gap_in_recovered_entries_is_rejected() -> None:
     with pytest.raises(ValueError, match="do not follow index 2"):
         Log(2, 1, entries(4, 1))
 
@@ -122,7 +124,7 @@ def test_recovered_entries_from_before_the_snapshot_are_dropped() -> None:
     assert (log.offset, log.last_index, terms(log)) == (2, 3, [2])
 
 
-def test_applied_stays_within_what_was_handed_out() -> None:
+def test_applied_index_cannot_pass_delivered_entries() -> None:
     log = Log(0, 0, entries(1, 1, 1))
     log.commit_to(2)
     with pytest.raises(ValueError, match="applied 2"):

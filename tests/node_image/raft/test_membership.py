@@ -1,5 +1,7 @@
-"""Membership changes: joint consensus (paper, section 6; dissertation 4.3), learners (4.2.1), leaders and nodes that
-are removed (4.2.2, 4.2.3). Configurations are written as strings of node numbers: voters, outgoing, learners."""
+"""Joint consensus (paper, section 6; dissertation 4.3), learners (4.2.1) and removed nodes (4.2.2, 4.2.3).
+
+Configurations are written as strings of node numbers: voters, outgoing, learners.
+"""
 
 from __future__ import annotations
 
@@ -30,12 +32,12 @@ from raftstorm.node_image.raft.messages import (
     VoteResponse,
 )
 from raftstorm.node_image.raft.progress import Progress
-from tests.node_image.raft.pump import Disk, Packet, Pump, T, entries
+from tests.node_image.raft.manual_cluster import Disk, ManualCluster, Packet, T, entries
 
 
-def steps(pump: Pump, name: str) -> list[tuple[str, str, str]]:
-    """The configurations that a node's disk has entries for."""
-    found = [decode_configuration(e.data) for e in pump.disks[name].entries if e.kind is EntryKind.CONFIGURATION]
+def steps(cluster: ManualCluster, name: str) -> list[tuple[str, str, str]]:
+    """Returns the configurations stored in a node's log."""
+    found = [decode_configuration(e.data) for e in cluster.disks[name].entries if e.kind is EntryKind.CONFIGURATION]
     return [
         tuple("".join(sorted(n[1:] for n in nodes)) for nodes in (c.voters, c.outgoing, c.learners))  # type: ignore[misc]
         for c in found
@@ -48,206 +50,208 @@ def configuration_entry(term: int, index: int, voters: str, outgoing: str = "", 
 
 
 def only_to(*names: str) -> Callable[[Packet], bool]:
-    """Loses what goes to any other node."""
+    """Drops packets to all other nodes."""
     return lambda packet: packet.to not in names
 
 
-# --- The path of a change -------------------------------------------------------------------------------------------
+# The steps of a change
 
 
-def test_new_voters_join_as_learners_then_come_both_configurations_then_the_new_one() -> None:
+def test_change_goes_through_learners_joint_and_new_configuration() -> None:
     """Figure 11 of the paper, with 4.2.1 before it."""
-    pump = Pump(5, voters=3)
-    pump.elect("n1")
-    pump.reconfigure("n1", "145")
-    pump.settle()
-    assert steps(pump, "n1") == [("123", "", "45"), ("145", "123", ""), ("145", "", "")]
-    assert steps(pump, "n5") == steps(pump, "n1")
-    assert {pump.members(name) for name in pump.names} == {("145", "", "")}
+    cluster = ManualCluster(5, voters=3)
+    cluster.elect("n1")
+    cluster.reconfigure("n1", "145")
+    cluster.settle()
+    assert steps(cluster, "n1") == [("123", "", "45"), ("145", "123", ""), ("145", "", "")]
+    assert steps(cluster, "n5") == steps(cluster, "n1")
+    assert {cluster.members(name) for name in cluster.names} == {("145", "", "")}
 
 
-def test_a_change_of_learners_alone_moves_no_majority_and_is_one_entry() -> None:
-    pump = Pump(4, voters=3)
-    pump.elect("n1")
-    pump.reconfigure("n1", "123", "4")
-    pump.settle()
-    assert steps(pump, "n4") == [("123", "", "4")]
-    pump.propose("n1", b"x")
-    pump.settle()
-    assert pump.machines["n4"].commands == [b"x"]
-    pump.reconfigure("n1", "123")
-    pump.settle()
-    assert pump.members("n1") == ("123", "", "")
+def test_learner_change_takes_one_entry() -> None:
+    cluster = ManualCluster(4, voters=3)
+    cluster.elect("n1")
+    cluster.reconfigure("n1", "123", "4")
+    cluster.settle()
+    assert steps(cluster, "n4") == [("123", "", "4")]
+    cluster.propose("n1", b"x")
+    cluster.settle()
+    assert cluster.machines["n4"].commands == [b"x"]
+    cluster.reconfigure("n1", "123")
+    cluster.settle()
+    assert cluster.members("n1") == ("123", "", "")
 
 
 def test_a_voter_can_become_a_learner() -> None:
-    pump = Pump(4)
-    pump.elect("n1")
-    pump.reconfigure("n1", "123", "4")
-    pump.settle()
-    assert steps(pump, "n4") == [("123", "1234", "4"), ("123", "", "4")]
-    assert pump.nodes["n4"].deadline() == float("inf")
+    cluster = ManualCluster(4)
+    cluster.elect("n1")
+    cluster.reconfigure("n1", "123", "4")
+    cluster.settle()
+    assert steps(cluster, "n4") == [("123", "1234", "4"), ("123", "", "4")]
+    assert cluster.nodes["n4"].deadline() == float("inf")
 
 
 def test_one_node_grows_to_three_and_shrinks_again() -> None:
-    pump = Pump(3, voters=1)
-    pump.elect("n1")
-    pump.reconfigure("n1", "123")
-    pump.settle()
-    pump.propose("n1", b"x")
-    pump.settle()
-    assert {tuple(machine.commands) for machine in pump.machines.values()} == {(b"x",)}
-    pump.reconfigure("n1", "1")
-    pump.settle()
-    assert pump.members("n1") == ("1", "", "")
-    pump.propose("n1", b"y")
-    pump.settle()
-    assert pump.machines["n1"].commands == [b"x", b"y"]
+    cluster = ManualCluster(3, voters=1)
+    cluster.elect("n1")
+    cluster.reconfigure("n1", "123")
+    cluster.settle()
+    cluster.propose("n1", b"x")
+    cluster.settle()
+    assert {tuple(machine.commands) for machine in cluster.machines.values()} == {(b"x",)}
+    cluster.reconfigure("n1", "1")
+    cluster.settle()
+    assert cluster.members("n1") == ("1", "", "")
+    cluster.propose("n1", b"y")
+    cluster.settle()
+    assert cluster.machines["n1"].commands == [b"x", b"y"]
 
 
-def test_a_configuration_is_in_force_as_soon_as_it_is_appended() -> None:
+def test_configuration_takes_effect_when_appended() -> None:
     """Section 6: "a server always uses the latest configuration in its log, regardless of whether the entry is
     committed"; the leader cannot commit C_old,new with the old majority alone."""
-    pump = Pump(5)
-    pump.elect("n1")
-    pump.propose("n1", b"before")
-    pump.settle()
-    pump.lose = only_to("n1", "n2", "n3")
-    pump.reconfigure("n1", "145")
-    pump.settle()
-    assert pump.members("n1") == pump.members("n2") == ("145", "12345", "")
-    before = pump.nodes["n1"].commit
-    pump.propose("n1", b"x")
-    pump.settle()
-    assert (pump.nodes["n1"].commit, pump.members("n4")) == (before, ("12345", "", ""))
-    pump.lose = only_to("n1", "n2", "n3", "n4")
-    pump.wait(T)
-    assert pump.nodes["n1"].commit > before
+    cluster = ManualCluster(5)
+    cluster.elect("n1")
+    cluster.propose("n1", b"before")
+    cluster.settle()
+    cluster.lose = only_to("n1", "n2", "n3")
+    cluster.reconfigure("n1", "145")
+    cluster.settle()
+    assert cluster.members("n1") == cluster.members("n2") == ("145", "12345", "")
+    before = cluster.nodes["n1"].commit
+    cluster.propose("n1", b"x")
+    cluster.settle()
+    assert (cluster.nodes["n1"].commit, cluster.members("n4")) == (before, ("12345", "", ""))
+    cluster.lose = only_to("n1", "n2", "n3", "n4")
+    cluster.wait(T)
+    assert cluster.nodes["n1"].commit > before
 
 
 @pytest.mark.parametrize(
     ("reachable", "commits"), [("45", False), ("23", False), ("24", True), ("34", True), ("2345", True)]
 )
-def test_both_majorities_are_needed_while_it_changes(reachable: str, commits: bool) -> None:
-    """Section 6: n1, n4 and n5 are all of C_new, and n1, n2 and n3 all of C_old; either alone decides nothing."""
-    pump = Pump(5, voters=3)
-    pump.elect("n1")
-    pump.reconfigure("n1", "123", "45")
-    pump.settle()
-    pump.partition("1" + reachable)
-    pump.reconfigure("n1", "145")
-    pump.wait(0.9 * T)
-    assert pump.members("n1") == (("145", "", "") if commits else ("145", "123", ""))
+def test_joint_commit_needs_both_majorities(reachable: str, commits: bool) -> None:
+    """Section 6: neither all of C_new (n1, n4, n5) nor all of C_old (n1, n2, n3) can decide alone."""
+    cluster = ManualCluster(5, voters=3)
+    cluster.elect("n1")
+    cluster.reconfigure("n1", "123", "45")
+    cluster.settle()
+    cluster.partition("1" + reachable)
+    cluster.reconfigure("n1", "145")
+    cluster.wait(0.9 * T)
+    assert cluster.members("n1") == (("145", "", "") if commits else ("145", "123", ""))
 
 
-def test_an_election_in_the_joint_configuration_needs_both_majorities() -> None:
+def test_joint_election_needs_both_majorities() -> None:
     """Section 6."""
-    pump = Pump(5, voters=3)
+    cluster = ManualCluster(5, voters=3)
     joint = configuration_entry(1, 1, "345", "123")
-    for name in pump.names:
-        pump.disks[name] = Disk(HardState(1), None, [joint])
-        pump.restart(name)
-    pump.partition("345", "12")
-    pump.wait(6 * T)
-    assert pump.leaders() == []
-    pump.partition("2345", "1")
-    pump.wait(6 * T)
-    [leader] = pump.leaders()
-    assert pump.members(leader) == ("345", "", "")
+    for name in cluster.names:
+        cluster.disks[name] = Disk(HardState(1), None, [joint])
+        cluster.restart(name)
+    cluster.partition("345", "12")
+    cluster.wait(6 * T)
+    assert cluster.leaders() == []
+    cluster.partition("2345", "1")
+    cluster.wait(6 * T)
+    [leader] = cluster.leaders()
+    assert cluster.members(leader) == ("345", "", "")
 
 
 def test_c_new_waits_until_c_old_new_is_committed() -> None:
-    """Figure 11: C_new is made only then, or both could decide alone."""
-    pump = Pump(4, voters=3)
-    pump.elect("n1")
-    pump.reconfigure("n1", "123", "4")
-    pump.settle()
-    pump.lose = lambda packet: isinstance(packet.message, AppendAccepted)
-    pump.reconfigure("n1", "124")
-    pump.settle()
-    assert steps(pump, "n1")[1:] == [("124", "123", "")]
-    pump.lose = lambda packet: False
-    pump.wait(T)
-    assert steps(pump, "n1")[1:] == [("124", "123", ""), ("124", "", "")]
+    """Figure 11: otherwise C_old and C_new could decide independently."""
+    cluster = ManualCluster(4, voters=3)
+    cluster.elect("n1")
+    cluster.reconfigure("n1", "123", "4")
+    cluster.settle()
+    cluster.lose = lambda packet: isinstance(packet.message, AppendAccepted)
+    cluster.reconfigure("n1", "124")
+    cluster.settle()
+    assert steps(cluster, "n1")[1:] == [("124", "123", "")]
+    cluster.lose = lambda packet: False
+    cluster.wait(T)
+    assert steps(cluster, "n1")[1:] == [("124", "123", ""), ("124", "", "")]
 
 
-def test_a_new_leader_finishes_the_change_that_it_finds() -> None:
-    """Section 6: a leader that has C_old,new goes on with it."""
-    pump = Pump(4, voters=3)
-    pump.elect("n1")
-    pump.reconfigure("n1", "123", "4")
-    pump.settle()
-    pump.lose = lambda packet: isinstance(packet.message, AppendAccepted)
-    pump.reconfigure("n1", "234")
-    pump.settle()
-    pump.crash("n1")
-    pump.lose = lambda packet: False
-    pump.elect("n2")
-    pump.wait(T)
-    assert {pump.members(name) for name in ("n2", "n3", "n4")} == {("234", "", "")}
+def test_new_leader_completes_an_unfinished_change() -> None:
+    """Section 6: a leader that has C_old,new continues the change."""
+    cluster = ManualCluster(4, voters=3)
+    cluster.elect("n1")
+    cluster.reconfigure("n1", "123", "4")
+    cluster.settle()
+    cluster.lose = lambda packet: isinstance(packet.message, AppendAccepted)
+    cluster.reconfigure("n1", "234")
+    cluster.settle()
+    cluster.crash("n1")
+    cluster.lose = lambda packet: False
+    cluster.elect("n2")
+    cluster.wait(T)
+    assert {cluster.members(name) for name in ("n2", "n3", "n4")} == {("234", "", "")}
 
 
-# --- The configuration follows the log --------------------------------------------------------------------------------
+# The configuration follows the log
 
 
-def test_an_entry_that_is_cut_takes_its_configuration_with_it() -> None:
+def test_truncation_reverts_the_configuration() -> None:
     """Section 6: the latest configuration *in the log*."""
-    pump = Pump(3)
+    cluster = ManualCluster(3)
     message = AppendEntries(1, 0, 0, 0, (configuration_entry(1, 1, "234", "123"),))
-    pump.deliver(Packet("n2", "n1", message))
-    assert pump.members("n1") == ("234", "123", "")
-    pump.deliver(Packet("n3", "n1", AppendEntries(2, 0, 0, 0, entries(1, 2))))
-    assert pump.members("n1") == ("123", "", "")
+    cluster.deliver(Packet("n2", "n1", message))
+    assert cluster.members("n1") == ("234", "123", "")
+    cluster.deliver(Packet("n3", "n1", AppendEntries(2, 0, 0, 0, entries(1, 2))))
+    assert cluster.members("n1") == ("123", "", "")
 
 
 def test_a_duplicate_of_an_old_configuration_changes_nothing() -> None:
-    pump = Pump(3)
+    cluster = ManualCluster(3)
     first, second = configuration_entry(1, 1, "123", "", "4"), configuration_entry(1, 2, "123", "", "5")
     for run in [(first,), (first, second), (first,), (first, second)]:
-        pump.deliver(Packet("n2", "n1", AppendEntries(1, 0, 0, 0, run)))
-    assert pump.members("n1") == ("123", "", "5")
+        cluster.deliver(Packet("n2", "n1", AppendEntries(1, 0, 0, 0, run)))
+    assert cluster.members("n1") == ("123", "", "5")
 
 
-def test_a_restart_finds_it_in_the_log_and_in_the_snapshot() -> None:
-    pump = Pump(4, voters=3)
-    pump.elect("n1")
-    pump.reconfigure("n1", "1234")
-    pump.settle()
-    pump.restart("n2")
-    assert pump.members("n2") == ("1234", "", "")
-    pump.compact("n2")
-    pump.restart("n2")
-    assert (pump.disks["n2"].entries, pump.members("n2")) == ([], ("1234", "", "")) or pump.machines["n2"].index == 0
-    pump.compact("n1")
-    assert pump.disks["n1"].entries == []
-    pump.restart("n1")
-    assert pump.members("n1") == ("1234", "", "")
+def test_restart_recovers_the_configuration_from_log_and_snapshot() -> None:
+    cluster = ManualCluster(4, voters=3)
+    cluster.elect("n1")
+    cluster.reconfigure("n1", "1234")
+    cluster.settle()
+    cluster.restart("n2")
+    assert cluster.members("n2") == ("1234", "", "")
+    cluster.compact("n2")
+    cluster.restart("n2")
+    assert (cluster.disks["n2"].entries, cluster.members("n2")) == ([], ("1234", "", "")) or cluster.machines[
+        "n2"
+    ].index == 0
+    cluster.compact("n1")
+    assert cluster.disks["n1"].entries == []
+    cluster.restart("n1")
+    assert cluster.members("n1") == ("1234", "", "")
 
 
-def test_a_snapshot_has_the_configuration_of_its_own_index() -> None:
-    """Not one that came after what it covers, which may yet be cut."""
-    pump = Pump(4, voters=3)
-    pump.elect("n1")
-    pump.lose = lambda packet: True
-    pump.reconfigure("n1", "123", "4")
-    pump.settle()
-    assert pump.members("n1") == ("123", "", "4")
-    assert pump.compact("n1").configuration == pump.configuration
+def test_snapshot_records_the_configuration_at_its_index() -> None:
+    """A later configuration may still be truncated."""
+    cluster = ManualCluster(4, voters=3)
+    cluster.elect("n1")
+    cluster.lose = lambda packet: True
+    cluster.reconfigure("n1", "123", "4")
+    cluster.settle()
+    assert cluster.members("n1") == ("123", "", "4")
+    assert cluster.compact("n1").configuration == cluster.configuration
 
 
-def test_a_snapshot_that_is_installed_brings_its_configuration() -> None:
+def test_installed_snapshot_sets_the_configuration() -> None:
     """Section 7: the snapshot includes the latest configuration in the log as of its last index."""
-    pump = Pump(4, voters=3, trailing_entries=0)
-    pump.elect("n1")
-    pump.reconfigure("n1", "12")
-    pump.settle()
-    pump.compact("n1")
-    pump.reconfigure("n1", "12", "4")
-    pump.settle()
-    pump.wait(T)
-    assert pump.sent_of(InstallSnapshot, to="n4")
-    assert pump.disks["n4"].snapshot == pump.disks["n1"].snapshot
-    assert pump.members("n4") == ("12", "", "4")
+    cluster = ManualCluster(4, voters=3, trailing_entries=0)
+    cluster.elect("n1")
+    cluster.reconfigure("n1", "12")
+    cluster.settle()
+    cluster.compact("n1")
+    cluster.reconfigure("n1", "12", "4")
+    cluster.settle()
+    cluster.wait(T)
+    assert cluster.sent_of(InstallSnapshot, to="n4")
+    assert cluster.disks["n4"].snapshot == cluster.disks["n1"].snapshot
+    assert cluster.members("n4") == ("12", "", "4")
 
 
 @pytest.mark.parametrize(("index", "expected"), [(0, "a"), (4, "a"), (5, "b"), (6, "b"), (7, "c"), (99, "c")])
@@ -262,132 +266,131 @@ def test_configurations_at(index: int, expected: str) -> None:
 
 
 @pytest.mark.parametrize("data", [b"", b"x", b"\xc0", b"\x93\x90\x90\x91\x01", b"\x92\x90\x90", b"\xc1"])
-def test_what_is_no_configuration_is_refused(data: bytes) -> None:
+def test_malformed_configuration_is_rejected(data: bytes) -> None:
     with pytest.raises(ValueError, match="not a configuration"):
         decode_configuration(data)
 
 
-# --- One at a time ----------------------------------------------------------------------------------------------------
+# One at a time
 
 
 def test_one_change_at_a_time() -> None:
     """Section 6 of the paper; 4.1: the next one waits until the last is committed."""
-    pump = Pump(5, voters=3)
-    pump.elect("n1")
-    pump.lose = lambda packet: isinstance(packet.message, AppendAccepted)
-    pump.reconfigure("n1", "1234")
+    cluster = ManualCluster(5, voters=3)
+    cluster.elect("n1")
+    cluster.lose = lambda packet: isinstance(packet.message, AppendAccepted)
+    cluster.reconfigure("n1", "1234")
     for _ in range(2):
         with pytest.raises(ChangeRefused, match="change-under-way"):
-            pump.reconfigure("n1", "1235")
-        pump.settle()
-    pump.lose = lambda packet: False
-    pump.wait(T)
-    pump.reconfigure("n1", "1235")
-    pump.settle()
-    assert pump.members("n1") == ("1235", "", "")
+            cluster.reconfigure("n1", "1235")
+        cluster.settle()
+    cluster.lose = lambda packet: False
+    cluster.wait(T)
+    cluster.reconfigure("n1", "1235")
+    cluster.settle()
+    assert cluster.members("n1") == ("1235", "", "")
 
 
 def test_no_change_before_the_leader_has_committed_an_entry_of_its_term() -> None:
     """Ongaro, "bug in single-server membership changes", 2015: until then a configuration of an earlier term may be
     about to be committed."""
-    pump = Pump(3)
-    pump.lose = lambda packet: isinstance(packet.message, AppendAccepted)
-    pump.elect("n1")
+    cluster = ManualCluster(3)
+    cluster.lose = lambda packet: isinstance(packet.message, AppendAccepted)
+    cluster.elect("n1")
     with pytest.raises(ChangeRefused, match="not-ready"):
-        pump.reconfigure("n1", "12")
-    pump.lose = lambda packet: False
-    pump.wait(T)
-    pump.reconfigure("n1", "12")
+        cluster.reconfigure("n1", "12")
+    cluster.lose = lambda packet: False
+    cluster.wait(T)
+    cluster.reconfigure("n1", "12")
 
 
 def test_only_a_leader_changes_the_configuration() -> None:
-    pump = Pump(3)
-    pump.elect("n1")
+    cluster = ManualCluster(3)
+    cluster.elect("n1")
     with pytest.raises(NotLeader):
-        pump.reconfigure("n2", "12")
+        cluster.reconfigure("n2", "12")
     with pytest.raises(ValueError, match="at least one voter"):
-        pump.reconfigure("n1", "")
+        cluster.reconfigure("n1", "")
     with pytest.raises(ValueError, match="both voter and learner"):
-        pump.reconfigure("n1", "12", "2")
+        cluster.reconfigure("n1", "12", "2")
 
 
-# --- Learners ---------------------------------------------------------------------------------------------------------
+# Learners
 
 
-def test_a_learner_gets_the_log_and_decides_nothing() -> None:
+def test_learner_replicates_but_does_not_count() -> None:
     """4.2.1: "not yet counted towards majorities for voting or commitment purposes"."""
-    pump = Pump(5, voters=3)
-    pump.elect("n1")
-    pump.reconfigure("n1", "123", "45")
-    pump.settle()
-    pump.lose = only_to("n1", "n4", "n5")
-    before = pump.nodes["n1"].commit
-    pump.propose("n1", b"x")
-    pump.settle()
-    assert pump.terms("n4") == pump.terms("n1")
-    assert pump.nodes["n1"].commit == before
-    pump.wait(3 * T)
-    assert pump.leaders() == [], "CheckQuorum counts voters only"
-    assert not pump.sent_of(RequestPreVote, sender="n4"), "a learner does not campaign"
+    cluster = ManualCluster(5, voters=3)
+    cluster.elect("n1")
+    cluster.reconfigure("n1", "123", "45")
+    cluster.settle()
+    cluster.lose = only_to("n1", "n4", "n5")
+    before = cluster.nodes["n1"].commit
+    cluster.propose("n1", b"x")
+    cluster.settle()
+    assert cluster.terms("n4") == cluster.terms("n1")
+    assert cluster.nodes["n1"].commit == before
+    cluster.wait(3 * T)
+    assert cluster.leaders() == [], "CheckQuorum counts voters only"
+    assert not cluster.sent_of(RequestPreVote, sender="n4"), "a learner does not campaign"
 
 
-def test_a_learner_still_votes_when_it_is_asked() -> None:
-    """4.1: a candidate may have a configuration that the voter has not got yet."""
-    pump = Pump(4, voters=3)
-    pump.now = 2 * T
-    pump.deliver(Packet("n1", "n4", RequestVote(1, 0, 0)))
-    pump.collect("n4")
-    assert pump.sent_of(VoteResponse) == [VoteResponse(1, True)]
+def test_learner_grants_votes() -> None:
+    """4.1: a candidate may have a configuration that the voter has not received yet."""
+    cluster = ManualCluster(4, voters=3)
+    cluster.now = 2 * T
+    cluster.deliver(Packet("n1", "n4", RequestVote(1, 0, 0)))
+    cluster.collect("n4")
+    assert cluster.sent_of(VoteResponse) == [VoteResponse(1, True)]
 
 
 def test_new_voters_catch_up_before_they_count() -> None:
-    """4.2.1: availability. While the new one is away, the old ones go on."""
-    pump = Pump(4, voters=3)
-    pump.elect("n1")
-    pump.partition("123", "4")
-    pump.reconfigure("n1", "1234")
-    pump.settle()
-    assert pump.members("n1") == ("123", "", "4")
-    pump.propose("n1", b"x")
-    pump.settle()
-    assert pump.machines["n2"].commands == [b"x"]
-    pump.heal()
-    pump.wait(T)
-    assert pump.members("n1") == ("1234", "", "")
+    """4.2.1: the cluster stays available while the new node is down."""
+    cluster = ManualCluster(4, voters=3)
+    cluster.elect("n1")
+    cluster.partition("123", "4")
+    cluster.reconfigure("n1", "1234")
+    cluster.settle()
+    assert cluster.members("n1") == ("123", "", "4")
+    cluster.propose("n1", b"x")
+    cluster.settle()
+    assert cluster.machines["n2"].commands == [b"x"]
+    cluster.heal()
+    cluster.wait(T)
+    assert cluster.members("n1") == ("1234", "", "")
 
 
-def catching_up(pump: Pump) -> tuple[CatchUp, Progress]:
-    """The measure of n3, whose progress is moved by hand, at a leader whose log grows by hand."""
-    node = pump.elect("n1")
+def catching_up(cluster: ManualCluster) -> tuple[CatchUp, Progress]:
+    """Returns the catch-up tracker of n3, with the state and replication that a test advances manually."""
+    node = cluster.elect("n1")
     assert node._leadership is not None
     replication = node._leadership.replication
     return CatchUp(node._state, replication, ["n3"]), replication.progress["n3"]
 
 
-def test_a_round_that_took_long_is_followed_by_another() -> None:
-    """4.2.1: each round brings what the leader's log held when it began; one shorter than an election timeout is
-    good enough."""
-    pump = Pump()
-    catch_up, progress = catching_up(pump)
+def test_slow_catch_up_round_starts_another() -> None:
+    """4.2.1: a learner has caught up once a round takes less than an election timeout."""
+    cluster = ManualCluster()
+    catch_up, progress = catching_up(cluster)
     progress.match = 0
-    state = pump.nodes["n1"]._state
+    state = cluster.nodes["n1"]._state
     for goal in (1, 3, 5):
         state.now += 1.1 * T
         state.log.append(entries(state.log.last_index + 1, 1, 1))
         assert not catch_up.is_done()
         progress.match = goal
-        assert not catch_up.is_done(), "it took too long, and there is more now"
+        assert not catch_up.is_done(), "the round was too slow, so another one starts"
     state.now += 0.9 * T
     progress.match = 7
     assert catch_up.is_done()
 
 
-def test_a_learner_that_is_slower_than_the_clients_is_given_up() -> None:
+def test_catch_up_fails_if_the_learner_is_slower_than_clients() -> None:
     """4.2.1: "a fixed number of rounds (such as 10)"."""
-    pump = Pump()
-    catch_up, progress = catching_up(pump)
+    cluster = ManualCluster()
+    catch_up, progress = catching_up(cluster)
     progress.match = 0
-    state = pump.nodes["n1"]._state
+    state = cluster.nodes["n1"]._state
     for number in range(MAX_ROUNDS):
         assert not catch_up.has_failed(), number
         state.now += 1.1 * T
@@ -398,12 +401,12 @@ def test_a_learner_that_is_slower_than_the_clients_is_given_up() -> None:
     assert catch_up.has_failed()
 
 
-def test_a_learner_that_does_not_move_is_given_up() -> None:
-    """A long snapshot is movement, too."""
-    pump = Pump()
-    catch_up, progress = catching_up(pump)
+def test_catch_up_fails_if_the_learner_stalls() -> None:
+    """Receiving a large snapshot counts as progress."""
+    cluster = ManualCluster()
+    catch_up, progress = catching_up(cluster)
     progress.match = 0
-    state = pump.nodes["n1"]._state
+    state = cluster.nodes["n1"]._state
     for _ in range(3):
         state.now += 0.9 * STALL_TIMEOUTS * T
         progress.offset += 1
@@ -413,185 +416,185 @@ def test_a_learner_that_does_not_move_is_given_up() -> None:
     assert catch_up.has_failed()
 
 
-def test_a_change_whose_new_voter_never_comes_is_given_up() -> None:
+def test_change_is_abandoned_if_a_new_voter_is_unreachable() -> None:
     """4.2.1: the leader aborts the change if the new server is unavailable."""
-    pump = Pump(4, voters=3)
-    pump.elect("n1")
-    pump.partition("123", "4")
-    pump.reconfigure("n1", "1234")
-    pump.settle()
-    pump.wait(9 * T)
-    assert pump.notices["n1"] == []
-    pump.wait(2 * T)
-    assert pump.notices["n1"] == [Notice.CHANGE_ABANDONED]
-    assert pump.members("n1") == ("123", "", "4")
-    pump.reconfigure("n1", "123")
-    pump.settle()
-    assert pump.members("n1") == ("123", "", "")
+    cluster = ManualCluster(4, voters=3)
+    cluster.elect("n1")
+    cluster.partition("123", "4")
+    cluster.reconfigure("n1", "1234")
+    cluster.settle()
+    cluster.wait(9 * T)
+    assert cluster.notices["n1"] == []
+    cluster.wait(2 * T)
+    assert cluster.notices["n1"] == [Notice.CHANGE_ABANDONED]
+    assert cluster.members("n1") == ("123", "", "4")
+    cluster.reconfigure("n1", "123")
+    cluster.settle()
+    assert cluster.members("n1") == ("123", "", "")
 
 
-# --- A leader that is removed -----------------------------------------------------------------------------------------
+# A leader that is removed
 
 
-def test_a_leader_that_is_removed_steps_down_when_c_new_is_committed() -> None:
+def test_removed_leader_steps_down_when_c_new_is_committed() -> None:
     """4.2.2; it hands over, so nobody waits for an election timeout."""
-    pump = Pump(3)
-    pump.elect("n1")
-    pump.sent.clear()
-    pump.reconfigure("n1", "23")
-    pump.settle()
-    assert pump.nodes["n1"].role is Role.FOLLOWER
-    assert len(pump.sent_of(TimeoutNow)) == 1
-    assert pump.leaders() == ["n2"]
-    assert pump.members("n2") == ("23", "", "")
-    pump.wait(20 * T)
-    assert (pump.leaders(), pump.nodes["n1"].term) == (["n2"], 1)
-    assert not pump.sent_of(RequestPreVote, sender="n1"), "it knows that it was removed"
+    cluster = ManualCluster(3)
+    cluster.elect("n1")
+    cluster.sent.clear()
+    cluster.reconfigure("n1", "23")
+    cluster.settle()
+    assert cluster.nodes["n1"].role is Role.FOLLOWER
+    assert len(cluster.sent_of(TimeoutNow)) == 1
+    assert cluster.leaders() == ["n2"]
+    assert cluster.members("n2") == ("23", "", "")
+    cluster.wait(20 * T)
+    assert (cluster.leaders(), cluster.nodes["n1"].term) == (["n2"], 1)
+    assert not cluster.sent_of(RequestPreVote, sender="n1"), "it knows that it was removed"
 
 
-def test_a_leader_that_is_being_removed_leads_and_does_not_count_itself() -> None:
+def test_leader_being_removed_does_not_count_itself() -> None:
     """4.2.2: "it replicates log entries but does not count itself in majorities"."""
-    pump = Pump(4)
-    pump.elect("n1")
-    pump.lose = lambda packet: (
+    cluster = ManualCluster(4)
+    cluster.elect("n1")
+    cluster.lose = lambda packet: (
         isinstance(packet.message, AppendEntries)
         and any(
             entry.kind is EntryKind.CONFIGURATION and not decode_configuration(entry.data).is_joint
             for entry in packet.message.entries
         )
     )
-    pump.reconfigure("n1", "234")
-    pump.settle()
-    assert (pump.nodes["n1"].role, pump.members("n1")) == (Role.LEADER, ("234", "", ""))
-    before = pump.nodes["n1"].commit
-    pump.lose = only_to("n1", "n2")
-    pump.wait(0.9 * T)
-    assert pump.nodes["n1"].commit == before, "n1 and n2 are two of four, and one of three that count"
-    pump.lose = only_to("n1", "n2", "n3")
-    pump.wait(T)
-    assert pump.nodes["n1"].role is Role.FOLLOWER
-    assert pump.nodes["n1"].commit > before
+    cluster.reconfigure("n1", "234")
+    cluster.settle()
+    assert (cluster.nodes["n1"].role, cluster.members("n1")) == (Role.LEADER, ("234", "", ""))
+    before = cluster.nodes["n1"].commit
+    cluster.lose = only_to("n1", "n2")
+    cluster.wait(0.9 * T)
+    assert cluster.nodes["n1"].commit == before, "n1 and n2 are two of four, and one of three that count"
+    cluster.lose = only_to("n1", "n2", "n3")
+    cluster.wait(T)
+    assert cluster.nodes["n1"].role is Role.FOLLOWER
+    assert cluster.nodes["n1"].commit > before
 
 
-def test_a_removed_node_is_still_needed_until_its_removal_is_committed() -> None:
+def test_removed_node_may_campaign_until_its_removal_is_committed() -> None:
     """4.2.2 and figure 4.6: only n1 and n2 have C_new, neither is in it, and nobody else can be elected without
     them. "It does not count its own vote.\""""
-    pump = Pump(6, voters=3)
+    cluster = ManualCluster(6, voters=3)
     joint, new = configuration_entry(1, 1, "456", "123"), configuration_entry(1, 2, "456")
-    for name in pump.names:
+    for name in cluster.names:
         log = [joint, new] if name in ("n1", "n2") else [joint]
-        pump.disks[name] = Disk(HardState(1), None, log)
-        pump.restart(name)
-    pump.crash("n1")
-    pump.wait(10 * T)
-    [leader] = pump.leaders()
+        cluster.disks[name] = Disk(HardState(1), None, log)
+        cluster.restart(name)
+    cluster.crash("n1")
+    cluster.wait(10 * T)
+    [leader] = cluster.leaders()
     assert leader in ("n4", "n5", "n6")
-    assert pump.members(leader) == ("456", "", "")
+    assert cluster.members(leader) == ("456", "", "")
 
 
-# --- Removed nodes ----------------------------------------------------------------------------------------------------
+# Removed nodes
 
 
-def test_a_removed_node_that_does_not_know_it_disturbs_nobody() -> None:
-    """4.2.3: it hears no heartbeats, and asks for votes; PreVote and voters with a live leader refuse."""
-    pump = Pump(4)
-    pump.elect("n1")
-    pump.partition("123", "4")
-    pump.reconfigure("n1", "123")
-    pump.settle()
-    pump.heal()
-    pump.wait(30 * T)
-    assert pump.sent_of(RequestPreVote, sender="n4")
-    assert (pump.leaders(), {pump.nodes[name].term for name in pump.names}) == (["n1"], {1})
+def test_unaware_removed_node_does_not_disrupt_the_cluster() -> None:
+    """4.2.3: it hears no heartbeats and requests pre-votes, which voters with a live leader reject."""
+    cluster = ManualCluster(4)
+    cluster.elect("n1")
+    cluster.partition("123", "4")
+    cluster.reconfigure("n1", "123")
+    cluster.settle()
+    cluster.heal()
+    cluster.wait(30 * T)
+    assert cluster.sent_of(RequestPreVote, sender="n4")
+    assert (cluster.leaders(), {cluster.nodes[name].term for name in cluster.names}) == (["n1"], {1})
 
 
-def test_a_removed_node_of_a_higher_term_disturbs_nobody() -> None:
+def test_removed_node_with_a_higher_term_does_not_disrupt_the_cluster() -> None:
     """4.2.3: "if a server receives a RequestVote request within the minimum election timeout of hearing from a current
     leader, it does not update its term or grant its vote"."""
-    pump = Pump(4)
-    pump.elect("n1")
-    pump.partition("123", "4")
-    pump.reconfigure("n1", "123")
-    pump.settle()
-    pump.heal()
-    pump.wait(T)
+    cluster = ManualCluster(4)
+    cluster.elect("n1")
+    cluster.partition("123", "4")
+    cluster.reconfigure("n1", "123")
+    cluster.settle()
+    cluster.heal()
+    cluster.wait(T)
     for voter in ("n1", "n2", "n3"):
-        pump.deliver(Packet("n4", voter, RequestVote(7, 99, 7)))
-    pump.settle()
-    assert (pump.leaders(), pump.nodes["n1"].term) == (["n1"], 1)
+        cluster.deliver(Packet("n4", voter, RequestVote(7, 99, 7)))
+    cluster.settle()
+    assert (cluster.leaders(), cluster.nodes["n1"].term) == (["n1"], 1)
 
 
-def test_the_answers_of_a_removed_node_do_not_count() -> None:
-    """4.2: entries are committed, and leadership kept, by majorities of the configuration in force."""
-    pump = Pump(5)
-    pump.elect("n1")
-    pump.reconfigure("n1", "123")
-    pump.settle()
-    before = pump.nodes["n1"].commit
-    pump.lose = only_to("n1")
-    [(_, index)] = pump.propose("n1", b"x")
+def test_responses_of_a_removed_node_do_not_count() -> None:
+    """4.2: only the active configuration counts toward commits and CheckQuorum."""
+    cluster = ManualCluster(5)
+    cluster.elect("n1")
+    cluster.reconfigure("n1", "123")
+    cluster.settle()
+    before = cluster.nodes["n1"].commit
+    cluster.lose = only_to("n1")
+    [(_, index)] = cluster.propose("n1", b"x")
     for name in ("n4", "n5"):
-        pump.deliver(Packet(name, "n1", AppendAccepted(1, index)))
-    pump.settle()
-    assert pump.nodes["n1"].commit == before
+        cluster.deliver(Packet(name, "n1", AppendAccepted(1, index)))
+    cluster.settle()
+    assert cluster.nodes["n1"].commit == before
 
 
-def test_a_removed_node_can_come_back() -> None:
-    pump = Pump(3)
-    pump.elect("n1")
-    pump.reconfigure("n1", "12")
-    pump.settle()
-    pump.propose("n1", b"x")
-    pump.settle()
-    pump.wait(3 * T)
-    pump.reconfigure("n1", "123")
-    pump.settle()
-    assert pump.members("n3") == ("123", "", "")
-    assert pump.machines["n3"].commands == [b"x"]
+def test_removed_node_can_rejoin() -> None:
+    cluster = ManualCluster(3)
+    cluster.elect("n1")
+    cluster.reconfigure("n1", "12")
+    cluster.settle()
+    cluster.propose("n1", b"x")
+    cluster.settle()
+    cluster.wait(3 * T)
+    cluster.reconfigure("n1", "123")
+    cluster.settle()
+    assert cluster.members("n3") == ("123", "", "")
+    assert cluster.machines["n3"].commands == [b"x"]
 
 
-def test_a_node_that_is_in_no_configuration_keeps_still() -> None:
-    pump = Pump(4, voters=3)
-    assert pump.nodes["n4"].deadline() == float("inf")
-    pump.nodes["n4"].tick(100 * T)
-    assert pump.nodes["n4"].ready() is None
+def test_non_member_sends_nothing() -> None:
+    cluster = ManualCluster(4, voters=3)
+    assert cluster.nodes["n4"].deadline() == float("inf")
+    cluster.nodes["n4"].tick(100 * T)
+    assert cluster.nodes["n4"].ready() is None
 
 
 def test_reads_and_leases_follow_the_configuration() -> None:
-    """6.4: a round of heartbeats to a majority of the cluster as it is now."""
-    pump = Pump(5, voters=3)
-    pump.elect("n1")
-    pump.reconfigure("n1", "145")
-    pump.settle()
-    pump.wait(T)
-    pump.lose = only_to("n1", "n2", "n3")
-    pump.nodes["n1"].read_index(7, pump.now)
-    pump.wait(0.5 * T)
-    assert pump.reads["n1"] == []
-    pump.wait(0.41 * T)
-    assert pump.nodes["n1"].lease_read(pump.now) is None, "n2 and n3 have answered, and do not count"
+    """6.4: a heartbeat round needs a majority of the current members."""
+    cluster = ManualCluster(5, voters=3)
+    cluster.elect("n1")
+    cluster.reconfigure("n1", "145")
+    cluster.settle()
+    cluster.wait(T)
+    cluster.lose = only_to("n1", "n2", "n3")
+    cluster.nodes["n1"].read_index(7, cluster.now)
+    cluster.wait(0.5 * T)
+    assert cluster.reads["n1"] == []
+    cluster.wait(0.41 * T)
+    assert cluster.nodes["n1"].lease_read(cluster.now) is None, "n2 and n3 have responded, but do not count"
 
 
-def test_reads_need_a_majority_of_the_configuration_in_force_and_no_more() -> None:
+def test_reads_need_only_a_majority_of_the_active_configuration() -> None:
     """6.4"""
-    pump = Pump(5, voters=3)
-    pump.elect("n1")
-    pump.reconfigure("n1", "145")
-    pump.settle()
-    pump.wait(T)
-    pump.lose = only_to("n1", "n4")
-    pump.nodes["n1"].read_index(8, pump.now)
-    pump.settle()
-    assert pump.reads["n1"] == [(8, pump.nodes["n1"].commit)]
+    cluster = ManualCluster(5, voters=3)
+    cluster.elect("n1")
+    cluster.reconfigure("n1", "145")
+    cluster.settle()
+    cluster.wait(T)
+    cluster.lose = only_to("n1", "n4")
+    cluster.nodes["n1"].read_index(8, cluster.now)
+    cluster.settle()
+    assert cluster.reads["n1"] == [(8, cluster.nodes["n1"].commit)]
 
 
-def test_a_snapshot_at_an_uncommitted_configuration_is_refused_by_nobody() -> None:
-    """`compact` lets go of configurations only before the snapshot's end: a cut after it finds the one before."""
-    pump = Pump(3)
-    pump.deliver(Packet("n2", "n1", AppendEntries(1, 0, 0, 1, (*entries(1, 1), configuration_entry(1, 2, "12")))))
-    pump.collect("n1")
-    pump.compact("n1")
-    pump.deliver(Packet("n2", "n1", InstallSnapshot(1, 1, 1, pump.configuration, 0, b"", True)))
-    pump.deliver(Packet("n3", "n1", AppendEntries(2, 1, 1, 1, entries(2, 2))))
-    assert pump.members("n1") == ("123", "", "")
-    assert pump.disks["n1"].snapshot == Snapshot(1, 1, pump.configuration, b"1-1")
+def test_compaction_keeps_the_fallback_for_an_uncommitted_configuration() -> None:
+    """`compact` drops only superseded configurations, so a later truncation can still revert."""
+    cluster = ManualCluster(3)
+    cluster.deliver(Packet("n2", "n1", AppendEntries(1, 0, 0, 1, (*entries(1, 1), configuration_entry(1, 2, "12")))))
+    cluster.collect("n1")
+    cluster.compact("n1")
+    cluster.deliver(Packet("n2", "n1", InstallSnapshot(1, 1, 1, cluster.configuration, 0, b"", True)))
+    cluster.deliver(Packet("n3", "n1", AppendEntries(2, 1, 1, 1, entries(2, 2))))
+    assert cluster.members("n1") == ("123", "", "")
+    assert cluster.disks["n1"].snapshot == Snapshot(1, 1, cluster.configuration, b"1-1")

@@ -1,4 +1,4 @@
-"""Figure 3 under random faults. A failure prints the seed; `Storm(SIZE, SEED)` replays it."""
+"""The paper's figure 3 under random faults. `FuzzedCluster(size, seed)` replays a failure."""
 
 from __future__ import annotations
 
@@ -6,78 +6,77 @@ from typing import Any
 
 import pytest
 
-from tests.node_image.raft.storm import Storm, Violation
+from tests.node_image.raft.fuzzer import FuzzedCluster, Violation
 
 SMALL = {"max_entries_per_message": 3, "max_inflight": 3, "snapshot_chunk_bytes": 200, "trailing_entries": 5}
 
 
-def weather(size: int, seed: int, steps: int = 4000, **options: Any) -> Storm:
-    storm = Storm(size, seed, **SMALL, **options)
-    storm.run(steps)
-    return storm
+def fuzz(size: int, seed: int, steps: int = 4000, **options: Any) -> FuzzedCluster:
+    cluster = FuzzedCluster(size, seed, **SMALL, **options)
+    cluster.run(steps)
+    return cluster
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_safety_in_a_storm_and_liveness_after_it(seed: int) -> None:
-    storm = weather(3 + seed % 3, seed)
-    assert storm.history.highest_committed > 50
-    assert len(storm.history.leaders) > 1
-    storm.calm_down()
+def test_safety_under_faults_and_liveness_afterwards(seed: int) -> None:
+    cluster = fuzz(3 + seed % 3, seed)
+    assert cluster.history.highest_committed > 50
+    assert len(cluster.history.leaders) > 1
+    cluster.check_liveness()
 
 
 @pytest.mark.parametrize("seed", range(100, 108))
-def test_safety_while_the_configuration_changes(seed: int) -> None:
-    """Paper, section 6: no two majorities decide apart, whatever is lost of a change."""
-    storm = weather(4 + seed % 3, seed, changes=True)
-    assert storm.changes_begun > 2
-    assert storm.history.highest_committed > 50
-    storm.calm_down()
+def test_safety_during_membership_changes(seed: int) -> None:
+    """Paper, section 6: two disjoint majorities never decide, however a change is interrupted."""
+    cluster = fuzz(4 + seed % 3, seed, changes=True)
+    assert cluster.changes_begun > 2
+    assert cluster.history.highest_committed > 50
+    cluster.check_liveness()
 
 
-def test_leaders_hand_over_in_these_storms() -> None:
-    assert weather(4, 107, 1500, changes=True).transfers_begun > 0
+def test_fuzzer_transfers_leadership() -> None:
+    assert fuzz(4, 107, 1500, changes=True).transfers_begun > 0
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2000, 2060))
-def test_safety_in_many_storms_of_changes(seed: int) -> None:
-    weather(3 + seed % 5, seed, 8000, changes=True).calm_down()
+def test_safety_during_membership_changes_for_many_seeds(seed: int) -> None:
+    fuzz(3 + seed % 5, seed, 8000, changes=True).check_liveness()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(1000, 1040))
-def test_safety_in_many_storms(seed: int) -> None:
-    weather(2 + seed % 4, seed, 8000).calm_down()
+def test_safety_for_many_seeds(seed: int) -> None:
+    fuzz(2 + seed % 4, seed, 8000).check_liveness()
 
 
-def test_one_seed_is_one_storm() -> None:
-    first, again = (weather(5, 7, 600) for _ in range(2))
+def test_same_seed_gives_same_messages() -> None:
+    first, again = (fuzz(5, 7, 600) for _ in range(2))
     assert [(packet.sender, packet.to, packet.message) for packet in first.sent] == [
         (packet.sender, packet.to, packet.message) for packet in again.sent
     ]
 
 
-def a_wall_clock_that_jumps_back(storm: Storm, name: str) -> float:
-    """By 3 s, every 3 s."""
-    return storm.now % 3.0
+def jumping_wall_clock(cluster: FuzzedCluster, name: str) -> float:
+    """Jumps back by 3 s every 3 s."""
+    return cluster.now % 3.0
 
 
 @pytest.mark.parametrize(
-    ("options", "what"),
+    ("options", "expected"),
     [
-        ({"bugs": ["read-without-confirming"]}, "answers a read at"),
+        ({"bugs": ["read-without-confirming"]}, "serves a read at"),
         ({"bugs": ["wall-clock-lease"]}, "by its lease"),
         ({"lying_disks": True}, "log matching|election safety|leader completeness|state machine safety"),
     ],
     ids=["read-without-confirming", "wall-clock-lease", "disks that lie"],
 )
-def test_a_storm_finds_what_is_wrong(options: dict[str, Any], what: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checks see what they are for: one of a few seeds fails, for the right reason."""
-    monkeypatch.setattr(Storm, "wall", a_wall_clock_that_jumps_back)
-    with pytest.raises(Violation, match=what):
-        weather_of_many_seeds(options)
+def test_fuzzer_detects_injected_bugs(options: dict[str, Any], expected: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(FuzzedCluster, "wall", jumping_wall_clock)
+    with pytest.raises(Violation, match=expected):
+        fuzz_many_seeds(options)
 
 
-def weather_of_many_seeds(options: dict[str, Any]) -> None:
-    for seed in range(6, 30):  # The first one finds all three; the others are for when the code's dice fall otherwise.
-        weather(5, seed, **options)
+def fuzz_many_seeds(options: dict[str, Any]) -> None:
+    for seed in range(6, 30):  # seed 6 finds all three; the rest allow for changes in RNG use
+        fuzz(5, seed, **options)

@@ -1,4 +1,4 @@
-"""Digests of the state: equal for equal content, however it came about, and each part tells of its own changes."""
+"""State digests depend only on content, and each covers its own part of the state."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ LEASES = {"b": [2, 500], "m": [3, 900]}
 SESSIONS = [["c", 1, [3, {"token": 3}, None], 3], ["d", 4, [2, None, None], 4]]
 
 
-def told(values: Any = VALUES, objects: Any = OBJECTS, leases: Any = LEASES, sessions: Any = SESSIONS) -> Any:
+def machine_after(values: Any = VALUES, objects: Any = OBJECTS, leases: Any = LEASES, sessions: Any = SESSIONS) -> Any:
     return digests(State.load([values, objects, leases]), Sessions.load(TTL, sessions))
 
 
@@ -27,10 +27,10 @@ def backwards(given: dict[str, Any]) -> dict[str, Any]:
     return dict(reversed(given.items()))
 
 
-def test_no_order_matters_that_is_none_of_the_content() -> None:
+def test_insertion_order_does_not_matter() -> None:
     values = backwards(VALUES | {"a": backwards(VALUES["a"])})  # type: ignore[arg-type]
     objects = backwards(OBJECTS | {"s": ["set", ["two", 1, "1"]]})
-    assert told(values, objects, backwards(LEASES), SESSIONS[::-1]) == told()
+    assert machine_after(values, objects, backwards(LEASES), SESSIONS[::-1]) == machine_after()
 
 
 @pytest.mark.parametrize(
@@ -48,12 +48,12 @@ def test_no_order_matters_that_is_none_of_the_content() -> None:
         ("sessions", {"sessions": [SESSIONS[0], ["d", 4, [2, None, "held"], 4]]}),
     ],
 )
-def test_a_change_shows_in_its_part_alone(part: str, change: dict[str, Any]) -> None:
-    usual, changed = told(), told(**change)
+def test_change_affects_only_its_own_part(part: str, change: dict[str, Any]) -> None:
+    usual, changed = machine_after(), machine_after(**change)
     assert [name for name in usual if usual[name] != changed[name]] == [part]
 
 
-def test_a_state_from_a_snapshot_has_those_of_the_original() -> None:
+def test_restored_state_has_the_same_digests() -> None:
     commands = [
         write("b", {"y": 1, "x": [1.0]}, "s", 1),
         write("a", 2**63, "t", 1)._replace(second=500),
@@ -68,5 +68,5 @@ def test_a_state_from_a_snapshot_has_those_of_the_original() -> None:
     restored = StateMachine(TTL)
     restored.restore(before)
     assert restored.digests() == machine.digests()
-    assert machine.snapshot() == before, "looking changes nothing"
+    assert machine.snapshot() == before, "computing digests changes nothing"
     assert len(set(machine.digests().values())) == len(machine.digests())

@@ -1,4 +1,4 @@
-"""When leases end: by hand, and against a plain list of deadlines."""
+"""Lease timers, in examples and against a naive list of deadlines."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from raftstorm.node_image.replica.state import Lease
 
 
 def ended(timers: Timers, leases: dict[str, Lease], now: float) -> list[tuple[str, int]]:
-    """(key, index) of what is due."""
+    """Returns the (key, index) of each due lease."""
     return [(command.key, command.value) for command in map(decode, timers.due(leases, now))]
 
 
-def test_renewing_takes_no_room() -> None:
+def test_renewal_does_not_grow_the_heap() -> None:
     timers, leases = Timers(), {"k": Lease(1, 10_000)}
     for index in range(1, 10_001):
         leases["k"] = Lease(index, 10_000)
@@ -37,7 +37,7 @@ def test_a_shorter_lease_ends_sooner() -> None:
     assert ended(timers, leases, 100.0) == []
 
 
-def test_many_at_once_come_in_turns() -> None:
+def test_mass_expiry_is_batched() -> None:
     leases = {f"k{number}": Lease(number, 5) for number in range(1, MAX_BATCH + 11)}
     timers = Timers()
     timers.restart(leases, 0.0)
@@ -47,9 +47,8 @@ def test_many_at_once_come_in_turns() -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_against_a_plain_list(seed: int) -> None:
-    """Random leases, renewed, dropped and ended: each is proposed when it is due, again until it is gone, and no other
-    ever is."""
+def test_matches_a_naive_model(seed: int) -> None:
+    """Each lease is proposed for expiry when it is due and until it is gone, and no other lease ever is."""
     rng = random.Random(seed)
     timers, leases, due = Timers(), dict[str, Lease](), dict[str, float]()
     now = 0.0

@@ -51,7 +51,7 @@ def expired(index: int) -> Result:
         pytest.param(
             [cas("a", None, 1), cas("a", 2, 3), cas("a", 1, 3)],
             [Result(1, {"matched": True}), Result(2, {"matched": False, "value": 1}), Result(3, {"matched": True})],
-            id="cas-answers-with-the-current-value-when-it-does-not-match",
+            id="cas-responds-with-the-current-value-when-it-does-not-match",
         ),
         pytest.param(
             [write("a", 1, "s", 1), write("a", 2), write("a", 1, "s", 1), cas("a", 2, 3)],
@@ -66,7 +66,7 @@ def expired(index: int) -> Result:
         pytest.param(
             [write("a", 1, "s", 1), write("a", 2, "t", 1), write("a", 3, "s", 4)],
             [Result(1), Result(2), Result(3)],
-            id="sessions-are-apart-and-numbers-may-be-skipped",
+            id="sessions-are-independent-and-numbers-may-be-skipped",
         ),
         pytest.param([write("a", 1, "s", 2)], [expired(1)], id="without-opened-a-session-begins-with-1"),
         pytest.param(
@@ -87,7 +87,7 @@ def expired(index: int) -> Result:
         pytest.param(
             [NOOP, write("a", 1, "s", 5, opened=0), write("a", 1, "s", 5, opened=0)],
             [None, Result(2), Result(2)],
-            id="opened-lately-so-it-is-new-whatever-its-number",
+            id="recently-opened-is-new-with-any-number",
         ),
         pytest.param(
             [write("a", 1, "s", 1, opened=0), NOOP, NOOP, NOOP, write("a", 1, "s", 1, opened=0)],
@@ -100,7 +100,7 @@ def expired(index: int) -> Result:
         pytest.param(
             [NOOP, NOOP, NOOP, write("a", 1, "s", 1, opened=0)],
             [None, None, None, expired(4)],
-            id="after-opened-plus-ttl-nobody-knows",
+            id="unknown-after-opened-plus-ttl",
         ),
     ],
 )
@@ -108,19 +108,19 @@ def test_results(commands: list[Command | None], results: list[Result | None]) -
     assert applied(commands)[1] == results
 
 
-def test_a_refused_command_leaves_the_state_alone() -> None:
+def test_rejected_command_leaves_the_state_unchanged() -> None:
     machine, _ = applied([write("a", 1, "s", 2)])
     assert machine.read("a") is None
     assert len(machine.sessions) == 0
 
 
-def test_forgotten_sessions_take_no_room() -> None:
+def test_expired_sessions_are_released() -> None:
     machine, _ = applied([write("a", n, f"s{n}", 1) for n in range(50)])
     assert len(machine.sessions) == TTL + 1
 
 
 @pytest.mark.parametrize("cut", range(7))
-def test_a_snapshot_continues_the_state_the_sessions_and_the_hash(cut: int) -> None:
+def test_snapshot_preserves_state_sessions_and_hash(cut: int) -> None:
     commands = [
         write("a", 1, "s", 1),
         cas("a", 0, 5, "t", 1),
@@ -148,7 +148,7 @@ def test_a_snapshot_continues_the_state_the_sessions_and_the_hash(cut: int) -> N
         pytest.param(entries([write("a", 1), NOOP]), id="one-more"),
     ],
 )
-def test_the_hash_tells_logs_apart(other: list[Entry]) -> None:
+def test_hash_distinguishes_logs(other: list[Entry]) -> None:
     machine, _ = applied([write("a", 1)])
     differing = StateMachine(TTL)
     for entry in other:
@@ -156,7 +156,7 @@ def test_the_hash_tells_logs_apart(other: list[Entry]) -> None:
     assert differing.hash != machine.hash
 
 
-def test_a_snapshot_of_another_format_is_refused() -> None:
+def test_snapshot_of_another_format_is_rejected() -> None:
     with pytest.raises(ValueError, match="snapshot of format 1, this node reads format 2"):
         StateMachine(TTL).restore(b"\x95\x01\x01\xc4\x00\x80\x90")
 
@@ -175,7 +175,7 @@ def test_a_snapshot_of_another_format_is_refused() -> None:
         ([], {}, False),
     ],
 )
-def test_same_values(left: Any, right: Any, expected: bool) -> None:
+def test_json_equality(left: Any, right: Any, expected: bool) -> None:
     assert same(left, right) is same(right, left) is expected
 
 
@@ -187,12 +187,12 @@ def nested(depth: int) -> Any:
 
 
 @pytest.mark.parametrize("value", [1 << 64, -(1 << 63) - 1, "\ud800", {"\ud800": 1}, nested(MAX_DEPTH + 1)])
-def test_values_that_cannot_be_held(value: Any) -> None:
+def test_unstorable_values(value: Any) -> None:
     with pytest.raises(ValueError, match=r".+"):
         encode(write("a", value))
 
 
 @pytest.mark.parametrize("value", [(1 << 64) - 1, 1.5, "ü", None, {"a": [None]}, nested(MAX_DEPTH)])
-def test_values_that_can(value: Any) -> None:
+def test_storable_values(value: Any) -> None:
     assert decode(encode(write("a", value))) == write("a", value)
     assert same(decode(encode(write("a", value))).value, value)

@@ -1,5 +1,4 @@
-"""What every operation does, as tables: conversations with a leader, one request after the other, each applied at once
-as the entry of the next index."""
+"""Every operation, as tables of requests and responses. Each command is applied at the next log index."""
 
 from __future__ import annotations
 
@@ -22,28 +21,28 @@ Request = dict[str, Any]
 Exchange = tuple[Request, Any]
 
 
-class Told:
-    """A state machine that is told requests, as entries 1, 2, 3, ..."""
+class Store:
+    """A state machine that applies requests as entries 1, 2, 3, ..."""
 
     def __init__(self) -> None:
         self.machine = StateMachine(100)
 
-    def tell(self, command: Command) -> Request:
+    def apply(self, command: Command) -> Request:
         entry = Entry(1, self.machine.applied + 1, EntryKind.COMMAND, encode(command))
         result = self.machine.apply(entry)
         assert result is not None
         return command_response(result)
 
-    def ask(self, request: Request) -> Any:
-        """What the answer says beside the index; the word of a refusal."""
+    def send(self, request: Request) -> Any:
+        """Returns the response without its index, or the error code."""
         if request["op"] == "read":
             return self._read(request)
-        answer = self.tell(parse_command(request))
-        if not answer.pop("ok"):
-            assert answer["definite"] is True
-            return answer["error"]
-        del answer["index"]
-        return answer
+        response = self.apply(parse_command(request))
+        if not response.pop("ok"):
+            assert response["definite"] is True
+            return response["error"]
+        del response["index"]
+        return response
 
     def _read(self, request: Request) -> Any:
         try:
@@ -68,7 +67,7 @@ def value(found: Any) -> Request:
     return {"value": found}
 
 
-CONVERSATIONS: dict[str, list[Exchange]] = {
+EXCHANGES: dict[str, list[Exchange]] = {
     "set": [
         (op("set-add", element=1), OK),
         (op("set-add", element="a"), OK),
@@ -80,7 +79,7 @@ CONVERSATIONS: dict[str, list[Exchange]] = {
         (op("read", contains=1), False),
         (READ, ["a"]),
     ],
-    "set-that-nobody-touched": [
+    "missing-set": [
         (op("set-remove", element=1), OK),
         (op("read", contains=1), False),
         (READ, None),
@@ -93,7 +92,7 @@ CONVERSATIONS: dict[str, list[Exchange]] = {
         (op("counter-add", amount=0), OK),
         (READ, -2),
     ],
-    "counter-at-its-end": [
+    "counter-overflow": [
         (op("counter-add", amount=MOST), OK),
         (op("counter-add", amount=1), "out-of-range"),
         (READ, MOST),
@@ -192,7 +191,7 @@ CONVERSATIONS: dict[str, list[Exchange]] = {
         (op("cas", expected=3, new=1), "wrong-type"),
         (READ, [1]),
     ],
-    "a-retry-gets-the-first-answer": [
+    "a-retry-gets-the-first-response": [
         (op("enqueue", element=1, session="s", seq=1), OK),
         (op("enqueue", element=1, session="s", seq=1), OK),
         (READ, [1]),
@@ -215,7 +214,7 @@ CONVERSATIONS: dict[str, list[Exchange]] = {
         (op("release", token=5, session="t", seq=1), OK),
         (op("release", token=5, session="t", seq=1), OK),
     ],
-    "kept-answers-do-not-change-with-their-object": [
+    "cached-responses-do-not-change-with-their-object": [
         (txn(["append", "l", 1]), value([["append", "l", 1]])),
         ({**txn(["r", "l", None]), "session": "s", "seq": 1}, value([["r", "l", [1]]])),
         (txn(["append", "l", 2]), value([["append", "l", 2]])),
@@ -224,22 +223,22 @@ CONVERSATIONS: dict[str, list[Exchange]] = {
 }
 
 
-@pytest.mark.parametrize("exchanges", CONVERSATIONS.values(), ids=CONVERSATIONS)
-def test_conversations(exchanges: list[Exchange]) -> None:
-    told = Told()
-    assert [told.ask(request) for request, _ in exchanges] == [answer for _, answer in exchanges]
+@pytest.mark.parametrize("exchanges", EXCHANGES.values(), ids=EXCHANGES)
+def test_exchanges(exchanges: list[Exchange]) -> None:
+    store = Store()
+    assert [store.send(request) for request, _ in exchanges] == [response for _, response in exchanges]
 
 
-@pytest.mark.parametrize("exchanges", CONVERSATIONS.values(), ids=CONVERSATIONS)
-def test_conversations_across_snapshots(exchanges: list[Exchange]) -> None:
-    """A node that is restored from a snapshot after every step answers the same, and holds the same."""
-    told, whole = Told(), Told()
-    for request, answer in exchanges:
-        restored = Told()
-        restored.machine.restore(told.machine.snapshot())
-        assert (restored.ask(request), whole.ask(request)) == (answer, answer)
+@pytest.mark.parametrize("exchanges", EXCHANGES.values(), ids=EXCHANGES)
+def test_exchanges_across_snapshots(exchanges: list[Exchange]) -> None:
+    """A node that is restored from a snapshot after every step has the same responses and state."""
+    store, whole = Store(), Store()
+    for request, response in exchanges:
+        restored = Store()
+        restored.machine.restore(store.machine.snapshot())
+        assert (restored.send(request), whole.send(request)) == (response, response)
         assert restored.machine.snapshot() == whole.machine.snapshot()
-        told = restored
+        store = restored
 
 
 MAKERS: dict[str, Request] = {
@@ -269,13 +268,13 @@ OF_TYPE: list[tuple[Request, str]] = [
 @pytest.mark.parametrize(("request_", "kind"), OF_TYPE)
 def test_a_key_has_one_type(request_: Request, kind: str) -> None:
     for other, make in MAKERS.items():
-        told = Told()
-        assert isinstance(told.ask(make), dict)
-        before = told.machine.read("k")
-        answer = told.ask(request_)
-        assert (answer == "wrong-type") is (other != kind), f"{request_} of a {other} is answered {answer}"
+        store = Store()
+        assert isinstance(store.send(make), dict)
+        before = store.machine.read("k")
+        response = store.send(request_)
+        assert (response == "wrong-type") is (other != kind), f"{request_} of a {other} is responded {response}"
         if other != kind:
-            assert told.machine.read("k") == before
+            assert store.machine.read("k") == before
 
 
 # Time to live
@@ -291,7 +290,7 @@ EXPIRIES: dict[str, tuple[list[Request | Command], Any]] = {
     "twice": ([op("write", value=1, **TTL), expire("k", 1), expire("k", 1)], None),
     "another-entry": ([op("write", value=1, **TTL), expire("k", 7)], 1),
     "written-again": ([op("write", value=1, **TTL), op("write", value=2, **TTL), expire("k", 1)], 2),
-    "written-again-without": ([op("write", value=1, **TTL), op("write", value=2), expire("k", 1)], 2),
+    "rewritten-without-ttl": ([op("write", value=1, **TTL), op("write", value=2), expire("k", 1)], 2),
     "compared-and-set": ([op("write", value=1, **TTL), op("cas", expected=1, new=2), expire("k", 1)], 2),
     "not-matched": ([op("write", value=1, **TTL), op("cas", expected=9, new=2), expire("k", 1)], None),
     "in-a-transaction": ([op("write", value=1, **TTL), txn(["w", "k", 2]), expire("k", 1)], 2),
@@ -306,24 +305,24 @@ EXPIRIES: dict[str, tuple[list[Request | Command], Any]] = {
 }
 
 
-@pytest.mark.parametrize(("told", "left"), EXPIRIES.values(), ids=EXPIRIES)
-def test_what_an_expiry_ends(told: list[Request | Command], left: Any) -> None:
-    teller = Told()
-    for command in told:
-        teller.tell(command if isinstance(command, Command) else parse_command(command))
-    assert teller.machine.read("k") == left
+@pytest.mark.parametrize(("commands", "expected"), EXPIRIES.values(), ids=EXPIRIES)
+def test_expiry(commands: list[Request | Command], expected: Any) -> None:
+    store = Store()
+    for command in commands:
+        store.apply(command if isinstance(command, Command) else parse_command(command))
+    assert store.machine.read("k") == expected
     restored = StateMachine(100)
-    restored.restore(teller.machine.snapshot())
-    assert (restored.read("k"), restored.leases) == (left, teller.machine.leases)
+    restored.restore(store.machine.snapshot())
+    assert (restored.read("k"), restored.leases) == (expected, store.machine.leases)
 
 
-def test_the_holder_of_a_lock_that_expired_releases_nothing() -> None:
-    told = Told()
-    told.ask(op("acquire", **TTL))
-    told.tell(expire("k", 1))
-    assert told.ask(op("acquire")) == {"token": 3}
-    assert told.ask(op("release", token=1)) == "not-held"
-    assert told.ask(op("release", token=3)) == OK
+def test_stale_holder_cannot_release_an_expired_lock() -> None:
+    store = Store()
+    store.send(op("acquire", **TTL))
+    store.apply(expire("k", 1))
+    assert store.send(op("acquire")) == {"token": 3}
+    assert store.send(op("release", token=1)) == "not-held"
+    assert store.send(op("release", token=3)) == OK
 
 
 BAD: list[Request] = [
@@ -365,7 +364,7 @@ BAD: list[Request] = [
 
 
 @pytest.mark.parametrize("request_", BAD, ids=str)
-def test_requests_that_make_no_sense(request_: Request) -> None:
+def test_invalid_commands(request_: Request) -> None:
     with pytest.raises(BadRequest):
         parse_command(request_)
 
@@ -380,25 +379,25 @@ def test_requests_that_make_no_sense(request_: Request) -> None:
     ],
     ids=str,
 )
-def test_reads_that_make_no_sense(request_: Request) -> None:
+def test_invalid_reads(request_: Request) -> None:
     with pytest.raises(BadRequest):
         parse_read(request_, 1.0)
 
 
-def test_ranges_of_keys_are_those_that_are_there() -> None:
+def test_range_conditions_see_current_keys() -> None:
     rng = random.Random(17)
     names = [first + second for first in ("a", "b", "ba", "\U0010ffff") for second in ("", "/", "/1", "/2", "0")]
-    answers = set()
+    responses = set()
     for _ in range(60):
         state = State()
         for index in range(40):
-            name, asked = rng.choice(names), rng.choice(names)
+            name, prefix = rng.choice(names), rng.choice(names)
             if rng.random() < 0.5:
                 state.put(name, rng.choice([None, 0, index]))
                 state.begin_lease(name, Lease(index, 100))
             elif name in state.leases:
                 state.end_lease(name, state.leases[name].log_index)
-            found = state.has_value_in(asked)
-            assert found == any(value is not None for key, value in state.values.items() if key.startswith(asked))
-            answers.add(found)
-    assert answers == {True, False}
+            found = state.has_value_in(prefix)
+            assert found == any(value is not None for key, value in state.values.items() if key.startswith(prefix))
+            responses.add(found)
+    assert responses == {True, False}

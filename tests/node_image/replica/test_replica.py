@@ -1,7 +1,4 @@
-"""The replica between clients, peers and raft: requests and raft's outcomes in, answers out.
-
-A scripted raft stands in for the protocol, so that every outcome can be had at will.
-"""
+"""The replica, on a scripted stand-in for Raft that can produce every outcome on demand."""
 
 from __future__ import annotations
 
@@ -47,7 +44,7 @@ class ScriptedRaft:
         return self.lease_index
 
 
-class Bench:
+class ReplicaHost:
     """A replica of node n1 on a scripted raft, at monotonic time `now`."""
 
     def __init__(self, role: Role, leader: str | None, bug: str | None = None) -> None:
@@ -60,27 +57,27 @@ class Bench:
     def clocks(self) -> Clocks:
         return Clocks(self.now, 1_000_000.5)
 
-    def ask(self, **request: Any) -> None:
+    def send(self, **request: Any) -> None:
         self.replica.request(1, {"id": 7, **request}, self.clocks)
 
-    def hear(self, sender: str, message: ForwardWrites | ForwardReads | ForwardAnswers) -> None:
+    def receive(self, sender: str, message: ForwardWrites | ForwardReads | ForwardAnswers) -> None:
         self.replica.peer(sender, message, self.clocks)
 
     def commit(self, count: int = 1) -> None:
-        """That many more entries of the log, noops after its end."""
+        """Commits `count` more entries, padding the log with no-ops."""
         first = self.replica.applied + 1
         noops = [Entry(2, index, EntryKind.NOOP, b"") for index in range(1, first + count)]
         entries = [*self.raft.log, *noops[len(self.raft.log) :]][first - 1 : first - 1 + count]
         self.replica.commit(entries, self.now)
 
     def value(self, key: str) -> Any:
-        """As a stale read tells it."""
-        self.answers()
-        self.ask(op="read", key=key, mode="stale")
-        [answer] = self.answers()
-        return answer["value"]
+        """Returns a key's value from a stale read."""
+        self.responses()
+        self.send(op="read", key=key, mode="stale")
+        [response] = self.responses()
+        return response["value"]
 
-    def answers(self) -> list[dict[str, Any]]:
+    def responses(self) -> list[dict[str, Any]]:
         effects = self.replica.take_effects()
         return [{k: v for k, v in e.response.items() if k != "detail"} for e in effects if isinstance(e, Reply)]
 
@@ -88,12 +85,12 @@ class Bench:
         return [effect for effect in self.replica.take_effects() if isinstance(effect, Send)]
 
 
-def leading(bug: str | None = None) -> Bench:
-    return Bench(Role.LEADER, "n1", bug)
+def leading(bug: str | None = None) -> ReplicaHost:
+    return ReplicaHost(Role.LEADER, "n1", bug)
 
 
-def following(leader: str | None = "n2", bug: str | None = None) -> Bench:
-    return Bench(Role.FOLLOWER, leader, bug)
+def following(leader: str | None = "n2", bug: str | None = None) -> ReplicaHost:
+    return ReplicaHost(Role.FOLLOWER, leader, bug)
 
 
 def refused(error: str, *, definite: bool = True, leader: str | None = "n1") -> dict[str, Any]:
@@ -135,15 +132,15 @@ VALUE_NOW = {"id": 7, "ok": True, "value": None, "index": 0}
         {"op": "read", "key": "k", "timeout_s": "1"},
     ],
 )
-@pytest.mark.parametrize("bench", [leading(), following()], ids=["leader", "follower"])
-def test_bad_requests(bench: Bench, request_: dict[str, Any]) -> None:
-    bench.ask(**request_)
-    assert bench.answers() == [refused("bad-request", leader=None)]
-    assert bench.raft.log == []
+@pytest.mark.parametrize("host", [leading(), following()], ids=["leader", "follower"])
+def test_bad_requests(host: ReplicaHost, request_: dict[str, Any]) -> None:
+    host.send(**request_)
+    assert host.responses() == [refused("bad-request", leader=None)]
+    assert host.raft.log == []
 
 
 @pytest.mark.parametrize(
-    ("bench", "request_", "answer"),
+    ("host", "request_", "response"),
     [
         pytest.param(following(None), WRITE, refused("no-leader", leader=None), id="write-without-leader"),
         pytest.param(following(None), READ, refused("no-leader", leader=None), id="read-without-leader"),
@@ -155,101 +152,101 @@ def test_bad_requests(bench: Bench, request_: dict[str, Any]) -> None:
         pytest.param(following(None), {**READ, "mode": "sequential"}, VALUE_NOW, id="sequential-read-anywhere"),
     ],
 )
-def test_what_is_answered_at_once(bench: Bench, request_: dict[str, Any], answer: dict[str, Any]) -> None:
-    bench.ask(**request_)
-    assert bench.answers() == [answer]
+def test_immediate_responses(host: ReplicaHost, request_: dict[str, Any], response: dict[str, Any]) -> None:
+    host.send(**request_)
+    assert host.responses() == [response]
 
 
-def test_a_write_is_answered_when_it_is_applied() -> None:
-    bench = leading()
-    bench.ask(**WRITE)
-    assert bench.answers() == []
-    bench.commit()
-    assert bench.answers() == [{"id": 7, "ok": True, "index": 1}]
+def test_write_responds_when_applied() -> None:
+    host = leading()
+    host.send(**WRITE)
+    assert host.responses() == []
+    host.commit()
+    assert host.responses() == [{"id": 7, "ok": True, "index": 1}]
 
 
 def test_a_proposal_outlives_leadership_until_its_index_is_applied() -> None:
-    bench = leading()
-    bench.ask(**WRITE)
-    bench.raft.role, bench.raft.leader = Role.FOLLOWER, "n3"
-    bench.now += 1000
-    bench.replica.tick(bench.now)
-    assert bench.answers() == []
-    bench.replica.commit([Entry(3, 1, EntryKind.NOOP, b"")], bench.now)
-    assert bench.answers() == [refused("overwritten", leader="n3")]
+    host = leading()
+    host.send(**WRITE)
+    host.raft.role, host.raft.leader = Role.FOLLOWER, "n3"
+    host.now += 1000
+    host.replica.tick(host.now)
+    assert host.responses() == []
+    host.replica.commit([Entry(3, 1, EntryKind.NOOP, b"")], host.now)
+    assert host.responses() == [refused("overwritten", leader="n3")]
 
 
-def test_two_proposals_at_one_index_each_get_their_own_end() -> None:
-    bench = leading()
-    bench.ask(**WRITE)
-    bench.raft.term, bench.raft.last_index, bench.raft.log = 4, 0, []
-    bench.replica.request(1, {"id": 8, **WRITE, "value": 6}, bench.clocks)
-    bench.commit()
-    assert bench.answers() == [refused("overwritten"), {"id": 8, "ok": True, "index": 1}]
+def test_two_proposals_at_one_index_get_separate_outcomes() -> None:
+    host = leading()
+    host.send(**WRITE)
+    host.raft.term, host.raft.last_index, host.raft.log = 4, 0, []
+    host.replica.request(1, {"id": 8, **WRITE, "value": 6}, host.clocks)
+    host.commit()
+    assert host.responses() == [refused("overwritten"), {"id": 8, "ok": True, "index": 1}]
 
 
-def test_too_many_proposals_are_refused_before_they_begin() -> None:
-    bench = leading()
+def test_too_many_proposals_are_rejected() -> None:
+    host = leading()
     for _ in range(4):
-        bench.ask(op="write", key="k", value=1)
-    assert bench.answers() == [refused("unavailable")]
-    assert len(bench.raft.log) == 3
+        host.send(op="write", key="k", value=1)
+    assert host.responses() == [refused("unavailable")]
+    assert len(host.raft.log) == 3
 
 
 @pytest.mark.parametrize(
-    ("ops", "answer"),
+    ("ops", "response"),
     [
-        pytest.param([WRITE], {"id": 7, "ok": True, "index": 1}, id="the-session-tells-that-it-happened"),
+        pytest.param([WRITE], {"id": 7, "ok": True, "index": 1}, id="session-has-the-result"),
         pytest.param(
             [WRITE, {**WRITE, "seq": 2}], refused("unavailable", definite=False), id="the-session-has-moved-on"
         ),
         pytest.param([{**WRITE, "session": "t"}], refused("unavailable", definite=False), id="not-known"),
     ],
 )
-def test_a_snapshot_over_a_pending_proposal(ops: list[dict[str, Any]], answer: dict[str, Any]) -> None:
-    other, bench = leading(), leading()
+def test_snapshot_resolves_a_pending_proposal(ops: list[dict[str, Any]], response: dict[str, Any]) -> None:
+    other, host = leading(), leading()
     for op in ops:
-        other.ask(**op)
+        other.send(**op)
         other.commit()
-    bench.ask(**WRITE)
+    host.send(**WRITE)
     data = other.replica.snapshot_data()
-    bench.replica.restore(Snapshot(other.replica.applied, 2, Configuration(frozenset({"n1"})), data), bench.now)
-    assert bench.answers() == [answer]
-    assert bench.replica.applied_hash == other.replica.applied_hash
+    host.replica.restore(Snapshot(other.replica.applied, 2, Configuration(frozenset({"n1"})), data), host.now)
+    assert host.responses() == [response]
+    assert host.replica.applied_hash == other.replica.applied_hash
 
 
-def test_forwarding_to_the_leader_and_back() -> None:
+def test_write_is_forwarded_and_its_response_relayed() -> None:
     follower, leader = following(), leading()
-    follower.ask(**WRITE)
+    follower.send(**WRITE)
     follower.replica.request(2, {"id": 1, **WRITE, "session": "t"}, follower.clocks)
     [sent] = follower.sent()
     assert sent.peer == "n2"
-    leader.hear("n4", sent.message)
+    leader.receive("n4", sent.message)
     leader.commit(2)
-    [answered] = leader.sent()
-    assert answered.peer == "n4"
-    follower.hear("n2", answered.message)
-    follower.hear("n2", answered.message)  # a duplicate does nothing
-    assert follower.answers() == [{"id": 7, "ok": True, "index": 1}, {"id": 1, "ok": True, "index": 2}]
+    [responded] = leader.sent()
+    assert responded.peer == "n4"
+    follower.receive("n2", responded.message)
+    follower.receive("n2", responded.message)  # a duplicate does nothing
+    assert follower.responses() == [{"id": 7, "ok": True, "index": 1}, {"id": 1, "ok": True, "index": 2}]
 
 
 @pytest.mark.parametrize("request_", [WRITE, {**READ, "mode": "lease"}], ids=["write", "lease-read"])
-def test_forwarded_to_a_node_that_does_not_lead(request_: dict[str, Any]) -> None:
+def test_write_forwarded_to_a_non_leader(request_: dict[str, Any]) -> None:
     follower, deposed = following(), following("n5")
-    follower.ask(**request_)
-    deposed.hear("n1", follower.sent()[0].message)
-    follower.hear("n2", deposed.sent()[0].message)
-    assert follower.answers() == [refused("not-leader", leader="n5")]
+    follower.send(**request_)
+    deposed.receive("n1", follower.sent()[0].message)
+    follower.receive("n2", deposed.sent()[0].message)
+    assert follower.responses() == [refused("not-leader", leader="n5")]
 
 
-def test_numbers_of_another_life_are_nobodys() -> None:
-    before, after = following(), Bench(Role.FOLLOWER, "n2")
+def test_response_from_before_a_restart_is_ignored() -> None:
+    before, after = following(), ReplicaHost(Role.FOLLOWER, "n2")
     after.replica = Replica("n1", cast(Raft, after.raft), CONFIG, incarnation=2)
-    before.ask(**WRITE)
-    after.ask(**WRITE)
+    before.send(**WRITE)
+    after.send(**WRITE)
     [sent] = before.sent()
-    after.hear("n2", ForwardAnswers(((sent.message.writes[0][0], {"ok": True, "index": 9}),)))
-    assert after.answers() == []
+    after.receive("n2", ForwardAnswers(((sent.message.writes[0][0], {"ok": True, "index": 9}),)))
+    assert after.responses() == []
 
 
 @pytest.mark.parametrize(
@@ -259,72 +256,72 @@ def test_numbers_of_another_life_are_nobodys() -> None:
         pytest.param({**READ, "mode": "lease", "timeout_s": 2}, 2.0, True, id="lease-read"),
     ],
 )
-def test_a_forwarded_request_without_answer(request_: dict[str, Any], after_s: float, definite: bool) -> None:
-    bench = following()
-    bench.ask(**request_)
-    assert bench.replica.deadline() == bench.now + after_s
-    bench.replica.tick(bench.now + after_s - 0.01)
-    assert bench.answers() == []
-    bench.replica.tick(bench.now + after_s)
-    assert bench.answers() == [refused("unavailable", definite=definite, leader="n2")]
+def test_forwarded_request_times_out(request_: dict[str, Any], after_s: float, definite: bool) -> None:
+    host = following()
+    host.send(**request_)
+    assert host.replica.deadline() == host.now + after_s
+    host.replica.tick(host.now + after_s - 0.01)
+    assert host.responses() == []
+    host.replica.tick(host.now + after_s)
+    assert host.responses() == [refused("unavailable", definite=definite, leader="n2")]
 
 
 @pytest.mark.parametrize(("request_", "definite"), [(WRITE, False), ({**READ, "mode": "lease"}, True)])
-def test_clients_are_told_when_the_leader_they_wait_for_is_gone(request_: dict[str, Any], definite: bool) -> None:
-    bench = following()
-    bench.ask(**request_)
-    bench.replica.leadership_changed()
-    assert bench.answers() == []  # the same node leads
-    bench.raft.leader = "n3"
-    bench.replica.leadership_changed()
-    assert bench.answers() == [refused("leader-changed", definite=definite, leader="n3")]
+def test_forwarded_requests_fail_when_the_leader_changes(request_: dict[str, Any], definite: bool) -> None:
+    host = following()
+    host.send(**request_)
+    host.replica.leadership_changed()
+    assert host.responses() == []  # the same node leads
+    host.raft.leader = "n3"
+    host.replica.leadership_changed()
+    assert host.responses() == [refused("leader-changed", definite=definite, leader="n3")]
 
 
-def test_a_lease_read_forwarded() -> None:
+def test_lease_read_is_forwarded() -> None:
     follower, leader = following(), leading()
     leader.raft.lease_index = 1
-    follower.ask(**READ, mode="lease")
-    leader.hear("n1", follower.sent()[0].message)
+    follower.send(**READ, mode="lease")
+    leader.receive("n1", follower.sent()[0].message)
     assert leader.sent() == []  # index 1 is not applied yet
     leader.commit()
-    follower.hear("n2", leader.sent()[0].message)
-    assert follower.answers() == [{"id": 7, "ok": True, "value": None, "index": 1}]
+    follower.receive("n2", leader.sent()[0].message)
+    assert follower.responses() == [{"id": 7, "ok": True, "value": None, "index": 1}]
 
 
-@pytest.mark.parametrize("bench", [leading(), following()], ids=["leader", "follower"])
-def test_a_linearizable_read_waits_for_its_index(bench: Bench) -> None:
-    bench.ask(**READ)
-    [context] = bench.raft.read_contexts
-    bench.replica.reads([ReadState(context, 2)])
-    bench.commit()
-    assert bench.answers() == []
-    bench.commit()
-    assert bench.answers() == [{"id": 7, "ok": True, "value": None, "index": 2}]
+@pytest.mark.parametrize("host", [leading(), following()], ids=["leader", "follower"])
+def test_a_linearizable_read_waits_for_its_index(host: ReplicaHost) -> None:
+    host.send(**READ)
+    [context] = host.raft.read_contexts
+    host.replica.reads([ReadState(context, 2)])
+    host.commit()
+    assert host.responses() == []
+    host.commit()
+    assert host.responses() == [{"id": 7, "ok": True, "value": None, "index": 2}]
 
 
-def test_a_linearizable_read_that_is_not_confirmed() -> None:
-    bench = leading()
-    bench.ask(**READ)
-    bench.replica.reads([ReadState(bench.raft.read_contexts[0], None)])
-    assert bench.answers() == [refused("read-not-confirmed")]
+def test_unconfirmed_linearizable_read_fails() -> None:
+    host = leading()
+    host.send(**READ)
+    host.replica.reads([ReadState(host.raft.read_contexts[0], None)])
+    assert host.responses() == [refused("read-not-confirmed")]
 
 
 SEQUENTIAL = {**READ, "mode": "sequential", "min_index": 2}
 
 
 def test_a_sequential_read_waits_for_the_clients_index() -> None:
-    bench = following()
-    bench.ask(**SEQUENTIAL)
-    bench.commit()
-    assert bench.answers() == []
-    bench.commit()
-    assert bench.answers() == [{"id": 7, "ok": True, "value": None, "index": 2}]
+    host = following()
+    host.send(**SEQUENTIAL)
+    host.commit()
+    assert host.responses() == []
+    host.commit()
+    assert host.responses() == [{"id": 7, "ok": True, "value": None, "index": 2}]
 
 
 def test_the_bug_ignore_client_index() -> None:
-    bench = following(bug="ignore-client-index")
-    bench.ask(**SEQUENTIAL)
-    assert bench.answers() == [VALUE_NOW]
+    host = following(bug="ignore-client-index")
+    host.send(**SEQUENTIAL)
+    assert host.responses() == [VALUE_NOW]
 
 
 @pytest.mark.parametrize(
@@ -332,30 +329,30 @@ def test_the_bug_ignore_client_index() -> None:
     [(READ, 5.0), (SEQUENTIAL, 5.0), ({**SEQUENTIAL, "timeout_s": 0.5}, 0.5)],
     ids=["linearizable", "sequential", "own-time-out"],
 )
-def test_a_read_that_waits_too_long(request_: dict[str, Any], after_s: float) -> None:
-    bench = following()
-    bench.ask(**request_)
-    bench.replica.tick(bench.now + after_s - 0.01)
-    assert bench.answers() == []
-    bench.replica.tick(bench.now + after_s)
-    assert bench.answers() == [refused("unavailable", leader="n2")]
-    bench.commit(2)
-    assert bench.answers() == []
+def test_read_times_out(request_: dict[str, Any], after_s: float) -> None:
+    host = following()
+    host.send(**request_)
+    host.replica.tick(host.now + after_s - 0.01)
+    assert host.responses() == []
+    host.replica.tick(host.now + after_s)
+    assert host.responses() == [refused("unavailable", leader="n2")]
+    host.commit(2)
+    assert host.responses() == []
 
 
-def test_nobody_waits_for_the_reads_of_a_client_that_has_gone() -> None:
-    bench = following()
+def test_reads_of_a_disconnected_client_are_dropped() -> None:
+    host = following()
     for request in (READ, SEQUENTIAL, {**READ, "mode": "lease"}, WRITE):
-        bench.ask(**request)
-    bench.replica.closed(1)
-    assert bench.replica.deadline() == float("inf")
+        host.send(**request)
+    host.replica.closed(1)
+    assert host.replica.deadline() == float("inf")
 
 
 def test_status() -> None:
-    bench = leading()
-    bench.commit(3)
-    bench.ask(op="status")
-    [status] = bench.answers()
+    host = leading()
+    host.commit(3)
+    host.send(op="status")
+    [status] = host.responses()
     assert status == {
         "id": 7,
         "ok": True,
@@ -377,101 +374,101 @@ def test_status() -> None:
     }
 
 
-def test_too_many_bytes_of_proposals_are_refused() -> None:
-    bench = leading()
+def test_too_many_pending_bytes_are_rejected() -> None:
+    host = leading()
     for seq in (1, 2):
-        bench.ask(op="write", key="k", value="x" * 600, session="s", seq=seq)
-    assert bench.answers() == []
-    bench.ask(op="write", key="k", value=1)
-    assert bench.answers() == [refused("unavailable")]
-    bench.commit(2)
-    bench.answers()
-    bench.ask(op="write", key="k", value=1)
-    assert bench.answers() == []
+        host.send(op="write", key="k", value="x" * 600, session="s", seq=seq)
+    assert host.responses() == []
+    host.send(op="write", key="k", value=1)
+    assert host.responses() == [refused("unavailable")]
+    host.commit(2)
+    host.responses()
+    host.send(op="write", key="k", value=1)
+    assert host.responses() == []
 
 
-# What ends by itself
+# Expiry
 
 TIMED = {"op": "write", "key": "k", "value": 5, "ttl_ms": 2000}
 
 
-def proposed_since(bench: Bench, index: int) -> list[tuple[int, str, Any]]:
-    """(operation, key, value) of what the leader proposed after `index`."""
-    commands = [decode(entry.data) for entry in bench.raft.log[index:]]
+def proposed_since(host: ReplicaHost, index: int) -> list[tuple[int, str, Any]]:
+    """Returns the (operation, key, value) of each command proposed after `index`."""
+    commands = [decode(entry.data) for entry in host.raft.log[index:]]
     return [(command.operation, command.key, command.value) for command in commands]
 
 
-def test_the_leader_proposes_the_end_of_a_time_to_live() -> None:
-    bench = leading()
-    bench.ask(**TIMED)
-    bench.commit()
-    assert bench.replica.deadline() == bench.now + 2.0
-    bench.replica.tick(bench.now + 1.99)
-    assert proposed_since(bench, 1) == []
-    bench.replica.tick(bench.now + 2.0)
-    assert proposed_since(bench, 1) == [(Operation.EXPIRE, "k", 1)]
-    assert bench.value("k") == 5  # not before the entry is applied
-    bench.commit()
-    assert bench.value("k") is None
+def test_leader_proposes_expiry() -> None:
+    host = leading()
+    host.send(**TIMED)
+    host.commit()
+    assert host.replica.deadline() == host.now + 2.0
+    host.replica.tick(host.now + 1.99)
+    assert proposed_since(host, 1) == []
+    host.replica.tick(host.now + 2.0)
+    assert proposed_since(host, 1) == [(Operation.EXPIRE, "k", 1)]
+    assert host.value("k") == 5  # not before the entry is applied
+    host.commit()
+    assert host.value("k") is None
 
 
-def test_a_proposal_of_an_end_that_was_lost_is_made_again() -> None:
-    bench = leading()
-    bench.ask(**TIMED)
-    bench.commit()
+def test_lost_expiry_proposal_is_repeated() -> None:
+    host = leading()
+    host.send(**TIMED)
+    host.commit()
     for later in (2.0, 2.5, 3.0, 4.5):
-        bench.replica.tick(bench.now + later)
-    assert len(proposed_since(bench, 1)) == 3
-    bench.commit(3)
-    bench.replica.tick(bench.now + 10.0)
-    assert len(proposed_since(bench, 1)) == 3
-    assert bench.replica.deadline() == float("inf")
+        host.replica.tick(host.now + later)
+    assert len(proposed_since(host, 1)) == 3
+    host.commit(3)
+    host.replica.tick(host.now + 10.0)
+    assert len(proposed_since(host, 1)) == 3
+    assert host.replica.deadline() == float("inf")
 
 
-def test_what_was_renewed_ends_later() -> None:
-    bench = leading()
-    bench.ask(**TIMED)
-    bench.commit()
-    bench.now += 1.5
-    bench.ask(**TIMED)
-    bench.commit()
-    bench.replica.tick(bench.now + 1.9)
-    assert proposed_since(bench, 2) == []
-    bench.replica.tick(bench.now + 2.0)
-    assert proposed_since(bench, 2) == [(Operation.EXPIRE, "k", 2)]
+def test_renewal_postpones_expiry() -> None:
+    host = leading()
+    host.send(**TIMED)
+    host.commit()
+    host.now += 1.5
+    host.send(**TIMED)
+    host.commit()
+    host.replica.tick(host.now + 1.9)
+    assert proposed_since(host, 2) == []
+    host.replica.tick(host.now + 2.0)
+    assert proposed_since(host, 2) == [(Operation.EXPIRE, "k", 2)]
 
 
-def test_a_follower_counts_and_proposes_when_it_leads() -> None:
-    leader, bench = leading(), following()
-    leader.ask(**TIMED)
-    bench.raft.log, bench.raft.last_index = leader.raft.log, 1
-    bench.commit()
-    assert bench.replica.deadline() == float("inf")
-    bench.now += 5.0
-    bench.replica.tick(bench.now)
-    assert proposed_since(bench, 1) == []
-    bench.raft.role, bench.raft.leader = Role.LEADER, "n1"
-    assert bench.replica.deadline() < bench.now
-    bench.replica.tick(bench.now)
-    assert proposed_since(bench, 1) == [(Operation.EXPIRE, "k", 1)]
+def test_follower_runs_timers_and_proposes_once_it_leads() -> None:
+    leader, host = leading(), following()
+    leader.send(**TIMED)
+    host.raft.log, host.raft.last_index = leader.raft.log, 1
+    host.commit()
+    assert host.replica.deadline() == float("inf")
+    host.now += 5.0
+    host.replica.tick(host.now)
+    assert proposed_since(host, 1) == []
+    host.raft.role, host.raft.leader = Role.LEADER, "n1"
+    assert host.replica.deadline() < host.now
+    host.replica.tick(host.now)
+    assert proposed_since(host, 1) == [(Operation.EXPIRE, "k", 1)]
 
 
-def test_after_a_snapshot_the_time_begins_anew() -> None:
-    other, bench = leading(), leading()
-    other.ask(op="acquire", key="lock", ttl_ms=300)
+def test_snapshot_restarts_timers() -> None:
+    other, host = leading(), leading()
+    other.send(op="acquire", key="lock", ttl_ms=300)
     other.commit()
     data = other.replica.snapshot_data()
-    bench.replica.restore(Snapshot(1, 2, Configuration(frozenset({"n1"})), data), bench.now)
-    assert bench.replica.deadline() == bench.now + 0.3
+    host.replica.restore(Snapshot(1, 2, Configuration(frozenset({"n1"})), data), host.now)
+    assert host.replica.deadline() == host.now + 0.3
 
 
-def test_a_read_of_another_type_is_refused() -> None:
-    bench = leading()
-    bench.ask(**WRITE)
-    bench.commit()
-    bench.answers()
-    bench.ask(op="read", key="k", contains=1, mode="stale")
-    assert bench.answers() == [refused("wrong-type")]
+def test_read_of_the_wrong_type_is_rejected() -> None:
+    host = leading()
+    host.send(**WRITE)
+    host.commit()
+    host.responses()
+    host.send(op="read", key="k", contains=1, mode="stale")
+    assert host.responses() == [refused("wrong-type")]
 
 
 @pytest.mark.parametrize(
@@ -485,36 +482,36 @@ def test_a_read_of_another_type_is_refused() -> None:
 )
 @pytest.mark.parametrize("mode", ["linearizable", "lease", "sequential", "stale"])
 def test_reads_of_objects_in_every_mode(query: dict[str, Any], value: Any, mode: str) -> None:
-    bench = leading()
-    bench.ask(op="set-add", key="s", element="a")
-    bench.commit()
-    bench.answers()
-    bench.raft.lease_index = 1
-    bench.ask(op="read", mode=mode, **query)
-    bench.replica.reads([ReadState(context, 1) for context in bench.raft.read_contexts])
-    assert bench.answers() == [{"id": 7, "ok": True, "value": value, "index": 1}]
+    host = leading()
+    host.send(op="set-add", key="s", element="a")
+    host.commit()
+    host.responses()
+    host.raft.lease_index = 1
+    host.send(op="read", mode=mode, **query)
+    host.replica.reads([ReadState(context, 1) for context in host.raft.read_contexts])
+    assert host.responses() == [{"id": 7, "ok": True, "value": value, "index": 1}]
 
 
-def test_a_lease_read_of_an_object_forwarded() -> None:
+def test_lease_read_of_an_object_is_forwarded() -> None:
     follower, leader = following(), leading()
-    leader.ask(op="set-add", key="s", element="a")
+    leader.send(op="set-add", key="s", element="a")
     leader.commit()
     leader.raft.lease_index = 1
-    leader.answers()
-    follower.ask(op="read", key="s", contains="a", mode="lease")
+    leader.responses()
+    follower.send(op="read", key="s", contains="a", mode="lease")
     [sent] = follower.sent()
-    leader.hear("n1", wire.decode(wire.encode(sent.message)))
-    follower.hear("n2", leader.sent()[0].message)
-    assert follower.answers() == [{"id": 7, "ok": True, "value": True, "index": 1}]
+    leader.receive("n1", wire.decode(wire.encode(sent.message)))
+    follower.receive("n2", leader.sent()[0].message)
+    assert follower.responses() == [{"id": 7, "ok": True, "value": True, "index": 1}]
 
 
 def test_overwritten_proposals_beyond_the_log_do_not_block_a_reelected_leader() -> None:
-    bench = leading()
-    bench.raft.term, bench.raft.last_index = 1, 10
+    host = leading()
+    host.raft.term, host.raft.last_index = 1, 10
     for _ in range(CONFIG.max_pending):
-        bench.ask(**WRITE)
-    bench.raft.term, bench.raft.last_index, bench.raft.log = 2, 1, []
-    bench.commit()
-    bench.ask(**WRITE)
-    assert bench.answers() == [refused("overwritten")] * CONFIG.max_pending
-    assert [entry.index for entry in bench.raft.log] == [2]
+        host.send(**WRITE)
+    host.raft.term, host.raft.last_index, host.raft.log = 2, 1, []
+    host.commit()
+    host.send(**WRITE)
+    assert host.responses() == [refused("overwritten")] * CONFIG.max_pending
+    assert [entry.index for entry in host.raft.log] == [2]

@@ -1,7 +1,7 @@
-"""Node processes on loopback, for tests.
+"""Node processes on loopback.
 
-Every cluster has addresses of its own within 127.0.0.0/8, made from this process's id, so tests that run in parallel
-cannot take each other's ports, and a restarted node gets its own back.
+Each test process derives its own addresses within 127.0.0.0/8 from its pid, so parallel tests cannot take each other's
+ports and a restarted node gets its port back.
 """
 
 from __future__ import annotations
@@ -28,19 +28,19 @@ _ports = itertools.count(8000, 2)
 T = TypeVar("T")
 
 
-def until(look: Callable[[], T | None], what: str) -> T:
-    """What `look` gives as soon as it is neither None nor False."""
+def until(probe: Callable[[], T | None], description: str) -> T:
+    """Polls `probe` until it returns neither None nor False, and returns that value."""
     deadline = time.monotonic() + DEADLINE_S
     while time.monotonic() < deadline:
-        found = look()
+        found = probe()
         if found is not None and found is not False:
             return found
         time.sleep(PAUSE_S)
-    raise AssertionError(f"not within {DEADLINE_S:.0f} s: {what}")
+    raise AssertionError(f"not within {DEADLINE_S:.0f} s: {description}")
 
 
 def loopback(number: int) -> str:
-    """The address of node 1, 2 or 3 in this process's clusters."""
+    """Returns this process's address for node 1, 2 or 3."""
     bits = (os.getpid() % (1 << 22)) << 2 | number
     return f"127.{bits >> 16 & 255}.{bits >> 8 & 255}.{bits & 255}"
 
@@ -66,7 +66,7 @@ class NodeProcess:
         return self.wait()
 
     def wait(self) -> int:
-        """The exit code, negative for a signal."""
+        """Returns the exit code, which is negative for a signal."""
         assert self._process is not None
         code = self._process.wait(DEADLINE_S)
         self._process = None
@@ -76,13 +76,13 @@ class NodeProcess:
     def running(self) -> bool:
         return self._process is not None
 
-    def ask(self, op: str, **fields: Any) -> dict[str, Any]:
+    def send(self, op: str, **fields: Any) -> dict[str, Any]:
         """Raises Unreachable, NoResponse."""
         return send_request(self.host, self.port, {"op": op, **fields}, DEADLINE_S)
 
     def status(self) -> dict[str, Any] | None:
         try:
-            return self.ask("status")
+            return self.send("status")
         except (Unreachable, NoResponse):
             return None
 
@@ -98,7 +98,7 @@ class Nodes:
         self.all = list(nodes)
 
     def leader(self) -> NodeProcess:
-        """Waits until all that run follow one of them."""
+        """Waits until all running nodes agree on a leader, and returns it."""
         return until(self._agreed, "one leader")
 
     def followers(self) -> list[NodeProcess]:
@@ -114,21 +114,21 @@ class Nodes:
 
 @contextmanager
 def nodes(folder: Path, count: int = 3, **options: Any) -> Iterator[Nodes]:
-    """Started; killed in the end."""
+    """Starts the nodes and kills them on exit."""
     port = next(_ports)
     hosts = {f"n{number}": loopback(number) for number in range(1, count + 1)}
     members = {name: f"{host}:{port + 1}" for name, host in hosts.items()}
-    made = Nodes([NodeProcess(folder, name, host, port, members, **options) for name, host in hosts.items()])
+    cluster = Nodes([NodeProcess(folder, name, host, port, members, **options) for name, host in hosts.items()])
     try:
-        for node in made.all:
+        for node in cluster.all:
             node.start()
-        yield made
+        yield cluster
     finally:
-        for node in made.all:
+        for node in cluster.all:
             if node.running:
                 node.stop(signal.SIGKILL)
 
 
 def one_node(folder: Path, **options: Any) -> AbstractContextManager[Nodes]:
-    """It votes for itself, so it need not wait long for others."""
+    """Starts a single node with a short election timeout."""
     return nodes(folder, count=1, election_timeout_s=0.05, heartbeat_interval_s=0.02, **options)

@@ -1,4 +1,4 @@
-"""The data folder: what is there after the process is gone."""
+"""What the data directory contains after the process has ended."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def on_disk(folder: Path) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in folder.iterdir()}
 
 
-def test_what_is_not_synced_is_in_this_process_alone(disk: Disk, tmp_path: Path) -> None:
+def test_unsynced_writes_stay_in_the_process(disk: Disk, tmp_path: Path) -> None:
     disk.files.write("log", b"one ")
     disk.files.sync("log", 1)
     disk.files.write("log", b"two ")
@@ -46,14 +46,14 @@ def test_what_is_not_synced_is_in_this_process_alone(disk: Disk, tmp_path: Path)
     assert on_disk(tmp_path) == {"log": b"one two three"}
 
 
-def test_an_orderly_end_keeps_everything(tmp_path: Path) -> None:
+def test_close_syncs_everything(tmp_path: Path) -> None:
     disk = Disk(tmp_path)
     disk.files.write("log", b"one")
     disk.files.close()
     assert on_disk(tmp_path) == {"log": b"one"}
 
 
-def test_a_file_goes_on_where_an_earlier_process_ended(disk: Disk, tmp_path: Path) -> None:
+def test_appends_continue_an_existing_file(disk: Disk, tmp_path: Path) -> None:
     (tmp_path / "log").write_bytes(b"before ")
     disk.files.write("log", b"after")
     disk.files.sync("log", 1)
@@ -61,14 +61,14 @@ def test_a_file_goes_on_where_an_earlier_process_ended(disk: Disk, tmp_path: Pat
     assert disk.files.read() == {"log": b"before after"}
 
 
-def test_replace_leaves_the_new_contents_alone(disk: Disk, tmp_path: Path) -> None:
+def test_replace_leaves_only_the_new_content(disk: Disk, tmp_path: Path) -> None:
     (tmp_path / "snapshot").write_bytes(b"the old and longer contents")
     disk.files.replace("snapshot", b"new", 5)
     assert disk.synced() == 5
     assert on_disk(tmp_path) == {"snapshot": b"new"}
 
 
-def test_an_unfinished_replacement_is_nothing(disk: Disk, tmp_path: Path) -> None:
+def test_unfinished_replacement_is_discarded(disk: Disk, tmp_path: Path) -> None:
     (tmp_path / "snapshot").write_bytes(b"old")
     (tmp_path / "snapshot.tmp").write_bytes(b"ne")
     assert disk.files.read() == on_disk(tmp_path) == {"snapshot": b"old"}
@@ -86,7 +86,7 @@ def test_truncate_and_remove(disk: Disk, tmp_path: Path) -> None:
     assert on_disk(tmp_path) == {"log-1": b"0123"}
 
 
-def test_after_a_failure_nothing_more_is_done(disk: Disk, tmp_path: Path) -> None:
+def test_worker_stops_after_a_failure(disk: Disk, tmp_path: Path) -> None:
     (tmp_path / "log").symlink_to("/dev/full")
     disk.files.write("log", b"x")
     disk.files.sync("log", 1)

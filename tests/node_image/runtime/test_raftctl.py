@@ -1,4 +1,4 @@
-"""raftctl against one real node, and against none."""
+"""raftctl against a real node, and against unreachable or broken servers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 from raftstorm.node_image import raftctl
 from tests.node_image.runtime.cluster import loopback, one_node
 
-CONVERSATION: list[tuple[str, int, dict[str, object]]] = [
+EXCHANGES: list[tuple[str, int, dict[str, object]]] = [
     ("write a 5", 0, {"ok": True}),
     ("read a", 0, {"ok": True, "value": 5}),
     ("read a --mode stale", 0, {"ok": True, "value": 5}),
@@ -60,20 +60,20 @@ CONVERSATION: list[tuple[str, int, dict[str, object]]] = [
 ]
 
 
-def run(where: str, command: str) -> int:
-    return raftctl.main(["--connect", where, "--timeout", "5", *shlex.split(command)])
+def run(address: str, command: str) -> int:
+    return raftctl.main(["--connect", address, "--timeout", "5", *shlex.split(command)])
 
 
-def test_a_conversation(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_commands(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     with one_node(tmp_path) as alone:
         node = alone.leader()
-        for command, code, expected in CONVERSATION:
+        for command, code, expected in EXCHANGES:
             assert run(f"{node.host}:{node.port}", command) == code
-            answer = json.loads(capsys.readouterr().out)
-            assert {name: answer.get(name) for name in expected} == expected
+            response = json.loads(capsys.readouterr().out)
+            assert {name: response.get(name) for name in expected} == expected
 
 
-def test_nobody_there(capsys: pytest.CaptureFixture[str]) -> None:
+def test_connection_refused(capsys: pytest.CaptureFixture[str]) -> None:
     with socket.create_server((loopback(3), 0)) as listener:
         port = listener.getsockname()[1]
     assert run(f"{loopback(3)}:{port}", "read a") == raftctl.EXIT_UNREACHABLE
@@ -81,7 +81,7 @@ def test_nobody_there(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("says", "command", "code", "complaint"),
+    ("greeting", "command", "code", "message"),
     [
         (b"", "write a 1", raftctl.EXIT_UNREACHABLE, "no raftstorm greeting"),
         (b"HTTP/1.1 400\r\n", "write a 1", raftctl.EXIT_UNREACHABLE, "no raftstorm greeting"),
@@ -89,18 +89,18 @@ def test_nobody_there(capsys: pytest.CaptureFixture[str]) -> None:
         (b'{"hello": "raftstorm"}\n', "read a", raftctl.EXIT_REFUSED, "no response"),
     ],
 )
-def test_a_server_that_goes_away(
-    capsys: pytest.CaptureFixture[str], says: bytes, command: str, code: int, complaint: str
+def test_server_closes_the_connection(
+    capsys: pytest.CaptureFixture[str], greeting: bytes, command: str, code: int, message: str
 ) -> None:
     with socket.create_server((loopback(3), 0)) as listener:
-        thread = threading.Thread(target=_say_and_close, args=(listener, says))
+        thread = threading.Thread(target=_send_and_close, args=(listener, greeting))
         thread.start()
         assert run(f"{loopback(3)}:{listener.getsockname()[1]}", command) == code
         thread.join()
-    assert complaint in capsys.readouterr().err
+    assert message in capsys.readouterr().err
 
 
-def _say_and_close(listener: socket.socket, says: bytes) -> None:
+def _send_and_close(listener: socket.socket, greeting: bytes) -> None:
     connection, _ = listener.accept()
     with connection:
-        connection.sendall(says)
+        connection.sendall(greeting)

@@ -1,4 +1,4 @@
-"""Writing to connections that were closed a moment ago, with a transport that behaves as uvloop's does."""
+"""Writing to a just-closed connection, on a transport that behaves like uvloop's."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from raftstorm.node_image.runtime.transports import write
 
 
 class Handle(asyncio.WriteTransport):
-    """`closed`: the handle is gone. `told`: the transport knows."""
+    """A transport whose handle may be `closed` before it reports `closing`."""
 
-    def __init__(self, closed: bool, told: bool) -> None:
+    def __init__(self, closed: bool, closing: bool) -> None:
         super().__init__()
         self._closed = closed
-        self._told = told
+        self._closing = closing
         self.written = b""
 
     def is_closing(self) -> bool:
-        return self._told
+        return self._closing
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
         if self._closed:
@@ -28,9 +28,9 @@ class Handle(asyncio.WriteTransport):
 
 
 @pytest.mark.parametrize(
-    ("closed", "told", "written"), [(False, False, b"x"), (False, True, b""), (True, True, b""), (True, False, b"")]
+    ("closed", "closing", "written"), [(False, False, b"x"), (False, True, b""), (True, True, b""), (True, False, b"")]
 )
-def test_what_is_written_to_a_closed_connection_is_dropped(closed: bool, told: bool, written: bytes) -> None:
-    handle = Handle(closed, told)
+def test_write_to_a_closed_connection_is_dropped(closed: bool, closing: bool, written: bytes) -> None:
+    handle = Handle(closed, closing)
     write(handle, b"x")
     assert handle.written == written

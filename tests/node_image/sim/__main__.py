@@ -1,5 +1,4 @@
-"""Run seeds by hand: `python -m tests.node_image.sim FIRST [COUNT] [--bug NAME] [--changes]`. Prints each run, and
-stops at a finding."""
+"""Runs and summarizes the given seeds, stopping at the first violation."""
 
 from __future__ import annotations
 
@@ -14,7 +13,7 @@ def main() -> None:
     parser.add_argument("first", type=int)
     parser.add_argument("count", type=int, nargs="?", default=1)
     parser.add_argument("--bug", choices=BUGS)
-    parser.add_argument("--changes", action="store_true", help="of the membership, and transfers")
+    parser.add_argument("--changes", action="store_true", help="also change membership and transfer leadership")
     options = parser.parse_args()
     for seed in range(options.first, options.first + options.count):
         print(seed, run(seed, bug=options.bug, changes=options.changes))

@@ -1,4 +1,4 @@
-"""The simulated cluster, with clients that ask by hand and links that can be disturbed all at once."""
+"""The simulated cluster, with direct client requests and cluster-wide link faults."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.node_image.driver.config import NodeConfig
 from tests.node_image.sim.scheduler import Scheduler
 
-Answer = Callable[[dict[str, Any]], None]
+ResponseHandler = Callable[[dict[str, Any]], None]
 
 CLOCK_DRIFT = 0.03
 """Machines' clocks run at rates in [1 - d, 1 + d]; leases allow 0.1 between two of them."""
 
 
 class Cluster(SimulatedCluster):
-    """`size` nodes, started. Everything that happens follows from `seed` and from what is asked of it."""
+    """A started cluster of `size` nodes that is deterministic given `seed`."""
 
     def __init__(self, seed: int, size: int, template: NodeConfig) -> None:
         self.seed = seed
         self.rng = random.Random(seed)
         self.impairment = NO_IMPAIRMENT
         self.cut: set[Link] = set()
-        self._answers: dict[int, Answer] = {}
+        self._handlers: dict[int, ResponseHandler] = {}
         self._connection = 0
         names = [f"n{number}" for number in range(1, size + 1)]
         configs = {name: replace(template, node=name, peers=frozenset(names)) for name in names}
@@ -47,29 +47,28 @@ class Cluster(SimulatedCluster):
         return [Link(*pair) for pair in permutations(self.names, 2)]
 
     def impair(self, impairment: Impairment) -> None:
-        """All links, and clients."""
+        """Impairs all links, including those of clients."""
         self.impairment = impairment
         for link in self.links:
             self.network.impair(link, impairment)
 
-    def cut_ways(self, ways: Iterable[Link]) -> set[Link]:
-        """Those that were not cut before: what `mend_ways` is to be given."""
-        new = set(ways) - self.cut
+    def cut_links(self, links: Iterable[Link]) -> set[Link]:
+        """Cuts links and returns those that were not already cut, for `heal_links`."""
+        new = set(links) - self.cut
         self.cut |= new
         self.network.cut(sorted(new))
         return new
 
-    def mend_ways(self, ways: Iterable[Link]) -> None:
-        mended = set(ways) & self.cut
-        self.cut -= mended
-        self.network.reconnect(sorted(mended))
+    def heal_links(self, links: Iterable[Link]) -> None:
+        healed = set(links) & self.cut
+        self.cut -= healed
+        self.network.reconnect(sorted(healed))
 
-    def ask(self, name: str, request: dict[str, object], answer: Answer) -> int:
-        """Send a client's request to a node on a connection of its own; the answer may never come. Returns the
-        connection."""
+    def send(self, name: str, request: dict[str, object], on_response: ResponseHandler) -> int:
+        """Sends a request on a new connection and returns its number. The response may never arrive."""
         self._connection += 1
         connection = self._connection
-        self._answers[connection] = answer
+        self._handlers[connection] = on_response
         if self.rng.random() >= self.impairment.loss:
             feed: NodeInput = lambda node, clocks: node.client_line(connection, request, clocks)  # noqa: E731
             self.scheduler.after(self._delay(), lambda: self.machines[name].submit(feed))
@@ -77,17 +76,17 @@ class Cluster(SimulatedCluster):
 
     def reply(self, machine: Machine, connection: int, response: dict[str, Any]) -> None:
         if self.rng.random() >= self.impairment.loss:
-            self.scheduler.after(self._delay(), lambda: self._answered(connection, response))
+            self.scheduler.after(self._delay(), lambda: self._deliver_response(connection, response))
 
     def _delay(self) -> float:
         if self.rng.random() < self.impairment.slow:
             return self.rng.random() * self.impairment.slow_s
         return DELAY_S * (0.5 + self.rng.random())
 
-    def _answered(self, connection: int, response: dict[str, Any]) -> None:
-        answer = self._answers.pop(connection, None)
-        if answer is not None:
-            answer(response)
+    def _deliver_response(self, connection: int, response: dict[str, Any]) -> None:
+        on_response = self._handlers.pop(connection, None)
+        if on_response is not None:
+            on_response(response)
 
-    def hang_up(self, connection: int) -> None:
-        self._answers.pop(connection, None)
+    def disconnect(self, connection: int) -> None:
+        self._handlers.pop(connection, None)

@@ -1,4 +1,4 @@
-"""What goes wrong, drawn from the seed: one thing after another, overlapping as it comes."""
+"""Injects random, overlapping faults into a simulated cluster."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ from raftstorm.node_image.driver.node import Node
 from tests.node_image.sim.cluster import Cluster
 from tests.node_image.sim.operator import Operator
 
-FOUL: Final = Impairment(loss=0.1, duplicate=0.1, slow=0.15, slow_s=0.3)
+LOSSY: Final = Impairment(loss=0.1, duplicate=0.1, slow=0.15, slow_s=0.3)
 
 
 class Faults:
-    """From `begin` on, until `stop` mends everything."""
+    """Injects faults from `begin` until `stop`, which heals them all."""
 
     def __init__(self, cluster: Cluster, operator: Operator | None = None) -> None:
-        """With an operator, whatever it does comes in between, most of all when nobody is ready for it."""
+        """With an `operator`, membership changes and transfers are interleaved with the faults."""
         self.cluster = cluster
         self.rng = random.Random(cluster.rng.random())
         self.stopped = False
         self._kinds: list[Callable[[], None]] = [
-            self._crash, self._crash, self._crash_all, self._crash_in_the_middle, self._crash_in_the_middle,
-            self._cut_off, self._cut_one_way, self._split, self._foul_weather, self._slow_disk, self._pause,
+            self._crash, self._crash, self._crash_all, self._crash_mid_step, self._crash_mid_step,
+            self._isolate, self._cut_one_way, self._split, self._impair_links, self._slow_disk, self._pause,
             self._jump_wall_clock,
         ]  # fmt: skip
         if operator is not None:
@@ -43,7 +43,7 @@ class Faults:
 
     def stop(self) -> None:
         self.stopped = True
-        self.cluster.mend_ways(self.cluster.cut)
+        self.cluster.heal_links(self.cluster.cut)
         self.cluster.impair(NO_IMPAIRMENT)
         for machine in self.cluster.machines.values():
             machine.speed = DEFAULT_DISK_SPEED
@@ -54,7 +54,7 @@ class Faults:
                 machine.start()
 
     def _target(self) -> Machine:
-        """The leader more often than others: there it hurts."""
+        """Picks a node, favoring the leader."""
         leader = self.cluster.leader
         if leader is not None and self.rng.random() < 0.4:
             return leader
@@ -64,7 +64,7 @@ class Faults:
         self._end(self._target())
 
     def _crash_all(self) -> None:
-        """Only then is what nobody had synced really gone."""
+        """Crashes every node, which is the only way to lose data that no node has synced."""
         for machine in self.cluster.machines.values():
             self._end(machine, seconds=0.1)
 
@@ -77,7 +77,7 @@ class Faults:
             machine.kill()
         self._restart_later(machine, seconds)
 
-    def _crash_in_the_middle(self) -> None:
+    def _crash_mid_step(self) -> None:
         machine = self._target()
         if machine.node is not None and machine.crash_in is None:
             machine.crash_in = self.rng.randint(0, 20)
@@ -95,10 +95,10 @@ class Faults:
         elif machine.crash_in is not None:
             self._restart_later(machine, 0.5)
 
-    def _for_a_while(self, end: Callable[[], None]) -> None:
+    def _end_later(self, end: Callable[[], None]) -> None:
         self.cluster.scheduler.after(0.2 + self.rng.random() * 1.3, end)
 
-    def _cut_off(self) -> None:
+    def _isolate(self) -> None:
         name = self._target().name
         self._cut([name], [other for other in self.cluster.names if other != name])
 
@@ -106,30 +106,30 @@ class Faults:
         name = self._target().name
         others = [other for other in self.cluster.names if other != name and self.rng.random() < 0.8]
         if self.rng.random() < 0.5:
-            self._cut_ways({Link(other, name) for other in others})
+            self._cut_links({Link(other, name) for other in others})
         else:
-            self._cut_ways({Link(name, other) for other in others})
+            self._cut_links({Link(name, other) for other in others})
 
     def _split(self) -> None:
         names = self.rng.sample(self.cluster.names, len(self.cluster.names))
-        place = self.rng.randint(1, len(names) - 1)
-        self._cut(names[:place], names[place:])
+        split = self.rng.randint(1, len(names) - 1)
+        self._cut(names[:split], names[split:])
 
     def _cut(self, left: list[str], right: list[str]) -> None:
-        self._cut_ways({Link(a, b) for a in left for b in right} | {Link(b, a) for a in left for b in right})
+        self._cut_links({Link(a, b) for a in left for b in right} | {Link(b, a) for a in left for b in right})
 
-    def _cut_ways(self, ways: set[Link]) -> None:
-        cut = self.cluster.cut_ways(ways)
-        self._for_a_while(lambda: self.cluster.mend_ways(cut))
+    def _cut_links(self, links: set[Link]) -> None:
+        cut = self.cluster.cut_links(links)
+        self._end_later(lambda: self.cluster.heal_links(cut))
 
-    def _foul_weather(self) -> None:
-        self.cluster.impair(FOUL)
-        self._for_a_while(lambda: self.cluster.impair(NO_IMPAIRMENT))
+    def _impair_links(self) -> None:
+        self.cluster.impair(LOSSY)
+        self._end_later(lambda: self.cluster.impair(NO_IMPAIRMENT))
 
     def _slow_disk(self) -> None:
         machine = self._target()
         machine.speed = DiskSpeed(sync_s=0.05 + self.rng.random() * 0.3, replace_s=0.1 + self.rng.random())
-        self._for_a_while(lambda: setattr(machine, "speed", DEFAULT_DISK_SPEED))
+        self._end_later(lambda: setattr(machine, "speed", DEFAULT_DISK_SPEED))
 
     def _pause(self) -> None:
         machine = self._target()
@@ -143,5 +143,5 @@ class Faults:
             machine.resume()
 
     def _jump_wall_clock(self) -> None:
-        """Only a node with the bug `wall-clock-lease` can mind."""
+        """Jumps a wall clock, which should affect only nodes with the bug `wall-clock-lease`."""
         self._target().wall_shift_s += self.rng.uniform(-60, 60)

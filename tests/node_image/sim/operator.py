@@ -1,4 +1,4 @@
-"""Somebody who changes the membership and moves the leadership, and believes no answer without looking."""
+"""A client that changes membership and transfers leadership, and verifies the responses."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ class Operator:
         self.cluster = cluster
         self.rng = random.Random(cluster.rng.random())
         self.changes = 0
-        """Changes that were answered as done."""
+        """The number of successful changes."""
         self.transfers = 0
         self.all_vote = False
-        """`let_all_vote` has come to its end."""
+        """True once `let_all_vote` has succeeded."""
 
     def change(self) -> None:
-        """To any members; asks who leads, or thinks that it does."""
+        """Requests a random configuration from the current leader."""
         names = self.rng.sample(self.cluster.names, len(self.cluster.names))
         voters = self.rng.randint(1, len(names))
         learners = self.rng.randint(voters, len(names))
@@ -34,14 +34,16 @@ class Operator:
         to = self.rng.choice(self.cluster.names)
         leader = self.cluster.leader
         if leader is not None:
-            self.cluster.ask(leader.name, {"id": 0, "op": "transfer", "to": to}, lambda answer: self._moved(to, answer))
+            self.cluster.send(
+                leader.name, {"id": 0, "op": "transfer", "to": to}, lambda response: self._transferred(to, response)
+            )
 
     def let_all_vote(self) -> None:
-        """Asks until it is so: a change that was left half done by whoever led before must not stand in the way."""
+        """Retries until every node is a voter, which an earlier leader's unfinished change must not prevent."""
         leader = self.cluster.leader
         raft = leader.node.raft if leader is not None and leader.node is not None else None
-        wanted = Configuration(frozenset(self.cluster.names))
-        if raft is not None and raft.configuration == wanted and not raft.is_changing:
+        target = Configuration(frozenset(self.cluster.names))
+        if raft is not None and raft.configuration == target and not raft.is_changing:
             self.all_vote = True
             return
         self._reconfigure(self.cluster.names, [])
@@ -51,20 +53,20 @@ class Operator:
         leader = self.cluster.leader
         if leader is not None:
             request = {"id": 0, "op": "reconfigure", "voters": voters, "learners": learners}
-            wanted = Configuration(frozenset(voters), frozenset(), frozenset(learners))
-            self.cluster.ask(leader.name, request, lambda answer: self._changed(wanted, answer))
+            target = Configuration(frozenset(voters), frozenset(), frozenset(learners))
+            self.cluster.send(leader.name, request, lambda response: self._changed(target, response))
 
-    def _changed(self, wanted: Configuration, answer: dict[str, Any]) -> None:
-        """What is answered as done is committed."""
-        if not answer["ok"]:
+    def _changed(self, target: Configuration, response: dict[str, Any]) -> None:
+        """Checks that a successful change is committed at the reported index."""
+        if not response["ok"]:
             return
-        committed, index = self.cluster.safety.committed, answer["index"]
+        committed, index = self.cluster.safety.committed, response["index"]
         entry = committed[index - 1].entry if index <= len(committed) else None
-        if entry is None or entry.kind is not EntryKind.CONFIGURATION or decode_configuration(entry.data) != wanted:
-            raise Violation(f"a change to {wanted} is answered {answer}, but {entry} is committed there")
+        if entry is None or entry.kind is not EntryKind.CONFIGURATION or decode_configuration(entry.data) != target:
+            raise Violation(f"a change to {target} returned {response}, but {entry} is committed there")
         self.changes += 1
 
-    def _moved(self, to: str, answer: dict[str, Any]) -> None:
-        if answer["ok"] and answer["leader"] != to:
-            raise Violation(f"a transfer to {to} is answered {answer}")
-        self.transfers += answer["ok"]
+    def _transferred(self, to: str, response: dict[str, Any]) -> None:
+        if response["ok"] and response["leader"] != to:
+            raise Violation(f"a transfer to {to} returned {response}")
+        self.transfers += response["ok"]

@@ -1,4 +1,4 @@
-"""One seeded run: faults and clients for a while, then peace; safety at every step, liveness at the end."""
+"""One seeded run: clients under faults, then recovery. Safety is checked at every step, and liveness at the end."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import msgpack
 from raftstorm.harness.simulation.safety import Violation
 from raftstorm.node_image.driver.config import NodeConfig
 from raftstorm.node_image.driver.node import Node
-from tests.node_image.sim.clients import Crowd
+from tests.node_image.sim.clients import ClientPool
 from tests.node_image.sim.cluster import Cluster
 from tests.node_image.sim.faults import Faults
 from tests.node_image.sim.operator import Operator
@@ -27,12 +27,12 @@ CONFIG: Final = NodeConfig(
     segment_bytes=3000,
 )
 QUIET_PERIOD_S: Final = 20.0
-"""By then all must be well again; a second or two is usual."""
+"""The time allowed for recovery, which usually takes a second or two."""
 
 
 @dataclass(frozen=True)
 class Summary:
-    """What happened in a run, so that a test can say that enough did."""
+    """Counts of what happened in a run, so that tests can check its coverage."""
 
     operations: int
     retries: int
@@ -51,20 +51,20 @@ class Summary:
 
 
 def run(seed: int, *, bug: str | None = None, faults_s: float = 5.0, changes: bool = False) -> Summary:
-    """`changes`: the membership changes, and the leadership moves, between the faults and through them. Raises
-    Violation for a broken promise, `storage.Corrupt` for a node that refused what a crash left."""
+    """Runs one seed, with membership changes and transfers if `changes` is set. Raises Violation, or `storage.Corrupt`
+    if a node rejects the files left by a crash."""
     try:
         return _run(seed, bug, faults_s, changes)
     except Exception as error:
         error.add_note(
-            f"again: python -m tests.node_image.sim {seed}" + (f" --bug {bug}" if bug else "") + " --changes" * changes
+            f"replay: python -m tests.node_image.sim {seed}" + (f" --bug {bug}" if bug else "") + " --changes" * changes
         )
         raise
 
 
 def _run(seed: int, bug: str | None, faults_s: float, changes: bool) -> Summary:
     cluster = _cluster(seed, bug, changes)
-    crowd = Crowd(cluster, count=3)
+    clients = ClientPool(cluster, count=3)
     operator = Operator(cluster) if changes else None
     faults = Faults(cluster, operator)
     faults.begin()
@@ -72,10 +72,10 @@ def _run(seed: int, bug: str | None, faults_s: float, changes: bool) -> Summary:
     faults.stop()
     if operator is not None:
         _let_all_vote(cluster, operator)
-    _make_peace(cluster, crowd)
-    _same_states(cluster)
-    crowd.check()
-    return _summary(cluster, crowd, operator)
+    _check_recovery(cluster, clients)
+    _check_same_states(cluster)
+    clients.check()
+    return _summary(cluster, clients, operator)
 
 
 def _cluster(seed: int, bug: str | None, changes: bool) -> Cluster:
@@ -89,7 +89,7 @@ def _cluster(seed: int, bug: str | None, changes: bool) -> Cluster:
 
 
 def _let_all_vote(cluster: Cluster, operator: Operator) -> None:
-    """Liveness: the changes that were begun come to an end, and another one can be made."""
+    """Checks that unfinished membership changes complete and that another one succeeds."""
     operator.let_all_vote()
     cluster.scheduler.run_until(cluster.scheduler.now + QUIET_PERIOD_S, lambda: operator.all_vote)
     if not operator.all_vote:
@@ -97,17 +97,19 @@ def _let_all_vote(cluster: Cluster, operator: Operator) -> None:
         raise Violation(f"liveness: the membership cannot be changed, nodes are {members}")
 
 
-def _make_peace(cluster: Cluster, crowd: Crowd) -> None:
-    """Liveness: a leader, every client answered, every node up to the leader's last entry."""
-    crowd.stopped = True
-    cluster.scheduler.run_until(cluster.scheduler.now + QUIET_PERIOD_S, lambda: not crowd.waiting and _settled(cluster))
-    if crowd.waiting or not _settled(cluster):
+def _check_recovery(cluster: Cluster, clients: ClientPool) -> None:
+    """Checks that there is a leader, every client finishes, and every node catches up."""
+    clients.stopped = True
+    cluster.scheduler.run_until(
+        cluster.scheduler.now + QUIET_PERIOD_S, lambda: not clients.waiting and _settled(cluster)
+    )
+    if clients.waiting or not _settled(cluster):
         states = [
             (m.name, m.node.raft.role.value, m.node.raft.term, m.node.replica.applied)
             for m in cluster.running
             if m.node
         ]
-        raise Violation(f"liveness: {sorted(crowd.waiting)} wait, nodes are {states}")
+        raise Violation(f"liveness: {sorted(clients.waiting)} wait, nodes are {states}")
 
 
 def _settled(cluster: Cluster) -> bool:
@@ -120,24 +122,24 @@ def _settled(cluster: Cluster) -> bool:
 
 
 def _leases(node: Node) -> dict[str, object]:
-    """What has a time to live, and so must end by itself."""
+    """Returns the node's unexpired leases."""
     _, _, _, (_, _, leases), _ = msgpack.unpackb(node.replica.snapshot_data())
     return dict(leases)
 
 
-def _same_states(cluster: Cluster) -> None:
-    """Equal logs must have made equal states, to the byte, sessions' results included."""
+def _check_same_states(cluster: Cluster) -> None:
+    """Checks that equal logs produced byte-identical states, including session results."""
     states = {m.node.replica.snapshot_data() for m in cluster.machines.values() if m.node}
     if len(states) != 1:
         raise Violation("state machine safety: equal logs have made different states")
 
 
-def _summary(cluster: Cluster, crowd: Crowd, operator: Operator | None) -> Summary:
+def _summary(cluster: Cluster, clients: ClientPool, operator: Operator | None) -> Summary:
     machines = cluster.machines.values()
     hashes = [m.node.replica.applied_hash for m in machines if m.node]
     return Summary(
-        operations=len(crowd.outcomes),
-        retries=crowd.retries,
+        operations=len(clients.outcomes),
+        retries=clients.retries,
         terms=len(cluster.safety.leaders),
         committed=len(cluster.safety.committed),
         starts=sum(machine.pid for machine in machines),
@@ -145,7 +147,7 @@ def _summary(cluster: Cluster, crowd: Crowd, operator: Operator | None) -> Summa
         tears=sum(machine.disk.tears for machine in machines),
         cut_tails=sum(machine.cut_tails for machine in machines),
         removed_segments=sum(machine.removed_segments for machine in machines),
-        expired=crowd.expired,
+        expired=clients.expired,
         changes=operator.changes if operator else 0,
         transfers=operator.transfers if operator else 0,
         fingerprint=(*hashes, cluster.network.sent, cluster.scheduler.now),

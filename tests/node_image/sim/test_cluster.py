@@ -1,7 +1,7 @@
-"""Whole nodes under faults, one seed a run: Raft's five safety properties at every step (paper, figure 3), every
-client's answers against the committed log, a retried write's single effect, and liveness when the faults have stopped.
+"""Whole nodes under seeded faults: Raft's safety properties, client responses against the log, and liveness.
 
-Each finding's note says how to see it again. Thirty seeds by default; `-m slow` runs a thousand."""
+A failure prints the command that replays it. The default is 30 seeds, and `-m slow` runs a thousand.
+"""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ once = cache(run)
 
 
 @pytest.mark.parametrize("seed", DEFAULT_SEEDS)
-def test_promises_hold(seed: int) -> None:
+def test_guarantees_hold(seed: int) -> None:
     assert once(seed).operations > 0
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("first", range(1000, 2000, 50))
-def test_promises_hold_for_many_seeds(first: int) -> None:
+def test_guarantees_hold_for_many_seeds(first: int) -> None:
     for seed in range(first, first + 50):
         run(seed)
 
@@ -36,11 +36,11 @@ CHANGES_SEEDS = range(15)
 
 
 @pytest.mark.parametrize("seed", CHANGES_SEEDS)
-def test_promises_hold_while_the_membership_changes(seed: int) -> None:
+def test_guarantees_hold_during_membership_changes(seed: int) -> None:
     assert once(seed, changes=True).operations > 0
 
 
-def test_enough_changes_in_these_runs() -> None:
+def test_runs_cover_changes_and_transfers() -> None:
     summaries: list[Summary] = [once(seed, changes=True) for seed in CHANGES_SEEDS]
     assert sum(summary.changes for summary in summaries) > 20
     assert sum(summary.transfers for summary in summaries) > 1
@@ -48,7 +48,7 @@ def test_enough_changes_in_these_runs() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("first", range(1000, 2000, 50))
-def test_promises_hold_for_many_seeds_of_changes(first: int) -> None:
+def test_guarantees_hold_during_membership_changes_for_many_seeds(first: int) -> None:
     for seed in range(first, first + 50):
         run(seed, changes=True)
 
@@ -66,25 +66,25 @@ ENOUGH = {
 }
 
 
-def test_enough_happens_in_these_runs() -> None:
+def test_runs_cover_enough_events() -> None:
     summaries: list[Summary] = [once(seed) for seed in DEFAULT_SEEDS]
     happened = {what: sum(getattr(summary, what) for summary in summaries) for what in ENOUGH}
     assert {what: count for what, count in happened.items() if count < ENOUGH[what]} == {}
 
 
-def test_a_seed_decides_everything() -> None:
+def test_same_seed_gives_same_run() -> None:
     assert run(7) == run(7)
 
 
-# --- it can fail --------------------------------------------------------------------------------------------------
+# The checks detect bugs
 
 
 @pytest.mark.parametrize(
     ("bug", "first", "finding"),
     [
         ("ack-before-sync", 0, "before its disk has"),
-        ("ignore-client-index", 0, "at least index .* was due"),
-        ("read-without-confirming", 18, "at least index .* was due"),
+        ("ignore-client-index", 0, "expected at least index"),
+        ("read-without-confirming", 18, "expected at least index"),
     ],
 )
 def test_a_deliberate_bug_is_found(bug: str, first: int, finding: str) -> None:
@@ -105,6 +105,6 @@ def test_a_storage_that_forgets_votes_is_found(monkeypatch: pytest.MonkeyPatch) 
 
 
 def run_until_found(attempt: Callable[[int], object], first: int = 0) -> None:
-    """`first`: where to begin looking, since some bugs show in few runs."""
+    """Runs up to 80 seeds from `first`, which is chosen per bug because some rarely show."""
     for seed in range(first, first + 80):
         attempt(seed)

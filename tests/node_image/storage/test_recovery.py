@@ -1,6 +1,4 @@
-"""Recovery, as properties: whatever was synced comes back, a tear is cut, damage is refused, and never anything else.
-
-`Disk` keeps what a node's effects made of its files, and the length of each that was durable."""
+"""Recovery returns everything that was synced, truncates torn tails, and rejects corruption."""
 
 from __future__ import annotations
 
@@ -29,13 +27,13 @@ class State:
 
 
 class Log:
-    """A storage, its disk, and beside it what the log should say after each batch and each gathered step."""
+    """A storage and its disk, with a model of the expected state after each step."""
 
     def __init__(self, segment_bytes: int = 1 << 20) -> None:
         self.files: dict[str, bytes] = {}
         self.durable: dict[str, int] = {}
         self.removed: list[tuple[str, bytes]] = []
-        """Since the folder was last synced: a crash may bring the newest of them back."""
+        """The segments removed since the directory was last synced. A crash may bring back the newest ones."""
         self.segment_bytes = segment_bytes
         self.state = State()
         self.steps = [State()]
@@ -48,7 +46,7 @@ class Log:
             self.files[cut.file] = self.files[cut.file][: cut.size]
             self.durable[cut.file] = min(self.durable.get(cut.file, 0), cut.size)
         self.state = State(recovered.hard_state, recovered.snapshot, tuple(recovered.entries))
-        assert self.state in self.steps, "recovery found a state that never was"
+        assert self.state in self.steps, "recovery found a state that never existed"
         self.storage = Storage(recovered, segment_bytes=self.segment_bytes)
         self.flush()
         self.sync()
@@ -62,12 +60,12 @@ class Log:
             self._step(State(self.state.hard_state, self.state.snapshot, kept + entries))
 
     def snapshot(self, position: int) -> None:
-        """Make the entries up to `position` of the log into a snapshot."""
+        """Takes a snapshot of the entries up to `position`."""
         last, rest = self.state.entries[position], self.state.entries[position + 1 :]
         self.install(Snapshot(last.index, last.term, VOTERS, b"state" * last.index), rest)
 
     def install(self, snapshot: Snapshot, rest: tuple[Entry, ...] = ()) -> None:
-        """A snapshot becomes durable; `rest` is what of the log still stands. Written and synced on its own."""
+        """Stores a snapshot in its own batch. `rest` holds the entries that remain valid."""
         self.flush()
         self.sync()
         self.files[SNAPSHOT_FILE] = encode_snapshot(snapshot)
@@ -110,7 +108,7 @@ def entries(first: int, *terms: int, data: bytes = b"x") -> tuple[Entry, ...]:
     return tuple(Entry(term, index, EntryKind.COMMAND, data) for index, term in enumerate(terms, first))
 
 
-# --- any history, any crash ---------------------------------------------------------------------------------------
+# Random histories and crashes
 
 payloads = st.one_of(
     st.binary(max_size=40),
@@ -153,7 +151,7 @@ def install_some(log: Log, data: st.DataObject) -> None:
 
 
 def crash_some(log: Log, data: st.DataObject) -> None:
-    """Keep any beginning of what was not synced, of that lose any sectors; bring removed segments back."""
+    """Keeps a random prefix of the unsynced data, loses random sectors of it, and restores removed segments."""
     file = log.last_file
     whole, durable = log.files[file], log.durable.get(file, 0)
     kept = bytearray(whole[: data.draw(st.integers(durable, len(whole)), label="kept")])
@@ -177,7 +175,7 @@ ACTIONS: list[Callable[[Log, st.DataObject], None]] = [
 
 
 @given(st.data())
-def test_any_history_with_crashes_recovers_to_a_state_between_the_synced_one_and_the_last(data: st.DataObject) -> None:
+def test_recovery_finds_a_state_between_the_last_sync_and_the_crash(data: st.DataObject) -> None:
     log = Log(segment_bytes=data.draw(st.sampled_from([1, 200, 3000, 1 << 20]), label="segment bytes"))
     for action in data.draw(st.lists(st.sampled_from(ACTIONS), min_size=1, max_size=25), label="actions"):
         action(log, data)
@@ -188,7 +186,7 @@ def test_any_history_with_crashes_recovers_to_a_state_between_the_synced_one_and
 
 
 @given(st.data())
-def test_a_flipped_byte_in_what_was_synced_is_refused_or_cuts_the_very_last_record(data: st.DataObject) -> None:
+def test_flipped_synced_byte_is_rejected_or_truncates_the_last_record(data: st.DataObject) -> None:
     log = Log(segment_bytes=data.draw(st.sampled_from([200, 1 << 20]), label="segment bytes"))
     for action in data.draw(st.lists(st.sampled_from(ACTIONS[:-1]), max_size=12), label="actions"):
         action(log, data)
@@ -228,11 +226,11 @@ def next_index(log: Log) -> int:
     return (log.state.snapshot.index if log.state.snapshot else 0) + 1
 
 
-# --- by hand: each rule of the module's theory --------------------------------------------------------------------
+# Examples of each recovery rule
 
 
 def a_log() -> Log:
-    """Two synced batches; entry 1 in the first, 2 to 4 in records of their own in the second."""
+    """Returns two synced batches: entry 1, then entries 2 to 4 in separate records."""
     log = Log()
     log.append(HardState(1, "n2"), entries(1, 1))
     log.flush()
@@ -243,19 +241,19 @@ def a_log() -> Log:
     return log
 
 
-def test_an_empty_folder_is_a_first_start() -> None:
+def test_empty_directory_is_a_first_start() -> None:
     recovered = recover({})
     assert (recovered.hard_state, recovered.snapshot, recovered.entries) == (HardState(), None, [])
 
 
-def test_what_was_written_comes_back() -> None:
+def test_round_trip() -> None:
     log = a_log()
     assert log.state_of(log.files) == State(HardState(1, "n2"), None, log.state.entries)
     assert [entry.index for entry in log.state.entries] == [1, 2, 3, 4]
 
 
 @pytest.mark.parametrize("lost", [1, 10, 700, 1500])
-def test_a_short_last_batch_is_a_tear(lost: int) -> None:
+def test_short_last_batch_is_a_torn_tail(lost: int) -> None:
     log = a_log()
     files = {FIRST: log.files[FIRST][:-lost]}
     recovered = recover(files)
@@ -264,7 +262,7 @@ def test_a_short_last_batch_is_a_tear(lost: int) -> None:
     assert recover({FIRST: files[FIRST][: recovered.effects[0].size]}).effects == []
 
 
-def test_a_lost_sector_of_the_last_batch_is_a_tear_though_sound_records_follow() -> None:
+def test_lost_sector_in_the_last_batch_is_a_torn_tail_despite_later_records() -> None:
     log = a_log()
     data = bytearray(log.files[FIRST])
     begin = (log.durable[FIRST] // SECTOR_BYTES + 1) * SECTOR_BYTES
@@ -272,7 +270,7 @@ def test_a_lost_sector_of_the_last_batch_is_a_tear_though_sound_records_follow()
     assert [entry.index for entry in recover({FIRST: bytes(data)}).entries] == [1]
 
 
-def test_a_lost_sector_is_damage_once_a_later_batch_says_it_was_durable() -> None:
+def test_lost_sector_is_corruption_if_a_later_batch_says_it_was_durable() -> None:
     log = a_log()
     log.sync()
     log.append(HardState(2), ())
@@ -285,7 +283,7 @@ def test_a_lost_sector_is_damage_once_a_later_batch_says_it_was_durable() -> Non
     assert caught.value.offset < SECTOR_BYTES
 
 
-def test_garbage_before_a_sound_record_is_damage() -> None:
+def test_garbage_before_a_valid_record_is_corruption() -> None:
     log = a_log()
     data = bytearray(log.files[FIRST])
     data[log.durable[FIRST] + 40] ^= 1
@@ -293,7 +291,7 @@ def test_garbage_before_a_sound_record_is_damage() -> None:
         recover({FIRST: bytes(data)})
 
 
-def test_a_header_that_never_reached_the_disk_is_a_segment_that_never_began() -> None:
+def test_segment_with_a_lost_header_is_empty() -> None:
     log = a_log()
     log.sync()
     assert recover({**log.files, segment_name(2): b"RAFT"}).segments[-1].size == 0
@@ -311,21 +309,21 @@ def rotated() -> Log:
 
 
 @pytest.mark.parametrize("cut", [1, 20, 40, 10_000])
-def test_a_short_segment_before_the_last_is_damage(cut: int) -> None:
+def test_short_segment_before_the_last_is_corruption(cut: int) -> None:
     files = rotated().files
     with pytest.raises(Corrupt, match=r"not the last segment|when the next segment began"):
         recover({**files, segment_name(3): files[segment_name(3)][:-cut]})
 
 
-@pytest.mark.parametrize(("gone", "why"), [(1, "first segment is missing"), (2, "before wal-0000000003 is missing")])
-def test_a_missing_segment_is_damage(gone: int, why: str) -> None:
+@pytest.mark.parametrize(("gone", "reason"), [(1, "first segment is missing"), (2, "before wal-0000000003 is missing")])
+def test_missing_segment_is_corruption(gone: int, reason: str) -> None:
     files = rotated().files
     del files[segment_name(gone)]
-    with pytest.raises(Corrupt, match=why):
+    with pytest.raises(Corrupt, match=reason):
         recover(files)
 
 
-def test_segments_go_when_a_durable_snapshot_covers_them() -> None:
+def test_segments_covered_by_a_durable_snapshot_are_removed() -> None:
     log = rotated()
     log.snapshot(1)
     log.flush()
@@ -336,7 +334,7 @@ def test_segments_go_when_a_durable_snapshot_covers_them() -> None:
 
 
 @pytest.mark.parametrize("content", [None, b"", b"RAFTSNAP", "older"])
-def test_a_snapshot_that_the_log_needs_must_be_there_and_whole(content: bytes | str | None) -> None:
+def test_marked_snapshot_must_exist_and_be_intact(content: bytes | str | None) -> None:
     log = rotated()
     log.snapshot(1)
     log.flush()
@@ -348,7 +346,7 @@ def test_a_snapshot_that_the_log_needs_must_be_there_and_whole(content: bytes | 
         recover(files if content is None else {**files, SNAPSHOT_FILE: content})
 
 
-def test_a_snapshot_without_any_log_is_refused() -> None:
+def test_snapshot_without_a_log_is_rejected() -> None:
     with pytest.raises(Corrupt, match="no log"):
         recover({SNAPSHOT_FILE: encode_snapshot(Snapshot(3, 1, VOTERS, b""))})
 
@@ -368,7 +366,7 @@ def test_a_snapshot_ahead_of_the_log_voids_it_and_new_entries_follow() -> None:
     assert log.state_of(log.files).entries == entries(3, 2)
 
 
-def test_a_newer_version_is_named_not_guessed_at() -> None:
+def test_newer_version_is_reported() -> None:
     log = a_log()
     header = bytearray(log.files[FIRST][:HEADER_BYTES])
     header[9] = 2
@@ -377,6 +375,6 @@ def test_a_newer_version_is_named_not_guessed_at() -> None:
         recover({FIRST: bytes(header) + log.files[FIRST][HEADER_BYTES:]})
 
 
-def test_other_files_are_left_alone() -> None:
+def test_unrelated_files_are_ignored() -> None:
     log = a_log()
     assert log.state_of({**log.files, "snapshot.new": b"half", "lost+found": b""}) == log.state

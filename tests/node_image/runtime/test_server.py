@@ -1,4 +1,4 @@
-"""Start and stop of one process: exit codes, and one clear line for each reason."""
+"""Startup and shutdown of a node process: exit codes and their log messages."""
 
 from __future__ import annotations
 
@@ -30,20 +30,20 @@ def last_line(node: NodeProcess) -> str:
     return node.log.read_text().splitlines()[-1]
 
 
-def test_sigterm_is_an_orderly_end(tmp_path: Path) -> None:
+def test_sigterm_shuts_down_cleanly(tmp_path: Path) -> None:
     with one_node(tmp_path) as alone:
         node = alone.leader()
-        written = node.ask("write", key="k", value=1)
+        written = node.send("write", key="k", value=1)
         assert node.stop(signal.SIGTERM) == 0
         assert [node.trace_lines()[position]["event"] for position in (0, -1)] == ["start", "stop"]
         node.start()
         alone.leader()
-        assert node.ask("read", key="k")["value"] == 1
+        assert node.send("read", key="k")["value"] == 1
         assert [line["event"] for line in node.trace_lines()].count("start") == 2
         assert written["index"] > 0
 
 
-def test_a_mistake_of_its_own_stops_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_internal_error_stops_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
     codes: list[int] = []
     monkeypatch.setattr(os, "_exit", codes.append)
 
@@ -56,24 +56,24 @@ def test_a_mistake_of_its_own_stops_the_node(monkeypatch: pytest.MonkeyPatch) ->
     assert codes == [EXIT_INTERNAL_ERROR]
 
 
-def test_kill_9_loses_nothing_that_was_acknowledged(tmp_path: Path) -> None:
+def test_kill_9_loses_no_acknowledged_write(tmp_path: Path) -> None:
     with one_node(tmp_path) as alone:
         for value in range(3):
             node = alone.leader()
-            assert node.ask("write", key="k", value=value)["ok"]
+            assert node.send("write", key="k", value=value)["ok"]
             node.stop(signal.SIGKILL)
             node.start()
-        assert alone.leader().ask("read", key="k")["value"] == 2
+        assert alone.leader().send("read", key="k")["value"] == 2
 
 
 @pytest.mark.parametrize("stored", ["wal-", "snapshot"])
 @pytest.mark.parametrize("ends", [False, True], ids=["a flipped bit", "an end too soon"])
-def test_damage_to_the_log_or_the_snapshot(tmp_path: Path, stored: str, ends: bool) -> None:
-    """It is told with the file, and the first byte that cannot be believed."""
+def test_corrupt_log_or_snapshot(tmp_path: Path, stored: str, ends: bool) -> None:
+    """The message names the file and the first unreliable byte."""
     with one_node(tmp_path, segment_bytes=1000, snapshot_every_entries=50) as alone:
         node = alone.leader()
         for value in range(80):
-            assert node.ask("write", key="k", value=value)["ok"]
+            assert node.send("write", key="k", value=value)["ok"]
         until(lambda: not (node.data / FIRST_SEGMENT).exists(), "a snapshot has taken the oldest segment's place")
         node.stop(signal.SIGKILL)
         damaged = min(node.data.glob(f"{stored}*"))
@@ -82,21 +82,21 @@ def test_damage_to_the_log_or_the_snapshot(tmp_path: Path, stored: str, ends: bo
         damaged.write_bytes(content[:middle] + (b"" if ends else bytes([content[middle] ^ 16]) + content[middle + 1 :]))
         node.start()
         assert node.wait() == EXIT_CORRUPT
-        told = re.search(rf"{damaged} is damaged at byte (\d+): ", last_line(node))
-        assert told is not None
-        assert int(told[1]) <= middle
+        match = re.search(rf"{damaged} is damaged at byte (\d+): ", last_line(node))
+        assert match is not None
+        assert int(match[1]) <= middle
 
 
-def test_a_torn_end_of_the_log_is_cut_and_told(tmp_path: Path) -> None:
+def test_torn_tail_is_truncated_and_logged(tmp_path: Path) -> None:
     with one_node(tmp_path) as alone:
         node = alone.leader()
-        assert node.ask("write", key="k", value=1)["ok"]
+        assert node.send("write", key="k", value=1)["ok"]
         node.stop(signal.SIGKILL)
         segment = node.data / FIRST_SEGMENT
         whole = segment.stat().st_size
         segment.write_bytes(segment.read_bytes() + b"\xa7\x5c\x03\0")
         node.start()
-        assert alone.leader().ask("read", key="k")["value"] == 1
+        assert alone.leader().send("read", key="k")["value"] == 1
         assert f"truncated the torn tail of {FIRST_SEGMENT} at byte {whole}" in node.log.read_text()
 
 
@@ -110,7 +110,7 @@ def test_a_full_disk(tmp_path: Path) -> None:
         assert "No space left on device" in last_line(node)
 
 
-def test_a_port_that_is_taken(tmp_path: Path) -> None:
+def test_port_in_use(tmp_path: Path) -> None:
     with one_node(tmp_path) as alone:
         [node] = alone.all
         alone.leader()
@@ -145,14 +145,14 @@ GOOD = {
         (json.dumps({**GOOD, "heartbeat_interval_s": "0.1"}), "is invalid"),
     ],
 )
-def test_configurations_that_cannot_work(tmp_path: Path, configuration: str, reason: str) -> None:
+def test_invalid_configurations(tmp_path: Path, configuration: str, reason: str) -> None:
     (tmp_path / "n1.json").write_text(configuration)
     with pytest.raises(BadConfig, match=reason) as caught:
         read_config(tmp_path / "n1.json")
     assert "\n" not in str(caught.value)
 
 
-def test_a_configuration_that_is_not_there(tmp_path: Path) -> None:
+def test_missing_configuration(tmp_path: Path) -> None:
     with one_node(tmp_path) as alone:
         [node] = alone.all
         node.stop(signal.SIGKILL)

@@ -1,8 +1,9 @@
-"""Random weather over a Pump, decided by a seed: messages are lost, doubled and overtake each other, links are cut,
-nodes crash and lose what was not synced, disks are slow, clocks run apart within the drift bound; in some, the
-configuration changes and leaders hand over. All the while the
-five properties of the paper's figure 3 are checked, and that no read is answered at an index below what had been
-applied anywhere when it was asked."""
+"""A seeded fuzzer for the Raft core.
+
+It loses, duplicates and reorders messages, cuts links, crashes nodes, slows disks and skews clocks within the drift
+bound. Optionally it changes membership and transfers leadership. Throughout, it checks the five properties of the
+paper's figure 3, and that no read gets an index below what was committed when it was requested.
+"""
 
 from __future__ import annotations
 
@@ -12,36 +13,36 @@ from itertools import combinations
 from typing import Any
 
 from raftstorm.node_image.raft import ChangeRefused, Configuration, Entry, NotLeader, Ready, Role
-from tests.node_image.raft.pump import Disk, Packet, Pump
+from tests.node_image.raft.manual_cluster import Disk, ManualCluster, Packet
 
 STEP_S = 0.01
-WEATHER = ["cut", "one-way", "heal", "heal", "loss", "clear", "crash", "crash", "disk", "compact", "compact"]
+ACTIONS = ["cut", "one-way", "heal", "heal", "loss", "clear", "crash", "crash", "disk", "compact", "compact"]
 CHANGES = ["reconfigure", "reconfigure", "transfer"]
-"""The weather of a storm with `changes`, too."""
+"""The additional actions when `changes` is set."""
 
 
 class Violation(AssertionError):
     pass
 
 
-def require(holds: bool, what: str) -> None:
+def require(holds: bool, message: str) -> None:
     if not holds:
-        raise Violation(what)
+        raise Violation(message)
 
 
 class History:
-    """What has ever been seen, by all nodes together; figure 3 speaks of it."""
+    """Everything observed on any node, against which the safety properties are checked."""
 
     def __init__(self) -> None:
         self.leaders: dict[int, str] = {}
         self.leader_logs: dict[int, dict[int, int]] = {}
         self.entries: dict[tuple[int, int], Entry] = {}
         self.committed: dict[int, tuple[Entry, int]] = {}
-        """By index: the entry, and the lowest term in which somebody knew it to be committed."""
+        """Each committed entry by index, with the lowest term in which it was known to be committed."""
         self.highest_committed = 0
 
     def stored(self, entries: Iterable[Entry]) -> None:
-        """Log matching, first half: one index and term, one command."""
+        """Checks the first half of log matching: an index and term identify one entry."""
         for entry in entries:
             same = self.entries.setdefault((entry.term, entry.index), entry)
             if same != entry:
@@ -55,17 +56,17 @@ class History:
             self.committed[entry.index] = (entry, min(known_in, term))
             self.highest_committed = max(self.highest_committed, entry.index)
 
-    def leads(self, name: str, term: int, log: dict[int, int], first_index: int) -> None:
+    def check_leader(self, name: str, term: int, log: dict[int, int], first_index: int) -> None:
         leader = self.leaders.setdefault(term, name)
         require(leader == name, f"election safety: {leader} and {name} lead term {term}")
         if term not in self.leader_logs:
-            self._is_complete(term, log, first_index)
+            self._check_completeness(term, log, first_index)
         before = self.leader_logs.get(term, {})
         lost = [index for index in before if index >= first_index and log.get(index) != before[index]]
         require(not lost, f"leader append-only: {name} changed {lost} in term {term}")
         self.leader_logs[term] = log
 
-    def _is_complete(self, term: int, log: dict[int, int], first_index: int) -> None:
+    def _check_completeness(self, term: int, log: dict[int, int], first_index: int) -> None:
         missing = [
             index
             for index, (entry, known_in) in self.committed.items()
@@ -74,20 +75,19 @@ class History:
         require(not missing, f"leader completeness: term {term} begins without {missing}")
 
 
-class Storm(Pump):
+class FuzzedCluster(ManualCluster):
     def __init__(
         self, size: int, seed: int, *, lying_disks: bool = False, changes: bool = False, **options: Any
     ) -> None:
-        """`lying_disks` report as durable what is not (to see that the checks see it). `changes`: the configuration
-        changes, and leaders hand over."""
+        """`lying_disks` lose synced data, to test the checks. `changes` enables membership changes and transfers."""
         self.history = History()
         self.rates: dict[str, float] = {}
-        self.asked: dict[int, int] = {}
-        """By context of a read: what was committed when it was asked."""
-        self.loss = self.doubling = 0.0
+        self.read_floors: dict[int, int] = {}
+        """The highest committed index when each read was requested, by context."""
+        self.loss = self.duplication = 0.0
         self.clients_are_quiet = False
         self.lying_disks = lying_disks
-        self.weather = WEATHER + (CHANGES * 3 if changes else [])
+        self.actions = ACTIONS + (CHANGES * 3 if changes else [])
         self.changes_begun = 0
         self.transfers_begun = 0
         self.true_disks: dict[str, Disk] = {}
@@ -101,23 +101,23 @@ class Storm(Pump):
     def post(self, packet: Packet) -> None:
         if (packet.sender, packet.to) in self.cut or self.rng.random() < self.loss:
             return
-        for _ in range(2 if self.rng.random() < self.doubling else 1):
+        for _ in range(2 if self.rng.random() < self.duplication else 1):
             due = self.now + self.rng.expovariate(1 / 0.004)
             self.packets.append(Packet(packet.sender, packet.to, packet.message, due))
 
     def deliver(self, packet: Packet) -> None:
         super().deliver(packet)
         if packet.to in self.nodes:
-            self._watch(packet.to)
+            self._check_leader(packet.to)
 
-    def carry_out(self, name: str, ready: Ready) -> None:
+    def perform(self, name: str, ready: Ready) -> None:
         self.history.stored(ready.entries)
         self.history.applied(ready.committed, self.nodes[name].term)
         for read in ready.reads:
-            floor = self.asked.pop(read.context)
-            answered = read.index is None or read.index >= floor
-            require(answered, f"{name} answers a read at {read.index}, asked when {floor} was committed")
-        super().carry_out(name, ready)
+            floor = self.read_floors.pop(read.context)
+            is_fresh = read.index is None or read.index >= floor
+            require(is_fresh, f"{name} serves a read at {read.index}, requested when {floor} was committed")
+        super().perform(name, ready)
 
     # One step
 
@@ -131,14 +131,14 @@ class Storm(Pump):
         for name, node in self.nodes.items():
             if node.deadline() <= self.clock(name):
                 node.tick(self.clock(name), self.wall(name))
-                self._watch(name)
+                self._check_leader(name)
         if not self.clients_are_quiet:
             self._clients()
         for name in list(self.nodes):
             self.collect(name)
             if name in self.held and self.rng.random() < 0.3:
                 self.sync(name, self.rng.randint(1, 3))
-            self._watch(name)
+            self._check_leader(name)
 
     def _clients(self) -> None:
         for name, node in self.nodes.items():
@@ -146,7 +146,7 @@ class Storm(Pump):
                 self._propose(name)
             if self.rng.random() < 0.2:
                 self._command += 1
-                self.asked[self._command] = self.history.highest_committed
+                self.read_floors[self._command] = self.history.highest_committed
                 node.read_index(self._command, self.clock(name))
             index = node.lease_read(self.clock(name), self.wall(name))
             require(
@@ -162,22 +162,22 @@ class Storm(Pump):
         except (NotLeader, ChangeRefused):
             return
 
-    def blow(self) -> None:
-        """One change of the weather."""
+    def inject_fault(self) -> None:
+        """Applies one random fault or recovery."""
         name = self.rng.choice(self.names)
-        change = self.rng.choice(self.weather)
+        change = self.rng.choice(self.actions)
         if change == "cut":
             digits = "".join(name[1:] for name in self.rng.sample(self.names, len(self.names)))
-            place = self.rng.randint(1, len(digits) - 1)
-            self.partition(digits[:place], digits[place:])
+            split = self.rng.randint(1, len(digits) - 1)
+            self.partition(digits[:split], digits[split:])
         elif change == "one-way":
             self.cut |= {(name, other) for other in self.names if self.rng.random() < 0.5}
         elif change == "heal":
             self.heal()
         elif change == "loss":
-            self.loss, self.doubling = self.rng.choice([0.05, 0.3]), 0.1
+            self.loss, self.duplication = self.rng.choice([0.05, 0.3]), 0.1
         elif change == "clear":
-            self.loss = self.doubling = 0.0
+            self.loss = self.duplication = 0.0
         elif change == "crash":
             self._crash_or_restart(name)
         elif change == "disk":
@@ -200,7 +200,7 @@ class Storm(Pump):
             self.crash(name)
 
     def _reconfigure(self) -> None:
-        """Any configuration of at least one voter, at whoever leads."""
+        """Requests a random configuration with at least one voter."""
         names = self.rng.sample(self.names, len(self.names))
         voters = self.rng.randint(1, len(names))
         learners = self.rng.randint(voters, len(names))
@@ -220,7 +220,7 @@ class Storm(Pump):
             self.transfers_begun += 1
 
     def _power_cut(self) -> None:
-        """All at once, and what the disks have is what they had the last time they told the truth."""
+        """Crashes all nodes at once and rolls their disks back to the last honest sync."""
         for name in self.names:
             self.crash(name)
             self.disks[name] = self.true_disks.get(name, Disk())
@@ -236,15 +236,15 @@ class Storm(Pump):
     def run(self, steps: int) -> None:
         for number in range(steps):
             if self.rng.random() < 0.02:
-                self.blow()
+                self.inject_fault()
             self.step()
             if number % 50 == 0:
-                self._logs_match()
+                self._check_log_matching()
 
-    def calm_down(self) -> None:
-        """All faults lifted: a leader is elected, and a new command reaches every node."""
+    def check_liveness(self) -> None:
+        """Heals all faults, then checks that a leader is elected and a new command reaches every node."""
         self.heal()
-        self.loss = self.doubling = 0.0
+        self.loss = self.duplication = 0.0
         self.held.clear()
         for name in self.names:
             if name not in self.nodes:
@@ -253,11 +253,11 @@ class Storm(Pump):
         self.clients_are_quiet = True
         self._until(self._all_are_voters, "no leader, or two of them, or a change that does not end", steps=8000)
         self.propose(self.leaders()[0], b"the end")
-        self._until(self._all_are_at_the_end, "the last command did not arrive everywhere")
-        self._logs_match()
+        self._until(self._all_applied_last_command, "the last command did not arrive everywhere")
+        self._check_log_matching()
 
     def _all_are_voters(self) -> bool:
-        """One leader, of all nodes; asks for what is missing of that."""
+        """Returns True if there is one leader and every node is a voter. Otherwise requests that configuration."""
         wanted = Configuration(frozenset(self.names))
         if len(self.leaders()) != 1:
             return False
@@ -267,15 +267,15 @@ class Storm(Pump):
                 leader.reconfigure(wanted.voters, (), self.clock(leader.id))
         return leader.configuration == wanted and not leader.is_changing
 
-    def _all_are_at_the_end(self) -> bool:
+    def _all_applied_last_command(self) -> bool:
         return all(machine.commands[-1:] == [b"the end"] for machine in self.machines.values())
 
-    def _until(self, done: Callable[[], bool], otherwise: str, steps: int = 2000) -> None:
+    def _until(self, done: Callable[[], bool], failure: str, steps: int = 2000) -> None:
         for _ in range(steps):
             if done():
                 return
             self.step()
-        raise Violation(otherwise)
+        raise Violation(failure)
 
     # Figure 3
 
@@ -283,16 +283,16 @@ class Storm(Pump):
         node = self.nodes[name]
         return {index: node.term_at(index) or 0 for index in range(node.first_index, node.last_index + 1)}
 
-    def _watch(self, name: str) -> None:
+    def _check_leader(self, name: str) -> None:
         node = self.nodes[name]
         if node.role is not Role.LEADER:
             return
         known = self.history.leader_logs.get(node.term)
         if known is None or self.history.leaders[node.term] != name or self.rng.random() < 0.02:
-            self.history.leads(name, node.term, self._log(name), node.first_index)
+            self.history.check_leader(name, node.term, self._log(name), node.first_index)
 
-    def _logs_match(self) -> None:
-        """Log matching, second half: where two logs have an entry of the same term, they are equal up to there."""
+    def _check_log_matching(self) -> None:
+        """Checks the second half of log matching: two logs are equal up to any entry that they share."""
         logs = {name: self._log(name) for name in self.nodes}
         for (one, ours), (other, theirs) in combinations(logs.items(), 2):
             shared = sorted(ours.keys() & theirs.keys())

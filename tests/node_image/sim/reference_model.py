@@ -1,6 +1,7 @@
-"""What the log says, by plain rules: of all entries with one (session, seq), the first takes effect; a transaction
-works on a copy of everything, which is thrown away if a step is refused; what has a time to live ends at the entry
-that names it.
+"""A naive model of the state machine, computed from the committed log.
+
+The first entry with a given (session, seq) takes effect. A transaction runs on a copy of the state, which is discarded
+if a step fails. A lease ends at the entry that expires it.
 """
 
 from __future__ import annotations
@@ -14,13 +15,13 @@ from typing import Any, Final
 from raftstorm.harness.simulation.safety import Committed, Violation
 from raftstorm.node_image.raft import EntryKind
 from raftstorm.node_image.replica.command import Command, Operation, decode
-from tests.node_image.sim.requests import REGISTERS
+from tests.node_image.sim.generator import REGISTERS
 
 CLOCK_DRIFT: Final = 0.03
-"""Of machines' clocks (see `cluster`)."""
+"""The maximum drift of the machines' clocks (see `cluster`)."""
 
-Answer = dict[str, Any] | str
-"""What an answer says beside the index, or the word of a refusal."""
+Expected = dict[str, Any] | str
+"""A response's fields other than the index, or its error code."""
 
 
 class Reference:
@@ -29,20 +30,20 @@ class Reference:
         self._leases: dict[str, tuple[int, int]] = {}
         """Key -> (index of the entry that began it, milliseconds)."""
         self._versions: dict[str, list[tuple[int, Any]]] = defaultdict(list)
-        """Of each key: (index, value), ascending."""
-        self._done: dict[tuple[str, int], tuple[int, Answer]] = {}
+        """The (index, value) history of each key, in ascending order."""
+        self._done: dict[tuple[str, int], tuple[int, Expected]] = {}
         self.expired = 0
         self._times = [entry.time for entry in committed]
         for entry in (done.entry for done in committed):
             if entry.kind is EntryKind.COMMAND:
                 self._apply(decode(entry.data), entry.index)
 
-    def done(self, session: str, seq: int) -> tuple[int, Answer] | None:
-        """The index at which a command took effect, and its answer."""
+    def done(self, session: str, seq: int) -> tuple[int, Expected] | None:
+        """Returns the index at which a command took effect, and its expected response."""
         return self._done.get((session, seq))
 
     def read(self, request: dict[str, Any], index: int) -> Any:
-        """After the entry at `index`."""
+        """Returns the result of a read after the entry at `index`."""
         if "keys" in request:
             return [self._value(key, index) for key in request["keys"]]
         value = self._value(request["key"], index)
@@ -50,15 +51,15 @@ class Reference:
 
     def _value(self, key: str, index: int) -> Any:
         versions = self._versions[key]
-        place = bisect_right(versions, index, key=lambda version: version[0])
-        return versions[place - 1][1] if place else None
+        position = bisect_right(versions, index, key=lambda version: version[0])
+        return versions[position - 1][1] if position else None
 
     def _apply(self, command: Command, index: int) -> None:
         if command.operation == Operation.EXPIRE:
             self._expire(command, index)
         elif (command.session, command.seq) not in self._done:
-            answer = self._perform(command, index)
-            self._done[command.session, command.seq] = (index, answer)
+            response = self._perform(command, index)
+            self._done[command.session, command.seq] = (index, response)
         for key, value in self.state.items():
             if self._value(key, index) != value:
                 self._versions[key].append((index, deepcopy(value)))
@@ -79,34 +80,34 @@ class Reference:
         if lease is not None:
             self._leases[key] = lease
 
-    def _perform(self, command: Command, index: int) -> Answer:
+    def _perform(self, command: Command, index: int) -> Expected:
         key, value, second = command.key, command.value, command.second
-        now = self.state.get(key)
+        current = self.state.get(key)
         match command.operation:
             case Operation.WRITE:
                 self._set(key, value, None if second is None else (index, second))
-            case Operation.CAS if now != second:
-                return {"matched": False, "value": now}
+            case Operation.CAS if current != second:
+                return {"matched": False, "value": current}
             case Operation.CAS:
                 self._set(key, value)
                 return {"matched": True}
-            case Operation.SET_ADD if now is None or value not in now:
-                self.state[key] = [*(now or []), value]
-            case Operation.SET_REMOVE if now is not None:
-                self.state[key] = [element for element in now if element != value]
+            case Operation.SET_ADD if current is None or value not in current:
+                self.state[key] = [*(current or []), value]
+            case Operation.SET_REMOVE if current is not None:
+                self.state[key] = [element for element in current if element != value]
             case Operation.COUNTER_ADD:
-                self.state[key] = (now or 0) + value
+                self.state[key] = (current or 0) + value
             case Operation.ENQUEUE:
-                self.state[key] = [*(now or []), value]
+                self.state[key] = [*(current or []), value]
             case Operation.DEQUEUE | Operation.DRAIN:
                 return {"value": self._take(key, command.operation)}
-            case Operation.ACQUIRE if now is not None:
+            case Operation.ACQUIRE if current is not None:
                 return "held"
             case Operation.ACQUIRE:
                 holder = {"token": index, "session": command.session}
                 self._set(key, holder, None if second is None else (index, second))
                 return {"token": index}
-            case Operation.RELEASE if now is None or now["token"] != value:
+            case Operation.RELEASE if current is None or current["token"] != value:
                 return "not-held"
             case Operation.RELEASE:
                 self._set(key, None)
@@ -124,7 +125,7 @@ class Reference:
         self.state[key] = queue and []
         return queue or []
 
-    def _transact(self, steps: list[list[Any]]) -> Answer:
+    def _transact(self, steps: list[list[Any]]) -> Expected:
         before = deepcopy((self.state, self._leases))
         done = [[name, key, self._step(name, key, value)] for name, key, value in steps]
         if any(result is _FAILED for _, _, result in done):
@@ -133,19 +134,19 @@ class Reference:
         return {"value": done}
 
     def _step(self, name: str, key: str, value: Any) -> Any:
-        now = self.state.get(key)
+        current = self.state.get(key)
         plain = [self.state.get(other) for other in (*REGISTERS, "timed") if other.startswith(key)]
         if name == "none" and any(value is not None for value in plain):
             return _FAILED
-        if (name == "is" and now != value) or (name == "at-least" and (now or 0) < value):
+        if (name == "is" and current != value) or (name == "at-least" and (current or 0) < value):
             return _FAILED
         if name == "w":
             self._set(key, value)
         elif name == "append":
-            self.state[key] = [*(now or []), value]
+            self.state[key] = [*(current or []), value]
         elif name == "add":
-            self.state[key] = (now or 0) + value
-        return deepcopy(now) if name == "r" else value
+            self.state[key] = (current or 0) + value
+        return deepcopy(current) if name == "r" else value
 
 
 _FAILED: Final = object()

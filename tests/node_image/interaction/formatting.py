@@ -1,4 +1,4 @@
-"""Messages, entries and configurations in words, as the scripts show them."""
+"""Formats messages, entries and configurations for the scripts."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from raftstorm.node_image.raft.messages import Message
 
 
 def configuration(members: Configuration) -> str:
-    words = ["voters " + _names(members.voters)]
+    parts = ["voters " + _names(members.voters)]
     if members.outgoing:
-        words.append("outgoing " + _names(members.outgoing))
+        parts.append("outgoing " + _names(members.outgoing))
     if members.learners:
-        words.append("learners " + _names(members.learners))
-    return ", ".join(words)
+        parts.append("learners " + _names(members.learners))
+    return ", ".join(parts)
 
 
 def _names(nodes: Iterable[str]) -> str:
@@ -41,8 +41,8 @@ def entries(shown: Iterable[Entry]) -> str:
 
 
 def message(shown: Message) -> str:
-    """Places in a log are written index/term."""
-    more = _WORDS[type(shown)](shown) if type(shown) in _WORDS else ""
+    """Log positions are written index/term."""
+    more = _FORMATTERS[type(shown)](shown) if type(shown) in _FORMATTERS else ""
     return f"{type(shown).__name__} term {shown.term}{', ' if more else ''}{more}"
 
 
@@ -52,10 +52,10 @@ def _append(shown: raft.AppendEntries) -> str:
 
 
 def _vote(shown: raft.RequestVote) -> str:
-    return f"log ends {shown.last_index}/{shown.last_term}{', told by the leader' if shown.transfer else ''}"
+    return f"log ends {shown.last_index}/{shown.last_term}{', transfer' if shown.transfer else ''}"
 
 
-def _piece(shown: raft.InstallSnapshot) -> str:
+def _chunk(shown: raft.InstallSnapshot) -> str:
     end = shown.offset + len(shown.data)
     return (
         f"up to {shown.index}/{shown.snapshot_term}, bytes {shown.offset} to {end}{', the last' if shown.done else ''}"
@@ -63,17 +63,17 @@ def _piece(shown: raft.InstallSnapshot) -> str:
 
 
 _GRANTED: Final = {True: "granted", False: "refused"}
-_WORDS: Final[dict[type, Callable[[Any], str]]] = {
+_FORMATTERS: Final[dict[type, Callable[[Any], str]]] = {
     raft.RequestPreVote: lambda m: f"log ends {m.last_index}/{m.last_term}",
     raft.PreVoteResponse: lambda m: _GRANTED[m.granted],
     raft.RequestVote: _vote,
     raft.VoteResponse: lambda m: _GRANTED[m.granted],
     raft.AppendEntries: _append,
     raft.AppendAccepted: lambda m: f"match {m.match}",
-    raft.AppendRejected: lambda m: f"not at {m.previous_index}, perhaps at {m.hint_index}/{m.hint_term}",
+    raft.AppendRejected: lambda m: f"mismatch at {m.previous_index}, hint {m.hint_index}/{m.hint_term}",
     raft.Heartbeat: lambda m: f"commit {m.commit}" + (f", round {m.round}" if m.round else ""),
     raft.HeartbeatResponse: lambda m: f"round {m.round}",
-    raft.InstallSnapshot: _piece,
+    raft.InstallSnapshot: _chunk,
     raft.InstallSnapshotResponse: lambda m: f"up to {m.index}, has {m.offset} bytes",
     raft.ReadIndexResponse: lambda m: "not confirmed" if m.index is None else f"index {m.index}",
 }

@@ -1,4 +1,4 @@
-"""What clients ask: every operation there is, over a few keys of each type, so that they get in each other's way."""
+"""Generates random requests of every kind, over few keys so that they conflict."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any, Final
 
 REGISTERS: Final = ("a", "b", "c")
 RANGES: Final = ("a", "t", "time", "nothing")
-"""Beginnings of keys."""
+"""Key prefixes for range conditions."""
 LISTS: Final = ("x", "y")
 READ_MODES: Final = ("linearizable", "linearizable", "lease", "sequential", "stale")
 QUERIES: Final[tuple[dict[str, Any], ...]] = (
@@ -18,19 +18,19 @@ QUERIES: Final[tuple[dict[str, Any], ...]] = (
 )
 TTLS_MS: Final = (100, 300)
 ELEMENTS: Final = 6
-"""Of sets: few, so that they are removed again."""
+"""The number of distinct set elements, which is small so that removals hit."""
 
 
 @dataclass
-class Draws:
-    """The choices of one client, and what it remembers for them."""
+class RequestGenerator:
+    """The request generator of one client."""
 
     name: str
     rng: random.Random
     seen: Any = None
-    """What it last saw in a register."""
+    """The last value that the client read from a register."""
     token: int = 1
-    """Of the lock that it acquired last."""
+    """The token of the last lock that the client acquired."""
     _counter: int = field(default=0)
 
     def read(self) -> dict[str, Any]:
@@ -39,8 +39,8 @@ class Draws:
     def command(self) -> dict[str, Any]:
         if self.rng.random() < 0.5:
             return self._register()
-        draws = (self._timed, self._set, self._counter_add, self._queue, self._lock, self._transaction)
-        return self.rng.choice(draws)()
+        generators = (self._timed, self._set, self._counter_add, self._queue, self._lock, self._transaction)
+        return self.rng.choice(generators)()
 
     def learn(self, request: dict[str, Any], response: dict[str, Any]) -> None:
         if "value" in response and request.get("key") in REGISTERS:

@@ -1,4 +1,4 @@
-"""For tests: a store in memory, and changes made one after the other in the most obvious way."""
+"""An in-memory store, and a naive reference implementation of file changes."""
 
 from __future__ import annotations
 

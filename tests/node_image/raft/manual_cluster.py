@@ -1,13 +1,13 @@
-"""A handful of Raft nodes, their disks and the messages between them, moved by hand.
+"""A cluster of Raft cores whose messages, disks and time are driven by the test.
 
-    pump = Pump(3)
-    pump.elect("n1")
-    pump.propose("n1", b"x")
-    pump.settle()
+    cluster = ManualCluster(3)
+    cluster.elect("n1")
+    cluster.propose("n1", b"x")
+    cluster.settle()
 
-Messages are delivered in the order they were sent, until none is left. Links can be cut, disks held (what is written is
-not durable, and what waits for it does not leave), nodes crashed and restarted from what their disks have. The
-state machine is the list of commands applied. Nothing happens by itself: time passes only in `wait` and `elect`.
+Messages are delivered in order until none is left. A test can cut links, hold a disk so that its writes do not become
+durable, and crash and restart nodes. The state machine is the list of applied commands. Time passes only in `wait` and
+`elect`.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class Packet:
 
 @dataclass
 class Disk:
-    """What survives a crash."""
+    """The state that survives a crash."""
 
     hard_state: HardState = field(default_factory=HardState)
     snapshot: Snapshot | None = None
@@ -71,7 +71,7 @@ class Disk:
 
 @dataclass
 class Machine:
-    """A node's state machine: the commands applied, and up to which index."""
+    """A node's state machine: the applied commands and the applied index."""
 
     index: int = 0
     commands: list[bytes] = field(default_factory=list)
@@ -89,7 +89,7 @@ class Machine:
 
 
 def entries(first: int, *terms: int) -> tuple[Entry, ...]:
-    """Commands of these terms (logs are written as their terms, as in the paper's figures)."""
+    """Returns one command per term, as the paper's figures draw logs."""
     return tuple(
         Entry(term, index, EntryKind.COMMAND, b"%d-%d" % (index, term)) for index, term in enumerate(terms, first)
     )
@@ -99,11 +99,11 @@ def _nodes(digits: str) -> list[str]:
     return [f"n{digit}" for digit in digits]
 
 
-class Pump:
+class ManualCluster:
     def __init__(
         self, size: int = 3, *, voters: int | None = None, seed: int = 0, bugs: Iterable[str] = (), **config: Any
     ) -> None:
-        """`voters`: how many of the nodes are in the first configuration (default: all)."""
+        """The first `voters` nodes, by default all, form the initial configuration."""
         self.names = [f"n{number}" for number in range(1, size + 1)]
         self.configuration = Configuration(frozenset(self.names[:voters]))
         self.config = {"election_timeout_s": T, "heartbeat_interval_s": T / 5, **config}
@@ -114,7 +114,7 @@ class Pump:
         self.cut: set[tuple[str, str]] = set()
         self.lose: Callable[[Packet], bool] = lambda packet: False
         self.sent: list[Packet] = []
-        """All that ever left a node; tests clear it."""
+        """Every packet sent so far. Tests may clear it."""
         self.held: set[str] = set()
         """Nodes whose disks do not sync."""
         self.disks = {name: Disk() for name in self.names}
@@ -129,7 +129,7 @@ class Pump:
     # Nodes and disks
 
     def restart(self, name: str) -> None:
-        """From what the disk has; also what a crash is (`crash` only leaves a gap between the two)."""
+        """Restarts a node from its disk, as after a crash."""
         disk = self.disks[name]
         self.nodes[name] = variant(Raft, self.bugs)(
             RaftConfig(node=name, configuration=self.configuration, **self.config),
@@ -146,7 +146,7 @@ class Pump:
         self._unsynced[name] = deque()
 
     def crash(self, name: str) -> None:
-        """What was not synced is gone; packets to it fall on the floor."""
+        """Stops a node. Its unsynced data is lost, and packets to it are dropped."""
         del self.nodes[name]
 
     def boot(self, name: str, term: int, *terms: int) -> None:
@@ -155,7 +155,7 @@ class Pump:
         self.restart(name)
 
     def sync(self, name: str, count: int | None = None) -> None:
-        """All, or the oldest `count`, of what waits becomes durable."""
+        """Makes the oldest `count` pending Readys durable, by default all."""
         waiting = self._unsynced[name]
         for _ in range(len(waiting) if count is None else min(count, len(waiting))):
             ready = waiting.popleft()
@@ -164,7 +164,7 @@ class Pump:
             self._send(name, ready.messages_after_sync)
 
     def compact(self, name: str) -> Snapshot:
-        """A snapshot of all that is applied."""
+        """Takes a snapshot of all applied entries."""
         node, machine = self.nodes[name], self.machines[name]
         term = node.term_at(machine.index)
         assert term is not None
@@ -176,11 +176,11 @@ class Pump:
         return snapshot
 
     def collect(self, name: str) -> None:
-        """Carry out what is ready at a node."""
+        """Processes a node's pending Readys."""
         while (ready := self.nodes[name].ready()) is not None:
-            self.carry_out(name, ready)
+            self.perform(name, ready)
 
-    def carry_out(self, name: str, ready: Ready) -> None:
+    def perform(self, name: str, ready: Ready) -> None:
         self._send(name, ready.messages)
         if ready.snapshot is not None:
             self.machines[name].restore(ready.snapshot)
@@ -211,7 +211,7 @@ class Pump:
             self.nodes[packet.to].receive(packet.sender, packet.message, self.clock(packet.to), self.wall(packet.to))
 
     def partition(self, *groups: str) -> None:
-        """Groups of nodes, each a string of numbers: partition("12", "345"). A node in no group is alone."""
+        """Splits the nodes into groups such as "12" and "345". A node in no group is isolated."""
         side = {f"n{digit}": group for group in groups for digit in group}
         self.cut = {(a, b) for a, b in permutations(self.names, 2) if a not in side or side[a] != side.get(b)}
 
@@ -219,7 +219,7 @@ class Pump:
         self.cut = set()
 
     def settle(self) -> None:
-        """Deliver until nothing is left to do."""
+        """Delivers messages until none is left."""
         while True:
             for name in list(self.nodes):
                 self.collect(name)
@@ -237,7 +237,7 @@ class Pump:
         return self.now
 
     def wait(self, seconds: float) -> None:
-        """Let time pass, every node ticking when it wants to, messages taking no time."""
+        """Advances time, firing timers and delivering messages instantly."""
         end = self.now + seconds
         while (due := min(node.deadline() for node in self.nodes.values())) <= end:
             self.now = max(self.now, due)
@@ -249,7 +249,7 @@ class Pump:
     # Clients
 
     def elect(self, name: str) -> Raft:
-        """Make this node the first whose election timer runs out."""
+        """Elects a node by firing its election timer first."""
         self.now += 2 * T
         self.nodes[name].tick(self.now)
         self.settle()
@@ -260,14 +260,14 @@ class Pump:
         return self.nodes[name].propose(commands, self.clock(name))
 
     def reconfigure(self, name: str, voters: str, learners: str = "") -> None:
-        """Sets of nodes as strings of numbers."""
+        """Requests a configuration, given as strings of node numbers."""
         self.nodes[name].reconfigure(_nodes(voters), _nodes(learners), self.clock(name))
 
     def transfer(self, name: str, to: str) -> None:
         self.nodes[name].transfer_leadership(to, self.clock(name))
 
     def members(self, name: str) -> tuple[str, str, str]:
-        """The configuration in force at a node: voters, outgoing, learners, as strings of numbers."""
+        """Returns a node's voters, outgoing voters and learners as strings of node numbers."""
         configuration = self.nodes[name].configuration
         sets = (configuration.voters, configuration.outgoing, configuration.learners)
         voters, outgoing, learners = ("".join(sorted(node[1:] for node in nodes)) for nodes in sets)
@@ -277,7 +277,7 @@ class Pump:
         return [name for name, node in self.nodes.items() if node.role is Role.LEADER]
 
     def terms(self, name: str) -> list[int]:
-        """The terms of a node's log, one an entry, as the paper draws them."""
+        """Returns the term of each entry in a node's log."""
         node = self.nodes[name]
         return [node.term_at(index) or 0 for index in range(node.first_index, node.last_index + 1)]
 
