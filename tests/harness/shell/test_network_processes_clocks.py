@@ -257,9 +257,11 @@ def test_clocks_on_a_busy_machine() -> None:
     async def work(capabilities: Capabilities) -> None:
         site["n1"].preempted_s = [0.02, 0.5, 0.003, 0.04]
         assert (await clocks(capabilities).shift("f1", {"n1": 2.0})).details["n1"]["read_s"] == 2.0
+        assert (await clocks(capabilities).shift("f1", {"n1": 0.0})).effective
+        site["n1"].offset_file = "+2.0"
         site["n1"].preempted_s = [0.02, 0.0, 0.01, 0.0, 0.5]
         assert failed_with(await clocks(capabilities).verify_healed(), "n1: the clock is off by +2.0000 s")
-        assert site["n1"].preempted_s == [0.5], "read until two say the same"
+        assert site["n1"].preempted_s == [0.5], "reading stops once two values agree"
 
     do(site, work)
 
