@@ -25,6 +25,8 @@ MAX_FAILURES: Final = 3
 LABEL_WIDTH: Final = 14
 TRUNCATED: Final = "The last line of the history is incomplete and was ignored."
 UNTIMED: Final = "The file has no timestamps, so each event counts as one millisecond."
+_ROOT_REASONS: Final = ("run", "evidence")
+"""These checkers report harness errors and missing files, which usually explain why others are inconclusive."""
 
 Field = tuple[str, str]
 """A label and its text."""
@@ -75,6 +77,7 @@ def _findings(verdict: Mapping[str, Any]) -> Iterator[Field]:
     labels = {Verdict.INVALID.value: "Failed", Verdict.UNKNOWN.value: "Inconclusive", NOT_PROVEN: "Not proven"}
     for kind, label in labels.items() if not failures else ():
         results = [result for result in mappings(verdict.get("checkers")) if outcome(result) == kind]
+        results.sort(key=lambda result: result.get("checker") not in _ROOT_REASONS)
         for result in results[:MAX_FAILURES]:
             reason = plain(result.get("reason") or result.get("algorithm") or "no reason was given", 600)
             yield label, f"{plain(result.get('checker'), 60)}: {reason}"

@@ -312,7 +312,7 @@ def test_missing_fields_are_blank(tmp_path):
     async def body(screen: ScreenDriver) -> None:
         nodes = [{"name": "a-node", "role": "follower"}, {"name": "b", "role": "leader", "term": None, "commit": None}]
         screen.emit("status", status={"at_s": 2.0, "nodes": nodes, "faults": [], "seconds": []})
-        text = await screen.until("a-node")
+        text = await screen.until("\n a-node")
         assert next(line for line in text.split("\n") if line.startswith(" a-node")).split() == [
             "a-node",
             "follower",

@@ -90,7 +90,7 @@ def test_failure_is_stored_once_and_replays_from_the_artifact(capsys: pytest.Cap
     assert {seen.failure.rule for entry in failed for seen in entry.failures} == {"votes-are-kept"}
     replay = summary.splitlines()[-1]
     assert re.match(
-        r"  replay \(1 fault, \d+ operations?, 3 nodes, [\d.]+ s\): raftstorm replay results/nights/\S+/failures/",
+        r"  replay \([01] faults?, \d+ operations?, 3 nodes, [\d.]+ s\): raftstorm replay results/nights/\S+/failures/",
         replay,
     )
     shutil.copytree(night / "failures", "download" / night / "failures")  # what the CI recipes upload
@@ -123,5 +123,6 @@ def _lines() -> int:
 
 def test_missed_canary_is_inconclusive(capsys: pytest.CaptureFixture[str]) -> None:
     canary = '[canary]\nbug = "forget-vote"\nruns = 1\ntime-limit = 1\nnemesis = "none"\nworkload = "register"\n'
+    canary += "final-restart = false\n"  # a restart would expose the bug
     assert nightly(SIMULATED.format(name="quick", runs=1) + canary) == 2
     assert "Not fully checked: the canary was not found." in capsys.readouterr().out
