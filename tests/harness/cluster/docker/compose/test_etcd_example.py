@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Collection
 from pathlib import Path
 
@@ -68,10 +67,10 @@ def test_valid_under_each_fault(tmp_path: Path, command: list[str], name: str, e
 
 
 def test_stale_reads_are_not_linearizable(tmp_path: Path, command: list[str]) -> None:
-    stale = ["--workload", "register", "--keys", "1", "--read-mode", "stale", "--judge-reads", "linearizable"]
+    stale = ["--workload", "register", "--keys", "1", "--read-mode", "stale", "--judge-reads", "linearizable", "--json"]
     code, out, err = run(tmp_path, *command, *stale, "--call-timeout", "0.5", *schedule(tmp_path, ["partition"], 5))
     assert code == 1, out + err
-    assert re.search(r"invalid +register.*linearizab", out), out
+    assert "stale-read" in {anomaly["kind"] for anomaly in json.loads(out.splitlines()[-1])["anomalies"]}
 
 
 @needs_fuse
