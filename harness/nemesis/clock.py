@@ -18,7 +18,14 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.details import check_names, node_set, positive_seconds, require_free, seconds
+from raftstorm.harness.nemesis.details import (
+    check_names,
+    node_details,
+    node_set,
+    positive_seconds,
+    require_free,
+    seconds,
+)
 from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
 from raftstorm.harness.nemesis.targets import choose_nodes, log_uniform, target_variants
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
@@ -143,8 +150,7 @@ class ClockFault:
         return Jump(nodes, offset_s) if period_s is None else Strobe(nodes, offset_s, period_s)
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        shape = {name: value[name] for name in ("offset_s", "step_s", "period_s") if name in value}
-        return {"nodes": list(value["targets"]), **shape}
+        return node_details(value, "offset_s", "step_s", "period_s")
 
 
 FAULT: Final = ClockFault()

@@ -110,6 +110,11 @@ def links(details: Mapping[str, Any], view: ClusterView) -> frozenset[Link]:
     return frozenset(Link(*pair) for pair in pairs)
 
 
+def node_details(value: Mapping[str, Any], *names: str) -> Mapping[str, Any]:
+    """Implement `details_of` for a fault on nodes: its targets, and those of `names` that the begin event has."""
+    return {"nodes": list(value["targets"]), **{name: value[name] for name in names if name in value}}
+
+
 def require_free(nodes: tuple[str, ...], view: ClusterView) -> tuple[str, ...]:
     """Return the nodes, or raise NoTarget if another fault holds one of them."""
     held = [node for node in nodes if node in view.busy]

@@ -14,7 +14,7 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.details import check_names, node_set, positive_seconds, require_free
+from raftstorm.harness.nemesis.details import check_names, node_details, node_set, positive_seconds, require_free
 from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
 from raftstorm.harness.nemesis.targets import MINORITY_WEIGHTS, WEIGHTS, choose_nodes, spares_quorum, target_variants
 from raftstorm.harness.node.capabilities import Capabilities, Corruption, DiskFailure, Evidence, FileKind
@@ -104,8 +104,7 @@ class DiskFault:
         )
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        shape = {name: value[name] for name in ("shape", "sync_s", "file") if name in value}
-        return {"nodes": list(value["targets"]), **shape}
+        return node_details(value, "shape", "sync_s", "file")
 
 
 def _parse_file_kind(details: Mapping[str, Any], shape: str) -> FileKind | None:

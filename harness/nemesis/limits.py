@@ -14,7 +14,7 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.details import check_names, fraction, node_set, require_free
+from raftstorm.harness.nemesis.details import check_names, fraction, node_details, node_set, require_free
 from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
 from raftstorm.harness.nemesis.targets import choose_nodes, log_uniform, target_variants
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
@@ -76,7 +76,7 @@ class CpuFault:
         return CpuLimit(require_free(nodes, view), share)
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        return {"nodes": list(value["targets"]), "share": value["share"]}
+        return node_details(value, "share")
 
 
 @dataclass(frozen=True)
@@ -97,7 +97,7 @@ class MemoryFault:
         return MemoryLimit(require_free(node_set(details, "nodes", view), view))
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        return {"nodes": list(value["targets"])}
+        return node_details(value)
 
 
 CPU: Final = CpuFault()

@@ -13,7 +13,7 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.details import AFTER_EFFECTS, TORN, check_names, node_set, require_free
+from raftstorm.harness.nemesis.details import AFTER_EFFECTS, TORN, check_names, node_details, node_set, require_free
 from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
 from raftstorm.harness.nemesis.targets import ALL, MAJORITY, MINORITY_WEIGHTS, WEIGHTS, choose_nodes, target_variants
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
@@ -73,8 +73,7 @@ class PowerFault:
         return Outage(require_free(node_set(details, "nodes", view), view), after, torn)
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        when = {name: value[name] for name in (AFTER_EFFECTS, TORN) if name in value}
-        return {"nodes": list(value["targets"]), **when}
+        return node_details(value, AFTER_EFFECTS, TORN)
 
 
 FAULT: Final = PowerFault()

@@ -13,7 +13,7 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.nemesis.details import check_names, node_set, require_free
+from raftstorm.harness.nemesis.details import check_names, node_details, node_set, require_free
 from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
 from raftstorm.harness.nemesis.targets import (
     ALL,
@@ -77,7 +77,7 @@ class ProcessFault:
         return self.injection(require_free(node_set(details, "nodes", view), view))
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        return {"nodes": list(value["targets"])}
+        return node_details(value)
 
 
 # Killing many nodes exposes writes that were acknowledged but not synced. Pausing many reveals little.

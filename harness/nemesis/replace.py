@@ -13,7 +13,7 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.details import check_names, node_set, require_free
+from raftstorm.harness.nemesis.details import check_names, node_details, node_set, require_free
 from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
 from raftstorm.harness.nemesis.targets import (
     LEADER,
@@ -66,7 +66,7 @@ class ReplaceFault:
         return Replacement(require_free(nodes, view))
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        return {"nodes": list(value["targets"])}
+        return node_details(value)
 
 
 FAULT: Final = ReplaceFault()

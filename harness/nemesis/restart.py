@@ -17,7 +17,14 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.details import check_names, node_list, node_set, positive_seconds, require_free
+from raftstorm.harness.nemesis.details import (
+    check_names,
+    node_details,
+    node_list,
+    node_set,
+    positive_seconds,
+    require_free,
+)
 from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
 from raftstorm.harness.nemesis.targets import ALL, DEPOSED, WEIGHTS, choose_nodes, target_variants
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
@@ -129,8 +136,7 @@ class RestartFault:
         return Storm(nodes, positive_seconds(details, "up_s"), positive_seconds(details, "down_s"))
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        shape = {name: value[name] for name in ("shape", "up_s", "down_s") if name in value}
-        return {"nodes": list(value["targets"]), **shape}
+        return node_details(value, "shape", "up_s", "down_s")
 
 
 FAULT: Final = RestartFault()

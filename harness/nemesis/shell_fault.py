@@ -8,7 +8,7 @@ from functools import cached_property
 from random import Random
 from typing import Any
 
-from raftstorm.harness.nemesis.details import check_names, node_set, require_free
+from raftstorm.harness.nemesis.details import check_names, node_details, node_set, require_free
 from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
 from raftstorm.harness.nemesis.targets import choose_nodes, target_variants
 from raftstorm.harness.node.capabilities import Capabilities, Evidence, Shell
@@ -59,7 +59,7 @@ class ShellFault:
         return ShellInjection(self, require_free(node_set(details, "nodes", view), view))
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        return {"nodes": list(value["targets"])}
+        return node_details(value)
 
 
 @dataclass(frozen=True)

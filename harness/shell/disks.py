@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import shlex
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -17,7 +17,14 @@ from raftstorm.harness.errors import ControlError, ServerEnded
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Corruption, DiskFailure, Evidence, FileKind
 from raftstorm.harness.shell.corruption import Damage, SyncedFile, choose_damage, file_patterns, majority_error
-from raftstorm.harness.shell.execution import Details, FaultError, by_name, evidence, on_each, reason, run
+from raftstorm.harness.shell.execution import (
+    Details,
+    FaultError,
+    NodeCapability,
+    evidence,
+    reason,
+    run,
+)
 from raftstorm.harness.shell.process_state import GONE, signal
 from raftstorm.harness.shell.processes import POLL_INTERVAL_S, STATUS_TIMEOUT_S, ShellProcesses, running_pid
 from raftstorm.harness.shell.server import log_tail, node_pid, start_node
@@ -81,16 +88,11 @@ async def _check_disk_used(node: Node) -> None:
         raise FaultError(f"{node.name}: the server has written nothing to its volumes; is its data directory one?")
 
 
-class DiskCapability:
+class DiskCapability(NodeCapability):
     def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
-        self._world = world
-        self._nodes = by_name(nodes)
-        self._system = system
+        super().__init__(world, nodes, system)
         self._processes = ShellProcesses(world, nodes, system)
         self._rng = world.random("disks")
-
-    async def _each(self, names: Collection[str], action: Callable[[Node], Awaitable[Details]], name: str) -> Evidence:
-        return await on_each(self._world, {node: action(self._nodes[node]) for node in names}, name=name)
 
     async def _restart_after(self, before: Evidence, names: Collection[str]) -> Evidence:
         """Restart these nodes' servers if the previous step was effective."""

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Awaitable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
 from raftstorm.harness.node import CommandResult, Node
 from raftstorm.harness.node.capabilities import Evidence
+from raftstorm.harness.system import System
 from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather
 
@@ -48,6 +49,18 @@ async def on_each(world: World, actions: Mapping[str, Awaitable[Details]], *, na
     """Run an action per node concurrently. One failure makes the evidence ineffective, but keeps all details."""
     response = await gather(world, {node: _details_or_error(action) for node, action in actions.items()}, name=name)
     return evidence(response, [details["trouble"] for details in response.values() if "trouble" in details])
+
+
+class NodeCapability:
+    """The base of capabilities that act on each node separately."""
+
+    def __init__(self, world: World, nodes: Iterable[Node], system: System) -> None:
+        self._world = world
+        self._nodes = by_name(nodes)
+        self._system = system
+
+    async def _each(self, names: Iterable[str], action: Callable[[Node], Awaitable[Details]], name: str) -> Evidence:
+        return await on_each(self._world, {node: action(self._nodes[node]) for node in names}, name=name)
 
 
 async def _details_or_error(action: Awaitable[Details]) -> Details:

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Collection
 from typing import Final
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence
-from raftstorm.harness.shell.execution import Details, FaultError, by_name, on_each
+from raftstorm.harness.shell.execution import Details, FaultError, NodeCapability
 from raftstorm.harness.shell.process_state import GONE, STOPPED, cpu_wait_s, process_state, signal
 from raftstorm.harness.shell.server import node_pid, start_node
 from raftstorm.harness.system import System, traits
-from raftstorm.harness.world import World
 
 STARTUP_TIMEOUT_S: Final = 10.0
 """The default time for a server to recover its log and respond. Time spent waiting for a CPU does not count."""
@@ -19,12 +18,7 @@ STATUS_TIMEOUT_S: Final = 1.0
 POLL_INTERVAL_S: Final = 0.1
 
 
-class ShellProcesses:
-    def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
-        self._world = world
-        self._nodes = by_name(nodes)
-        self._system = system
-
+class ShellProcesses(NodeCapability):
     async def kill(self, names: Collection[str]) -> Evidence:
         return await self._each(names, self._kill, "kill")
 
@@ -39,9 +33,6 @@ class ShellProcesses:
 
     async def verify_healed(self) -> Evidence:
         return await self._each(self._nodes, self._verify, "verify")
-
-    async def _each(self, names: Collection[str], action: Callable[[Node], Awaitable[Details]], name: str) -> Evidence:
-        return await on_each(self._world, {node: action(self._nodes[node]) for node in names}, name=name)
 
     async def _kill(self, node: Node) -> Details:
         pid = await running_pid(self._system, node)

@@ -18,7 +18,7 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence, Processes
 from raftstorm.harness.on_nodes import memory_hog
-from raftstorm.harness.shell.execution import Details, FaultError, by_name, on_each, run
+from raftstorm.harness.shell.execution import Details, FaultError, NodeCapability, run
 from raftstorm.harness.shell.process_state import GONE, process_state, state_command, state_letter
 from raftstorm.harness.shell.program import TIMEOUT_S
 from raftstorm.harness.system import System
@@ -82,13 +82,11 @@ class CgroupStats(msgspec.Struct, frozen=True, kw_only=True):
         return self.limit_bytes < self.machine_bytes
 
 
-class ContainerLimits:
+class ContainerLimits(NodeCapability):
     def __init__(
         self, world: World, nodes: Sequence[Node], system: System, processes: Processes, update: Update
     ) -> None:
-        self._world = world
-        self._nodes = by_name(nodes)
-        self._system = system
+        super().__init__(world, nodes, system)
         self._processes = processes
         self._update = update
 
@@ -111,9 +109,6 @@ class ContainerLimits:
 
     async def verify_healed(self) -> Evidence:
         return await self._each(self._nodes, self._verify, "verify")
-
-    async def _each(self, names: Collection[str], action: Callable[[Node], Awaitable[Details]], name: str) -> Evidence:
-        return await on_each(self._world, {node: action(self._nodes[node]) for node in names}, name=name)
 
     async def _limit_cpu(self, node: Node, share: float) -> Details:
         before = await read_cgroup(node)

@@ -11,7 +11,7 @@ indeterminate release is completed in the same way. Retrying is safe because the
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import closing, suppress
 from math import ceil
 from typing import Final
 
@@ -130,12 +130,9 @@ class Locks(SessionBase):
 
     async def _retry_revoke(self, lease: int, seconds: float) -> None:
         deadline_ns = self._world.now() + int(seconds * 1e9)
-        requester = Requester(self._world, self._node, timeout_s=self._timeout_s)
-        try:
+        with closing(Requester(self._world, self._node, timeout_s=self._timeout_s)) as requester:
             while not await _revoke(requester, lease) and self._world.now() < deadline_ns:
                 await self._world.sleep(REVOKE_RETRY_INTERVAL_S)
-        finally:
-            requester.close()
 
     async def _token(self, locked: wire.Message) -> Response | None:
         """Return the lock's fencing token, or None if the lock is no longer held."""
@@ -148,14 +145,11 @@ class Locks(SessionBase):
 
     async def _keep_alive(self, lease: int, every_s: float) -> None:
         """Renew a lease over a separate connection. Failures are ignored, as in a naive user of a mutex."""
-        requester = Requester(self._world, self._node, timeout_s=every_s)
-        try:
+        with closing(Requester(self._world, self._node, timeout_s=every_s)) as requester:
             while True:
                 await self._world.sleep(every_s)
                 with suppress(Definite, Indefinite):
                     await requester.call(KEEP_ALIVE, {"ID": str(lease)})
-        finally:
-            requester.close()
 
     async def _owner(self, key: str) -> wire.Message | None:
         """Return the key that holds the lock. Nothing has changed yet, so every failure raises Definite."""

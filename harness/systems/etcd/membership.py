@@ -17,6 +17,7 @@ takes its old id, and exits. It is then removed and added again as a new member.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import closing
 from typing import Any, Final, NamedTuple, Protocol
 
 from raftstorm.harness.errors import ServerEnded
@@ -240,11 +241,8 @@ class EtcdMembership:
     async def _request(
         self, name: str, path: str, request: Mapping[str, Any], *, timeout_s: float = REQUEST_TIMEOUT_S
     ) -> wire.Message:
-        requester = Requester(self._world, self._nodes[name], timeout_s=timeout_s)
-        try:
+        with closing(Requester(self._world, self._nodes[name], timeout_s=timeout_s)) as requester:
             return await requester.call(path, request)
-        finally:
-            requester.close()
 
 
 def peer_url(node: Node) -> str:

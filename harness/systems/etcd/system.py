@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import closing
 from typing import Any, Final
 
 import msgspec
@@ -74,32 +75,26 @@ class EtcdSystem(BaseSystem):
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
         """Query the status over a new connection, which also proves that the node accepts clients."""
-        requester = Requester(world, node, timeout_s=timeout_s)
         try:
-            return await query_status(requester, node.name)
+            with closing(Requester(world, node, timeout_s=timeout_s)) as requester:
+                return await query_status(requester, node.name)
         except (Definite, Indefinite):
             return None
-        finally:
-            requester.close()
 
     async def version(self, world: World, node: Node, *, timeout_s: float) -> str | None:
-        requester = Requester(world, node, timeout_s=timeout_s)
         try:
-            return str((await requester.call(VERSION, None))["etcdserver"])
+            with closing(Requester(world, node, timeout_s=timeout_s)) as requester:
+                return str((await requester.call(VERSION, None))["etcdserver"])
         except (Definite, Indefinite):
             return None
-        finally:
-            requester.close()
 
     async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, ReplicaSummary] | None:
-        requester = Requester(world, node, timeout_s=timeout_s)
         try:
-            state = await query_state(requester)
-            return None if state is None else {"the store": state}
+            with closing(Requester(world, node, timeout_s=timeout_s)) as requester:
+                state = await query_state(requester)
+                return None if state is None else {"the store": state}
         except (Definite, Indefinite):
             return None
-        finally:
-            requester.close()
 
 
 def config_path(node: Node) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import closing
 from typing import Any, Final
 
 from raftstorm.harness.node import Node
@@ -126,13 +127,11 @@ class RaftMembership:
 
     async def _request(self, node: Node, request: Mapping[str, Any]) -> tuple[Mapping[str, Any] | None, str]:
         """Return the response, or None and the error."""
-        client = RaftSession(self._world, node, timeout_s=REQUEST_TIMEOUT_S, session="")
         try:
-            return await client.request(request), ""
+            with closing(RaftSession(self._world, node, timeout_s=REQUEST_TIMEOUT_S, session="")) as client:
+                return await client.request(request), ""
         except (Definite, Indefinite) as error:
             return None, str(error)
-        finally:
-            client.close()
 
 
 def term_of(status: Mapping[str, Any]) -> int:

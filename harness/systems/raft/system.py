@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Any, Final
 
@@ -124,27 +125,23 @@ class RaftSystem:
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
         """Query the status over a new connection, which also proves that the node accepts clients."""
-        client = RaftSession(world, node, timeout_s=timeout_s, session="")
         try:
-            response = await client.status()
-            return msgspec.convert({**response, "id": response.get("node")}, Status)
+            with closing(RaftSession(world, node, timeout_s=timeout_s, session="")) as client:
+                response = await client.status()
+                return msgspec.convert({**response, "id": response.get("node")}, Status)
         except (Definite, Indefinite, msgspec.ValidationError):
             return None
-        finally:
-            client.close()
 
     async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, ReplicaSummary] | None:
         """Return digests of the node's state. They are empty for older nodes that do not support the request."""
-        client = RaftSession(world, node, timeout_s=timeout_s, session="")
         try:
-            digests = msgspec.convert(await client.request({"op": "state"}), Digests)
-            return {"the log": ReplicaSummary(digests.index, dict(digests.digests))}
+            with closing(RaftSession(world, node, timeout_s=timeout_s, session="")) as client:
+                digests = msgspec.convert(await client.request({"op": "state"}), Digests)
+                return {"the log": ReplicaSummary(digests.index, dict(digests.digests))}
         except Definite as error:
             return {} if str(error) == BAD_REQUEST else None
         except (Indefinite, msgspec.ValidationError):
             return None
-        finally:
-            client.close()
 
     def log_files(self, node: Node) -> Mapping[str, str]:
         return {"node.log": log_path(node), "trace.jsonl": trace_path(node)}
