@@ -262,7 +262,9 @@ def in_simulation(check: Check) -> None:
     configs = {name: NodeConfig(node=name, peers=frozenset(NAMES), **CONFIG) for name in NAMES}
     cluster = SimulatedCluster(world, configs)
     cluster.start()
-    world.run(_check(_with_leader(world, cluster.nodes, SimulatedSystem(cluster), simulated(cluster)), check))
+    world.run(
+        _check(_with_leader(world, cluster.nodes, SimulatedSystem(cluster), simulated(cluster, busy=tuple)), check)
+    )
 
 
 @asynccontextmanager
