@@ -42,6 +42,9 @@ class Elf:
         section = self.sections[name]
         return self._data[section.offset : section.offset + section.size]
 
+    def contains(self, data: bytes) -> bool:
+        return self._data.find(data) >= 0
+
     def functions(self, table: str) -> Iterator[Symbol]:
         """Yield the functions in a symbol table, such as ".dynsym"."""
         section = self.sections[table]

@@ -11,6 +11,8 @@ from __future__ import annotations
 import mmap
 import os
 import re
+from collections.abc import Sequence
+from contextlib import suppress
 
 from raftstorm.harness.on_nodes.clock.control import FAKETIME_OFFSET
 from raftstorm.harness.on_nodes.clock.elf import Elf
@@ -44,9 +46,10 @@ class TimedWaits:
         """Add the library to a program that needs it, and remove an inherited one from all others."""
         preloads = [path for path in re.split(rb"[: ]", stack.variable(_PRELOAD)) if path and path != self._library]
         variables = {}
-        if self._applies_to(pid):
-            preloads.append(self._library)
-            variables |= self._settings
+        with suppress(KeyError, IndexError):  # a program without section headers cannot be examined
+            if self._applies_to(pid) and not _uses_jemalloc(pid, preloads):
+                preloads.append(self._library)
+                variables |= self._settings
         if preloads:
             variables[_PRELOAD] = b":".join(preloads)
         stack.replace_variables({_PRELOAD, *self._settings}, [b"=".join(item) for item in variables.items()])
@@ -62,6 +65,15 @@ class TimedWaits:
             return False
         available = set(_read_elf(f"{libraries}/libc.so.6").content(".dynstr").split(b"\0"))
         return max(self._versions, key=_version_key) in available
+
+
+def _uses_jemalloc(pid: int, preloads: Sequence[bytes]) -> bool:
+    """Return True if jemalloc replaces malloc. It and libfaketime call each other while starting, and deadlock."""
+    program = _read_elf(f"/proc/{pid}/exe")
+    if any(b"libjemalloc" in names for names in (*preloads, program.content(".dynstr"))):
+        return True
+    defines_malloc = any(symbol.name == "malloc" and symbol.value for symbol in program.functions(".dynsym"))
+    return defines_malloc and program.contains(b"<jemalloc>")
 
 
 def _version_key(version: bytes) -> list[int]:

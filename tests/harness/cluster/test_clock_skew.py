@@ -40,6 +40,7 @@ SLACK_S = 60
 """Far below the offsets, and far above any scheduling delay."""
 VDSO = ClockSetup("vdso")
 COMPILERS = {"glibc": ["cc"], "static": ["cc", "-static"], "musl": ["musl-gcc"]}
+JEMALLOC = list(Path("/usr/lib").glob("*/libjemalloc.so.2"))
 
 
 @pytest.fixture(scope="module")
@@ -124,6 +125,11 @@ async def check_jumps(server: Server, faults: ShellClocks) -> None:
 @pytest.mark.parametrize("kind", COMPILERS)
 def test_wall_clock_jumps_and_monotonic_clock_stays(build: Callable[[str], str], kind: str) -> None:
     with_server([build(kind)], check_jumps)
+
+
+@pytest.mark.skipif(not JEMALLOC, reason="jemalloc is not installed (Debian: libjemalloc2)")
+def test_a_program_with_jemalloc_starts(build: Callable[[str], str]) -> None:
+    with_server(["env", f"LD_PRELOAD={JEMALLOC[0]}", build("glibc")], check_jumps)
 
 
 @pytest.mark.parametrize(
