@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
+from functools import partial
 from random import Random
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -141,7 +142,7 @@ class Network:
     def _schedule(self, direction: _Direction, sender: str, to: str, number: int, data: bytes, delay: int) -> None:
         """Schedules delivery after all earlier messages on the link."""
         direction.arrives = at = max(direction.arrives, self._world.now() + delay)
-        self._world.call_at(at, lambda: self._arrive(sender, to, number, data))
+        self._world.call_at(at, partial(self._arrive, sender, to, number, data))
 
     def _arrive(self, sender: str, to: str, number: int, data: bytes) -> None:
         if self.filter is not None and not self.filter.admits(Packet(sender, to, number, data)):

@@ -9,7 +9,7 @@ import msgpack
 
 from raftstorm.harness.simulation.interface import LEADER, Problem
 from raftstorm.node_image.driver.node import Node
-from raftstorm.node_image.storage import recover
+from raftstorm.node_image.storage import SNAPSHOT_FILE, Corrupt, recover
 
 RELEASED: Final = "resources-are-released"
 MAX_TTL_MS: Final = 5_000
@@ -33,9 +33,18 @@ def find_leftovers(node: Node, read_files: Callable[[], Mapping[str, bytes]]) ->
     limit = config.snapshot_every_entries + config.trailing_entries
     if retained > limit:
         yield Problem(RELEASED, name, f"{name} keeps {retained} applied entries in memory, and the limit is {limit}")
-    files = read_files()
-    if len(files) > 2:  # a snapshot and more than one segment
-        stored = recover(files)
-        oldest, *newer = stored.segments
-        if newer and stored.snapshot is not None and oldest.last_index <= stored.snapshot.index:
-            yield Problem(RELEASED, name, f"{name} keeps {oldest.file}, which its snapshot covers")
+    if (segment := _covered_segment(read_files())) is not None:
+        yield Problem(RELEASED, name, f"{name} keeps {segment}, which its snapshot covers")
+
+
+def _covered_segment(files: Mapping[str, bytes]) -> str | None:
+    """Returns the oldest segment if it is obsolete. Only that one is recovered, because a whole log takes long."""
+    segments = sorted(files.keys() - {SNAPSHOT_FILE})
+    if SNAPSHOT_FILE not in files or len(segments) < 2:
+        return None
+    try:
+        stored = recover({name: files[name] for name in (SNAPSHOT_FILE, segments[0])})
+    except Corrupt:  # on its own, a segment that starts after the snapshot leaves a gap
+        return None
+    assert stored.snapshot is not None
+    return segments[0] if stored.segments[0].last_index <= stored.snapshot.index else None
