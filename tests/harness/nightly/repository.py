@@ -24,7 +24,11 @@ def create_repository(**cell: Any) -> str:
     shutil.copytree(shipped_source(), "node", ignore=shutil.ignore_patterns("__pycache__"))
     options = {"name": "own", "cluster": "sim", "node-source": "node", "nodes": 3, "workload": "register", "seed": 2}
     options |= {"time-limit": 2, "rate": 40} | {name.replace("_", "-"): value for name, value in cell.items()}
-    lines = ["notify = 'cat > notification'", "[[cell]]", *(f"{name} = {value!r}" for name, value in options.items())]
+    lines = [
+        "notify = 'cat > notification'",
+        "[[cell]]",
+        *(f"{name} = {json.dumps(value)}" for name, value in options.items()),
+    ]
     Path("night.toml").write_text("\n".join(lines))
     git("init", "--quiet")
     return commit("Add the node")

@@ -12,7 +12,8 @@ pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
 
 
 def test_extra_syncs_are_a_latency_regression() -> None:
-    create_repository(runs=6, nemesis="none")
+    # With this many syncs, the election after a full restart can take long enough to violate liveness.
+    create_repository(runs=6, nemesis="none", final_restart=False)
     assert run_nightly(1, 0)["slower"] == []
     assert not (LATEST / "pairs.jsonl").exists()
     edit(
