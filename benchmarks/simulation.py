@@ -16,7 +16,7 @@ from typing import Final
 
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Verdict, merge
-from raftstorm.harness.exploring.trial import judge_simulated
+from raftstorm.harness.exploring.trial import check_simulated
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.simulation.simulate import Simulated, simulate
@@ -27,7 +27,7 @@ TARGETS: Final = {100.0: 25.0, 20.0: 50.0}
 def verdict_of(simulated: Simulated) -> Verdict:
     """Runs all checkers and returns the merged verdict."""
     history = decode(b"".join(simulated.history))
-    return merge(result.verdict for result in judge_simulated(simulated, history))
+    return merge(result.verdict for result in check_simulated(simulated, history))
 
 
 def plan_of(seed: int, rate: float, time_limit_s: float, swarm: bool) -> Plan:

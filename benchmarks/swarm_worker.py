@@ -6,7 +6,7 @@ import sys
 import time
 
 from raftstorm.checkers.history import decode
-from raftstorm.harness.exploring.trial import DEFAULTS, judge_simulated
+from raftstorm.harness.exploring.trial import DEFAULTS, check_simulated
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.simulation import simulate as simulator
 
@@ -17,7 +17,7 @@ def measure(seed: int) -> tuple[float, float, float]:
     began = time.process_time()
     simulated = simulator.simulate(plan)
     done = time.process_time()
-    judge_simulated(simulated, decode(b"".join(simulated.history)))
+    check_simulated(simulated, decode(b"".join(simulated.history)))
     return simulated.end / 1e9, done - began, time.process_time() - done
 
 

@@ -57,6 +57,6 @@ def show_progress(phase: str, budget_s: float | None = None, *, used_s: float = 
         budget_s=inf if budget_s is None else budget_s,
         line_every_s=LINE_EVERY_S,
     )
-    with display(progress) as output, interruptible(output.say) as interrupted:
-        progress.refresh, progress.echo, progress.interrupted = output.refresh, output.say, interrupted
+    with display(progress) as output, interruptible(output.echo) as interrupted:
+        progress.refresh, progress.echo, progress.interrupted = output.refresh, output.echo, interrupted
         yield progress

@@ -40,7 +40,7 @@ def execute_with_display(run: SeriesRun) -> tuple[dict[str, Any], bool]:
     started_s = time.monotonic()
     progress = Progress(now_s=lambda: time.monotonic() - started_s)
     with display(progress) as output:
-        output.say(f"run {run.folder.name}, seed {run.experiment.seed}, in {run.folder.path}")
+        output.echo(f"run {run.folder.name}, seed {run.experiment.seed}, in {run.folder.path}")
         try:
             return dispatch.execute(run.plan, run.folder, progress, output)
         except BaseException:

@@ -32,7 +32,7 @@ from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.spinner import spinner
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.checking.budgets import TIME_LIMIT_S
-from raftstorm.harness.run.checking.history_file import JudgeOptions, judge_file
+from raftstorm.harness.run.checking.history_file import CheckOptions, check_file
 from raftstorm.harness.run.checking.history_source import Source, history_files, read_source
 from raftstorm.results.errors import StoreError
 from raftstorm.results.store import RunFolder, find, is_run, write_atomically
@@ -127,7 +127,7 @@ def check(
     raftstorm check operations.csv --model my_model.py         against your own model
     raftstorm check - --model list-append --json < elle.edn    print the verdict as JSON
     """
-    options = JudgeOptions(
+    options = CheckOptions(
         model=model,
         format=format_,
         initial=library.DEFAULT if initial is None else _json(initial),
@@ -162,7 +162,7 @@ def check(
 
 
 def _check(
-    path: str, options: JudgeOptions, results: Path, checkers: Sequence[str]
+    path: str, options: CheckOptions, results: Path, checkers: Sequence[str]
 ) -> tuple[dict[str, Any], History, Path | None]:
     """Only checking a stored run without --model updates its verdict."""
     is_file = _is_history(path)
@@ -172,7 +172,7 @@ def _check(
         raise BadInput(f"There is no file {path}, and no run of that name in {results}.")
     if is_file or options.model is not None:
         source = _read(path, results)
-        return *judge_file(source.name, source.data, options, source.workload), None
+        return *check_file(source.name, source.data, options, source.workload), None
     folder = find(results, path)
     options.reject_model_options(stored_run=True)
     from raftstorm.harness.run.checking.stored_run import check_run

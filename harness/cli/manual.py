@@ -53,7 +53,7 @@ def _title(path: Path) -> str:
 
 
 def _show(text: str) -> None:
-    """Formatted and in a pager on a terminal, otherwise as plain Markdown."""
+    """Shows the page formatted and paged on a terminal, and as plain Markdown elsewhere."""
     if not sys.stdout.isatty():
         click.echo(text, nl=False)
         return

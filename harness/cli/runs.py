@@ -87,7 +87,7 @@ def _cell(row: Mapping[str, Any], name: str) -> Any:
 
 
 def describe(entry: Entry) -> dict[str, Any]:
-    """One row of the list. If a run cannot be read, its row says why, and the other rows are not affected."""
+    """Returns a run's row in the list. An unreadable run shows the reason in place of its verdict."""
     return {
         "run": entry.name,
         "created": entry.created,

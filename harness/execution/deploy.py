@@ -100,7 +100,7 @@ async def _containers(deployment: Deployment) -> Cluster:
         image = await _build_in_thread(partial(_image, experiment, deployment.display), deployment.progress)
     skipped = skipped_faults(experiment)
     if skipped:
-        deployment.display.say(f"without {' and '.join(skipped)} faults: {fuse.MISSING}")
+        deployment.display.echo(f"without {' and '.join(skipped)} faults: {fuse.MISSING}")
     if deployment.plan.project is not None:
         return await _compose(deployment, deployment.plan.project, image)
     return DockerCluster(
@@ -131,7 +131,7 @@ async def _compose(deployment: Deployment, project: Project, image: str) -> Clus
         image=image,
         keep=experiment.keep,
         faulty_disks=experiment.faulty_disks and not {"power", "disks"} <= limitations.keys(),
-        notify=deployment.display.say,
+        notify=deployment.display.echo,
         clocks=_clock_setup(deployment),
     )
 
@@ -147,7 +147,7 @@ async def _hosts(deployment: Deployment) -> Cluster:
         hosts,
         needs={plugins.load("fault", kind).needs for kind in experiment.nemesis},
         prerequisites=_prerequisites(experiment) | (tcpdump.PREREQUISITES if experiment.tcpdump else {}),
-        notify=deployment.display.say,
+        notify=deployment.display.echo,
         keep=experiment.keep,
         clock_rates=deployment.plan.clock_rates,
         ports=_declared_ports(experiment),
@@ -182,7 +182,7 @@ def _clock_setup(deployment: Deployment) -> ClockSetup:
     if experiment.drifts or any(plugins.load("fault", kind).needs == "clocks" for kind in experiment.nemesis):
         return ClockSetup(method)
     if experiment.steered and "clocks" not in find_limitations(experiment):
-        return ClockSetup(method, notify=deployment.display.say)
+        return ClockSetup(method, notify=deployment.display.echo)
     return ClockSetup(None)
 
 
@@ -257,10 +257,10 @@ def _check_limits(faults: Sequence[str], client: DockerClient) -> None:
 
 def _report_removed(names: Sequence[str], display: Display) -> None:
     if names:
-        display.say(f"removed leftovers of a killed run: {', '.join(names)}")
+        display.echo(f"removed leftovers of a killed run: {', '.join(names)}")
 
 
 def _report_kept(cluster: Cluster, display: Display) -> None:
-    display.say("the cluster stays up (`raftstorm clean` removes it); a shell on each node:")
+    display.echo("the cluster stays up (`raftstorm clean` removes it); a shell on each node:")
     for node in cluster.nodes:
-        display.say(f"  {node.name}: {cluster.shell_command(node)}    client port {node.host}:{node.port}")
+        display.echo(f"  {node.name}: {cluster.shell_command(node)}    client port {node.host}:{node.port}")

@@ -135,7 +135,7 @@ def _simulate(plan: Plan, folder: RunFolder, progress: Progress, display: Displa
     progress.begin("simulating")
     display.refresh()
     refreshed_s = time.monotonic()
-    with interruptible(display.say) as stopping:
+    with interruptible(display.echo) as stopping:
 
         def tick(phase: str, now_ns: int) -> bool:
             nonlocal refreshed_s
@@ -181,7 +181,7 @@ async def _interruptible(runner: Runner | VirtualSession, display: Display) -> N
         if not runner.recording:
             task.cancel()
             return
-        display.say("stopping: healing faults and checking the history so far (interrupt again to abort)")
+        display.echo("stopping: healing faults and checking the history so far (interrupt again to abort)")
         for number in catchable_signals():
             loop.add_signal_handler(number, second)
         runner.stop()

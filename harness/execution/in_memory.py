@@ -22,7 +22,7 @@ CHECKER_LIMIT_S: Final = 60.0
 """Time limit for each checker. A timeout makes the verdict unknown; it is not a finding."""
 
 
-def judge_simulated(simulated: Simulated, history: History) -> list[Result]:
+def check_simulated(simulated: Simulated, history: History) -> list[Result]:
     """Applies the same checkers as `check_run` does to a run directory."""
     experiment = simulated.experiment
     logs = {name: "\n".join(lines) for name, lines in simulated.logs.items()}
@@ -45,7 +45,7 @@ def evidence_of(simulated: Simulated, history: History) -> Evidence:
 def verdict_in_memory(simulated: Simulated) -> dict[str, Any]:
     """Returns the content of verdict.json for a run that is not stored."""
     history = decode(b"".join(simulated.history))
-    results = judge_simulated(simulated, history) + incomplete_run_results(None, simulated.interrupted)
+    results = check_simulated(simulated, history) + incomplete_run_results(None, simulated.interrupted)
     verdict = verdict_object(results, history, simulated.experiment.nemesis)
     return with_causes(verdict, evidence_of(simulated, history)) | {
         "run": None,

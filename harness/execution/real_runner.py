@@ -263,7 +263,7 @@ class Runner:
         """Ends the main phase once no control client has been connected for `--unattended` seconds."""
         timeout_s = self._experiment.unattended
         await wait_until_idle(self._control, timeout_s)
-        self._display.say(f"no control client connected for {timeout_s:g} s: stopping")
+        self._display.echo(f"no control client connected for {timeout_s:g} s: stopping")
         steering.finish()
 
     async def _verify_drift(self, world: RealWorld, cluster: Cluster) -> None:
@@ -273,7 +273,7 @@ class Runner:
                 self._save_run(clock_rates=await verify_drift(world, self._system, cluster.nodes))
 
     def _record_error(self, message: str) -> None:
-        self._display.say(message)
+        self._display.echo(message)
         self._save_run(trouble=message)
 
     async def _collect(self, cluster: Cluster) -> None:

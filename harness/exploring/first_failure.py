@@ -12,7 +12,7 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation, decode
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
-from raftstorm.harness.execution.in_memory import CHECKER_LIMIT_S, judge_simulated, traces_of
+from raftstorm.harness.execution.in_memory import CHECKER_LIMIT_S, check_simulated, traces_of
 from raftstorm.harness.run.checking.budgets import budgets
 from raftstorm.harness.run.checking.stored_run import simulation_result, workload_results
 from raftstorm.results.failure import Failure, failure
@@ -73,7 +73,7 @@ def _check_for(simulated: Simulated, wanted: Failure) -> Sequence[Result]:
         return [simulation_result({"findings": msgspec.to_builtins(simulated.findings)})]
     history = decode(b"".join(simulated.history))
     if not wanted.workload:
-        return judge_simulated(simulated, history)
+        return check_simulated(simulated, history)
     logs = {name: "\n".join(lines) for name, lines in simulated.logs.items()}
     recording = Recording(history, traces_of(simulated), logs, simulated.experiment.nemesis)
     with budgets(CHECKER_LIMIT_S, len(history.operations), 1) as budget:

@@ -21,7 +21,7 @@ from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.in_memory import evidence_of, judge_simulated
+from raftstorm.harness.execution.in_memory import check_simulated, evidence_of
 from raftstorm.harness.exploring.ddmin import ddmin
 from raftstorm.harness.exploring.explorer import SearchTotals
 from raftstorm.harness.exploring.trial import Finding, Trial, TrialRunner, first_findings, unknown_reasons
@@ -108,7 +108,7 @@ def capture_failing_run(plan: Plan) -> FailingRun | None:
 
     simulated = simulate(plan)
     history = decode(b"".join(simulated.history))
-    results = judge_simulated(simulated, history)
+    results = check_simulated(simulated, history)
     if merge(result.verdict for result in results) is not Verdict.INVALID:
         if reasons := unknown_reasons(results):
             raise BadInput(

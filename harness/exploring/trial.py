@@ -18,7 +18,7 @@ from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.harness.batch.command_line import run_command
 from raftstorm.harness.batch.runner import BatchRunner, Executor, WorkerDied
 from raftstorm.harness.errors import BadInput, RaftstormError
-from raftstorm.harness.execution.in_memory import evidence_of, judge_simulated
+from raftstorm.harness.execution.in_memory import check_simulated, evidence_of
 from raftstorm.harness.run.checking.stored_run import check_run, stored_experiment
 from raftstorm.harness.run.checking.verdict_json import serialize_anomalies
 from raftstorm.harness.run.config.experiment import Experiment
@@ -132,7 +132,7 @@ def _simulate(trial: Trial, seed: int) -> Outcome:
     coverage = Coverage() if trial.coverage else None
     simulated = simulate(create_plan(trial.experiment, trial.script), observer=coverage)
     history = decode(b"".join(simulated.history))
-    results = judge_simulated(simulated, history)
+    results = check_simulated(simulated, history)
     verdict = merge(result.verdict for result in results)
     return Outcome(
         seed=seed,

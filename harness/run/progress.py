@@ -123,7 +123,7 @@ class Display(Protocol):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None: ...
     def refresh(self) -> None: ...
-    def say(self, text: str) -> None: ...
+    def echo(self, text: str) -> None: ...
 
 
 class PlainDisplay:
@@ -148,9 +148,9 @@ class PlainDisplay:
         now = self._progress.now_s()
         if phase != self._progress.phase or now - shown_s >= self._progress.line_every_s:
             self._last_line = (self._progress.phase, now)
-            self.say(self._progress.line())
+            self.echo(self._progress.line())
 
-    def say(self, text: str) -> None:
+    def echo(self, text: str) -> None:
         self._console.print(for_terminal(text), markup=False, highlight=False, soft_wrap=True)
 
 
@@ -175,7 +175,7 @@ class LiveDisplay:
         self._progress.sample()
         self._live.update(self._progress.view(), refresh=True)
 
-    def say(self, text: str) -> None:
+    def echo(self, text: str) -> None:
         self._console.print(for_terminal(text), markup=False, highlight=False)
 
 

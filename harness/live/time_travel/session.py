@@ -118,7 +118,7 @@ class VirtualSession:
         async with self._lock:
             ready = await self._request(request)
         text = ready.get("text") or ready["error"]  # a checkpoint reports a crash during the seek
-        self._display.say(text)
+        self._display.echo(text)
         self._control.set_handler(self._execute)
         self._control.publish({"event": "still", **ready, "text": text})
 
@@ -170,6 +170,6 @@ class VirtualSession:
     async def _stop_when_unattended(self) -> None:
         timeout_s = self._plan.experiment.unattended
         await wait_until_idle(self._control, timeout_s)
-        self._display.say(f"no control client for {timeout_s:g} s: stopping")
+        self._display.echo(f"no control client for {timeout_s:g} s: stopping")
         with suppress(OSError):
             await self._execute(["stop"])

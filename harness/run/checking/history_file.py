@@ -27,7 +27,7 @@ from raftstorm.results.sanitize import encodable
 
 
 @dataclass(frozen=True, kw_only=True)
-class JudgeOptions:
+class CheckOptions:
     """The options of `raftstorm check`. See checkers/library.py for their meaning."""
 
     model: str | None = None
@@ -54,8 +54,8 @@ class JudgeOptions:
             raise BadInput(f"{option} needs --model here: without it, the history is checked by its workloads.")
 
 
-def judge_file(
-    source: str, data: bytes, options: JudgeOptions, workload: str | None = None
+def check_file(
+    source: str, data: bytes, options: CheckOptions, workload: str | None = None
 ) -> tuple[dict[str, Any], History]:
     """Returns the object that --json prints, and the history. Raises BadInput.
 
@@ -101,7 +101,7 @@ def judge_file(
     }, history
 
 
-def _check(history: History, model: Model, options: JudgeOptions) -> list[Result]:
+def _check(history: History, model: Model, options: CheckOptions) -> list[Result]:
     with budgets(options.time_limit_s, len(history.operations), options.jobs) as budget:
         return library.check_all(history, model, options.initial, options.expect, budget, time.monotonic)
 
@@ -118,7 +118,7 @@ def _belongs_to_workloads(history: History) -> bool:
     return True
 
 
-def _check_by_workload(source: str, history: History, options: JudgeOptions) -> list[Result]:
+def _check_by_workload(source: str, history: History, options: CheckOptions) -> list[Result]:
     from raftstorm.harness.run.checking.by_workload import check_by_workload  # slow to import
 
     options.reject_model_options()

@@ -28,8 +28,9 @@ POLL_INTERVAL_S: Final = 0.1
 
 
 def clock_rates(names: Sequence[str], percent: float, rng: Random) -> dict[str, float]:
-    """How many seconds each node's monotonic clock counts in a true second. A minority is slow and all others are fast,
-    so a slow leader can meet a fast majority: the worst case for a lease."""
+    """Returns each node's clock rate relative to true time. A minority is slow and the rest are fast, which is the
+    worst case for leases.
+    """
     slow = rng.sample(list(names), (len(names) - 1) // 2)
     return {name: 1 + (-percent if name in slow else percent) / 100 for name in names}
 

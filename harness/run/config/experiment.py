@@ -165,7 +165,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
 
     @property
     def lease_share(self) -> float | None:
-        """See WorkloadOptions. A clock that runs fast by a tenth counts a second in 0.91 s."""
+        """The fraction of a lease that is guaranteed: a clock that is 10% fast counts a second in 0.91 s."""
         share = 1 - (DRIFT_BOUND if self.drift_bound is None else self.drift_bound) / 100
         return share if 1 / (1 + (self.drift or 0) / 100) >= share else None
 

@@ -60,9 +60,9 @@ def test_a_broken_pipe_does_not_end_the_run(progress: Progress) -> None:
     survived = False
     with suppress(BrokenPipeError), os.fdopen(writing, "w") as pipe:  # closing it writes what it still holds
         display = PlainDisplay(progress, RunConsole(file=pipe))
-        display.say("somebody reads this")
+        display.echo("somebody reads this")
         os.close(reading)
-        display.say("nobody reads this")
+        display.echo("nobody reads this")
         display.refresh()
         progress.begin("healing")
         display.refresh()

@@ -9,7 +9,7 @@ import pytest
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import node_loader
-from raftstorm.harness.exploring.trial import Trial, judge_simulated, run_trial
+from raftstorm.harness.exploring.trial import Trial, check_simulated, run_trial
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.run.driver.final_states import collect_final_states, compare_states
@@ -59,7 +59,7 @@ def test_a_snapshot_that_was_added_to_the_state() -> None:
 
 def verdicts(outcome: Simulated) -> dict[str, Verdict]:
     """By checker."""
-    results = judge_simulated(outcome, decode(b"".join(outcome.history)))
+    results = check_simulated(outcome, decode(b"".join(outcome.history)))
     return {result.checker: result.verdict for result in results}
 
 

@@ -17,7 +17,7 @@ import pytest
 from raftstorm.checkers.events import NEMESIS, EventType
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Result, Verdict
-from raftstorm.harness.exploring.trial import judge_simulated
+from raftstorm.harness.exploring.trial import check_simulated
 from raftstorm.harness.run.checking.stored_run import simulation_result
 from raftstorm.harness.run.config.loading import build_experiment, read_plan
 from raftstorm.harness.simulation.machine import _EXECUTORS, Machine
@@ -38,7 +38,7 @@ def simulated(seed: int, bug: str | None = None) -> Simulated:
 
 
 def check_results(outcome: Simulated) -> list[Result]:
-    return judge_simulated(outcome, decode(b"".join(outcome.history)))
+    return check_simulated(outcome, decode(b"".join(outcome.history)))
 
 
 def found(outcome: Simulated) -> dict[str, str]:
