@@ -30,9 +30,9 @@ from raftstorm.harness.nemesis import Begin, Command, End, Nemesis, Stop, load_k
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import IN_FORCE, Capabilities
-from raftstorm.harness.run.config.backends import needs_faulty_disks
+from raftstorm.harness.run.config.backend_capabilities import needs_faulty_disks
 from raftstorm.harness.run.config.loading import build_experiment
-from raftstorm.harness.run.driver.monitor import Monitor
+from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.system import Definite, Indefinite
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.world.real import RealWorld

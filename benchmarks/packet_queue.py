@@ -21,8 +21,8 @@ from benchmarks.node_throughput import wait_for_leader
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.image import ensure
 from raftstorm.harness.node import Node
-from raftstorm.harness.on_nodes.impairment import NO_IMPAIRMENT
-from raftstorm.harness.shell.queueing import Queueing
+from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT
+from raftstorm.harness.shell.nfqueue_rules import Queueing
 from raftstorm.harness.systems.raft import SYSTEM
 
 FAULT = "nothing"

@@ -23,7 +23,7 @@ import msgspec
 from tabulate import tabulate
 
 from raftstorm.checkers.raft_invariants import INVARIANTS
-from raftstorm.harness.execution.in_memory import verdict_in_memory
+from raftstorm.harness.execution.in_memory_check import verdict_in_memory
 from raftstorm.harness.exploring.trial import DEFAULTS
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.simulation.simulate import simulate

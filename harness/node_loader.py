@@ -58,7 +58,7 @@ def check(experiment: Experiment) -> None:
     (`--node-command`) must complete its handshake and support the requested faults.
     """
     if experiment.node_command is not None:
-        from raftstorm.harness.simulation.implementations import open_implementation, restrict_faults
+        from raftstorm.harness.simulation.implementation_selection import open_implementation, restrict_faults
 
         plan = create_plan(experiment)
         with closing(open_implementation(plan)) as implementation:

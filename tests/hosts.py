@@ -23,8 +23,8 @@ import paramiko
 from docker.types import Mount
 
 from raftstorm.harness.cluster.docker.engine import OWNER_LABEL, RUN_LABEL, connect
-from raftstorm.harness.cluster.owner import owner
-from raftstorm.harness.control.keys import generate, private_text, public_text
+from raftstorm.harness.cluster.owner_process import owner
+from raftstorm.harness.control.ssh_keys import generate, private_text, public_text
 
 _DISKS = ("/var/lib/raftstorm", "/home")
 _INSPECTIONS = {

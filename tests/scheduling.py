@@ -52,7 +52,7 @@ CPU_BOUND: Final = (
     "tests/harness/live/time_travel/test_session.py",
     "tests/harness/nightly/test_nightly_command.py",
     "tests/node_image/raft/test_safety.py",
-    "tests/harness/nightly/test_paired_runs.py",
+    "tests/harness/nightly/test_confirm_performance_regression.py",
     "tests/harness/live/time_travel/test_rewind.py",
     "tests/test_wheel.py",
     "tests/harness/simulation/test_changed_node.py",

@@ -17,7 +17,7 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.harness import generator as gen
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator.base import PENDING, Context, Generator, Step, bits
-from raftstorm.harness.generator.lift import fill
+from raftstorm.harness.generator.from_values import fill
 
 PROCESSES_PER_KEY: Final = 20
 """This exceeds the largest cluster size, so that every node serves every key."""

@@ -5,5 +5,5 @@ local_executors.py  executors on this machine: inline, threads, worker processes
 dask/               the executor for a Dask cluster
 journal.py          the append-only file from which a batch resumes
 progress.py         the progress display, time budget and Ctrl-C handling
-series.py           the simplest batch: `run --runs N`
+sequential_runs.py  the simplest batch: `run --runs N`
 """

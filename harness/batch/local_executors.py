@@ -17,11 +17,11 @@ from typing import Final
 from raftstorm.harness import node_loader
 from raftstorm.harness.batch.runner import IS_CANCELLED, Executor, R, T, WorkerDied
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.run.checking.budgets import available_cpus
+from raftstorm.harness.run.checking.time_budgets import available_cpus
 from raftstorm.harness.run.runtime_tuning import tune_process
 
 PRELOADED: Final = (
-    "raftstorm.harness.execution.in_memory",
+    "raftstorm.harness.execution.in_memory_check",
     "raftstorm.harness.simulation.record",
     "raftstorm.workloads.client",
 )

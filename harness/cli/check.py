@@ -31,9 +31,9 @@ from raftstorm.harness.cli.options import (
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.spinner import spinner
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.checking.budgets import TIME_LIMIT_S
 from raftstorm.harness.run.checking.history_file import CheckOptions, check_file
 from raftstorm.harness.run.checking.history_source import Source, history_files, read_source
+from raftstorm.harness.run.checking.time_budgets import TIME_LIMIT_S
 from raftstorm.results.errors import StoreError
 from raftstorm.results.store import RunFolder, find, is_run, write_atomically
 from raftstorm.results.summary import summary

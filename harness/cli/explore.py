@@ -16,9 +16,9 @@ import msgspec
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader, plugins
-from raftstorm.harness.batch.command_line import run_command
 from raftstorm.harness.batch.local_executors import local_executor
 from raftstorm.harness.batch.progress import BatchProgress, show_progress
+from raftstorm.harness.batch.rerun_command import run_command
 from raftstorm.harness.batch.runner import Executor
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.batch_options import connect_workers, jobs_option, require_positive, workers_option

@@ -14,7 +14,7 @@ from raftstorm.harness.cli.do import format_event
 from raftstorm.harness.cli.output import echo
 from raftstorm.harness.errors import BadInput, CannotRun, RaftstormError
 from raftstorm.harness.live.control_client import ControlClient
-from raftstorm.harness.live.time_travel.reopen import reopen_request
+from raftstorm.harness.live.time_travel.reopen_at_anomaly import reopen_request
 from raftstorm.results.store import DEFAULT_ROOT, find
 
 REDUNDANT_EVENTS: Final = ("status", "back")

@@ -10,7 +10,7 @@ import click
 from tabulate import tabulate
 
 from raftstorm.checkers.verdict import Verdict, merge
-from raftstorm.harness.batch.series import run_series
+from raftstorm.harness.batch.sequential_runs import run_series
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.options import EXIT_CODES, checker_option, debug_option, json_option, verbose_option
 from raftstorm.harness.cli.output import echo, echo_json

@@ -10,8 +10,8 @@ import click
 
 from raftstorm.harness.cli.options import debug_option, results_option
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.replay.timeline import main_phase, roles_in
-from raftstorm.harness.run.checking.completeness import parse_metadata
+from raftstorm.harness.execution.replay.recorded_timing import main_phase, roles_in
+from raftstorm.harness.run.checking.missing_files import parse_metadata
 from raftstorm.harness.run.checking.stored_run import stored_experiment
 from raftstorm.harness.run.config.experiment import Experiment, to_flags
 from raftstorm.harness.script import Script, script_from_history, write_script

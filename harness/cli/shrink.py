@@ -11,9 +11,9 @@ import msgspec
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
-from raftstorm.harness.batch.command_line import run_command
 from raftstorm.harness.batch.local_executors import local_executor
 from raftstorm.harness.batch.progress import show_progress
+from raftstorm.harness.batch.rerun_command import run_command
 from raftstorm.harness.cli.batch_options import jobs_option, require_positive
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json

@@ -16,7 +16,7 @@ from rich.console import Console
 
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.client_log import capture_client_log
+from raftstorm.harness.execution.client_library_logging import capture_client_log
 from raftstorm.harness.execution.diagnosis import Check
 from raftstorm.harness.execution.diagnosis.cluster import diagnose
 from raftstorm.harness.execution.dispatch import prepare_plan

@@ -26,9 +26,9 @@ from raftstorm.harness.cluster.docker.engine import (
     connect,
     engine_errors,
 )
-from raftstorm.harness.cluster.docker.shared_mounts import unmount
+from raftstorm.harness.cluster.docker.shared_fuse_mounts import unmount
 from raftstorm.harness.cluster.local import run_directories
-from raftstorm.harness.cluster.owner import alive
+from raftstorm.harness.cluster.owner_process import alive
 from raftstorm.harness.errors import CannotRun
 
 _THREADS: Final = 8

@@ -9,14 +9,14 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from raftstorm.harness.cluster.awaiting import gather_all
 from raftstorm.harness.cluster.faketime import packaged_library
+from raftstorm.harness.cluster.uncancellable_tasks import gather_all
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.layout import ClockSkew
 from raftstorm.harness.on_nodes.archive import archive
 from raftstorm.harness.on_nodes.clock import timed_waits, vdso
-from raftstorm.harness.on_nodes.clock.machine import MACHINES
+from raftstorm.harness.on_nodes.clock.cpu_architectures import MACHINES
 from raftstorm.harness.shell.execution import FaultError, run
 from raftstorm.harness.system import traits
 

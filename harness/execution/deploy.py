@@ -17,14 +17,14 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from raftstorm.harness import plugins
 from raftstorm.harness.cluster.clock_setup import ClockSetup, choose_method
 from raftstorm.harness.cluster.cluster import Cluster
-from raftstorm.harness.cluster.docker import fuse
+from raftstorm.harness.cluster.docker import fuse_check
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution import tcpdump
 from raftstorm.harness.node.layout import DeclaredPorts
 from raftstorm.harness.run.config import server_binary
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.config.limitations import find_limitations, skipped_faults
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.config.unavailable_faults import find_limitations, skipped_faults
 from raftstorm.harness.run.progress import Display, Progress
 from raftstorm.harness.system import HasPrerequisites, System, traits
 
@@ -100,7 +100,7 @@ async def _containers(deployment: Deployment) -> Cluster:
         image = await _build_in_thread(partial(_image, experiment, deployment.display), deployment.progress)
     skipped = skipped_faults(experiment)
     if skipped:
-        deployment.display.echo(f"without {' and '.join(skipped)} faults: {fuse.MISSING}")
+        deployment.display.echo(f"without {' and '.join(skipped)} faults: {fuse_check.MISSING}")
     if deployment.plan.project is not None:
         return await _compose(deployment, deployment.plan.project, image)
     return DockerCluster(
@@ -243,7 +243,7 @@ def _image(experiment: Experiment, display: Display, note: Callable[[str], None]
 def _check_limits(faults: Sequence[str], client: DockerClient) -> None:
     """Raises BadInput if a fault needs resource limits that the engine does not support."""
     from raftstorm.harness.cluster.docker.engine import engine_errors
-    from raftstorm.harness.cluster.docker.limits import unsupported_reason
+    from raftstorm.harness.cluster.docker.resource_limits import unsupported_reason
 
     limiting = [kind for kind in faults if plugins.load("fault", kind).needs == "limits"]
     if not limiting:

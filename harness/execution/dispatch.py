@@ -119,7 +119,7 @@ def _simulate_and_check(
     try:
         interrupted = _simulate(plan, folder, progress, display)
     except NotStored as error:
-        from raftstorm.harness.execution.in_memory import verdict_in_memory
+        from raftstorm.harness.execution.in_memory_check import verdict_in_memory
 
         folder.discard()
         early = error.simulated.interrupted

@@ -24,7 +24,7 @@ import msgspec
 from raftstorm.harness import plugins
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.errors import HealFailed, RaftstormError
-from raftstorm.harness.execution.client_log import capture_client_log
+from raftstorm.harness.execution.client_library_logging import capture_client_log
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.tcpdump import PacketCapture
 from raftstorm.harness.live.control_server import ControlServer
@@ -33,15 +33,15 @@ from raftstorm.harness.live.online_checker_process import run_online_checker
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.node import Node
-from raftstorm.harness.run.checking.completeness import HISTORY, file_sizes
+from raftstorm.harness.run.checking.missing_files import HISTORY, file_sizes
 from raftstorm.harness.run.checking.recorded_system import record_system
-from raftstorm.harness.run.config.backends import limited_variants
+from raftstorm.harness.run.config.backend_capabilities import limited_variants
 from raftstorm.harness.run.config.clock_drift import verify_drift
-from raftstorm.harness.run.config.limitations import find_limitations
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.config.unavailable_faults import find_limitations
 from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, Coordinator, Environment, wait_leader
-from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.run.driver.recorder import Recorder
+from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
 from raftstorm.harness.run.provenance import identify_system
 from raftstorm.harness.run.steering.controller import Controller

@@ -12,9 +12,9 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation, decode
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
-from raftstorm.harness.execution.in_memory import CHECKER_LIMIT_S, check_simulated, traces_of
-from raftstorm.harness.run.checking.budgets import budgets
+from raftstorm.harness.execution.in_memory_check import CHECKER_LIMIT_S, check_simulated, traces_of
 from raftstorm.harness.run.checking.stored_run import simulation_result, workload_results
+from raftstorm.harness.run.checking.time_budgets import budgets
 from raftstorm.results.failure import Failure, failure
 
 if TYPE_CHECKING:

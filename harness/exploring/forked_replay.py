@@ -19,7 +19,7 @@ from typing import Any, Final, NoReturn
 
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.exploring.first_failure import reproduces
-from raftstorm.harness.exploring.replay_messages import Baseline, ForkResult, ReplayError, ReplayRequest
+from raftstorm.harness.exploring.pinpoint_protocol import Baseline, ForkResult, ReplayError, ReplayRequest
 from raftstorm.harness.nemesis.commands import Command
 from raftstorm.harness.nemesis.schedule import ScheduledCommand, splice_schedules
 from raftstorm.harness.run.config.plan import Plan, create_plan

@@ -21,7 +21,7 @@ from raftstorm.harness.batch.runner import BatchRunner, Executor
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.exploring.change_point import NS, ChangePointSearch, Inconclusive, Stopped, describe_curve
 from raftstorm.harness.exploring.first_failure import TimedFailure, events_between, find_first_failure
-from raftstorm.harness.exploring.replay_messages import Baseline, ForkResult, ReplayError, ReplayRequest, Response
+from raftstorm.harness.exploring.pinpoint_protocol import Baseline, ForkResult, ReplayError, ReplayRequest, Response
 from raftstorm.harness.exploring.trial import load_simulation_plan
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.results.failure_curve import Curve, Point, Step

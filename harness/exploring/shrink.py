@@ -21,11 +21,11 @@ from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.in_memory import check_simulated, evidence_of
+from raftstorm.harness.execution.in_memory_check import check_simulated, evidence_of
 from raftstorm.harness.exploring.ddmin import ddmin
 from raftstorm.harness.exploring.explorer import SearchTotals
 from raftstorm.harness.exploring.trial import Finding, Trial, TrialRunner, first_findings, unknown_reasons
-from raftstorm.harness.nemesis.details import STEPS
+from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.trigger import restrict_steps, simpler_steps
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan, node_names

@@ -15,10 +15,10 @@ import msgspec
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.verdict import Result, Verdict, merge
-from raftstorm.harness.batch.command_line import run_command
+from raftstorm.harness.batch.rerun_command import run_command
 from raftstorm.harness.batch.runner import BatchRunner, Executor, WorkerDied
 from raftstorm.harness.errors import BadInput, RaftstormError
-from raftstorm.harness.execution.in_memory import check_simulated, evidence_of
+from raftstorm.harness.execution.in_memory_check import check_simulated, evidence_of
 from raftstorm.harness.run.checking.stored_run import check_run, stored_experiment
 from raftstorm.harness.run.checking.verdict_json import serialize_anomalies
 from raftstorm.harness.run.config.experiment import Experiment

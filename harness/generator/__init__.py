@@ -3,11 +3,11 @@
 from raftstorm.harness.generator.base import PENDING, Context, Dice, Generator, Pending, Step
 from raftstorm.harness.generator.bounds import cycle, limit, repeat, until_ok
 from raftstorm.harness.generator.choice import any_of, flip_flop, mix
-from raftstorm.harness.generator.keys import independent
-from raftstorm.harness.generator.lift import Source, fill, lift, numbered, once
-from raftstorm.harness.generator.order import phases, synchronize, then
-from raftstorm.harness.generator.routing import clients, each_process, nemesis, reserve
+from raftstorm.harness.generator.from_values import Source, fill, lift, numbered, once
+from raftstorm.harness.generator.independent_keys import independent
+from raftstorm.harness.generator.phases import phases, synchronize, then
 from raftstorm.harness.generator.scripted import play
+from raftstorm.harness.generator.thread_routing import clients, each_process, nemesis, reserve
 from raftstorm.harness.generator.timing import delay, load, rate, stagger, time_limit
 
 __all__ = [

@@ -6,7 +6,7 @@ import msgspec
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.harness.generator.base import Context, Generator, Step
-from raftstorm.harness.generator.lift import Source, lift
+from raftstorm.harness.generator.from_values import Source, lift
 
 
 def limit(count: int, source: Source) -> Generator:

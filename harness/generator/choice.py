@@ -10,7 +10,7 @@ import msgspec
 
 from raftstorm.checkers.events import Event
 from raftstorm.harness.generator.base import Context, Dice, Generator, Step, random_rotation, soonest
-from raftstorm.harness.generator.lift import Source, lift
+from raftstorm.harness.generator.from_values import Source, lift
 
 
 def mix(sources: Sequence[Source], *, weights: Sequence[float] = ()) -> Generator:

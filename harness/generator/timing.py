@@ -14,7 +14,7 @@ import msgspec
 
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
 from raftstorm.harness.generator.base import NS, Context, Generator, Pending, Step, with_time
-from raftstorm.harness.generator.lift import Source, lift
+from raftstorm.harness.generator.from_values import Source, lift
 
 CATCH_UP_NS: Final = 50_000_000
 

@@ -24,8 +24,8 @@ from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Anomaly, Verdict
 from raftstorm.harness import plugins
-from raftstorm.harness.run.checking.budgets import budgets
 from raftstorm.harness.run.checking.stored_run import stored_experiment, workload_results
+from raftstorm.harness.run.checking.time_budgets import budgets
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.runtime_tuning import tune_process
 from raftstorm.results.report.untrusted_values import plain

@@ -18,7 +18,8 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.details import (
+from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
+from raftstorm.harness.nemesis.fault_arguments import (
     check_names,
     node_details,
     node_set,
@@ -26,7 +27,6 @@ from raftstorm.harness.nemesis.details import (
     require_free,
     seconds,
 )
-from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
 from raftstorm.harness.nemesis.targets import choose_nodes, log_uniform, target_variants
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world import Future, World

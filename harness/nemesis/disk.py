@@ -14,8 +14,14 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.details import check_names, node_details, node_set, positive_seconds, require_free
 from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
+from raftstorm.harness.nemesis.fault_arguments import (
+    check_names,
+    node_details,
+    node_set,
+    positive_seconds,
+    require_free,
+)
 from raftstorm.harness.nemesis.targets import MINORITY_WEIGHTS, WEIGHTS, choose_nodes, spares_quorum, target_variants
 from raftstorm.harness.node.capabilities import Capabilities, Corruption, DiskFailure, Evidence, FileKind
 

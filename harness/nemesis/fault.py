@@ -128,7 +128,7 @@ class FaultKind(Protocol):
         """Choose random targets and parameters. Raises NoTarget."""
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Injection:
-        """Build an injection from the TOML values in a schedule, which details.py helps to parse.
+        """Build an injection from the TOML values in a schedule, which fault_arguments.py helps to parse.
 
         Raises BadInput for an invalid detail, and NoTarget while a required node is busy.
         """

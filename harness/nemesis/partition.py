@@ -13,10 +13,10 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis import link_sets
-from raftstorm.harness.nemesis.details import check_names, node_list
+from raftstorm.harness.nemesis import partition_shapes
 from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
-from raftstorm.harness.nemesis.link_sets import Links
+from raftstorm.harness.nemesis.fault_arguments import check_names, node_list
+from raftstorm.harness.nemesis.partition_shapes import Links
 from raftstorm.harness.nemesis.targets import in_order, known_leader, majority, sample_nodes
 from raftstorm.harness.node.capabilities import Capabilities, Evidence, Link
 
@@ -46,7 +46,7 @@ def _split(view: ClusterView, group: list[str] | tuple[str, ...]) -> Cut:
     """Separate `group` from all other nodes."""
     left = in_order(group, view)
     right = tuple(name for name in view.nodes if name not in left)
-    return Cut(link_sets.components(left, right), (left, right))
+    return Cut(partition_shapes.components(left, right), (left, right))
 
 
 def halves(view: ClusterView, rng: Random) -> Cut:
@@ -75,13 +75,13 @@ def bridge(view: ClusterView, rng: Random) -> Cut:
     middle, *others = rng.sample(view.nodes, len(view.nodes))
     side = len(others) // 2
     left, right = in_order(others[:side], view), in_order(others[side:], view)
-    return Cut(link_sets.bridge(left, middle, right), (left, (middle,), right))
+    return Cut(partition_shapes.bridge(left, middle, right), (left, (middle,), right))
 
 
 def majorities_ring(view: ClusterView, rng: Random) -> Cut:
     """Every node sees a majority, and no two see the same one."""
     ring = tuple(rng.sample(view.nodes, len(view.nodes)))
-    links = link_sets.majorities_ring(ring)
+    links = partition_shapes.majorities_ring(ring)
     if not links:
         raise NoTarget("a ring of majorities takes four nodes")
     return Cut(links, (ring,))
@@ -92,7 +92,7 @@ def one_way(view: ClusterView, rng: Random) -> Cut:
     (victim,) = sample_nodes(view.nodes, 1, view.leader, rng)
     others = tuple(name for name in view.nodes if name != victim)
     groups = ((victim,), others) if rng.random() < 0.5 else (others, (victim,))
-    return Cut(link_sets.one_way(*groups), groups)
+    return Cut(partition_shapes.one_way(*groups), groups)
 
 
 _PLANS: Final[Mapping[str, tuple[Variant, Callable[[ClusterView, Random], Cut]]]] = {
@@ -135,7 +135,7 @@ class Partition:
         """Return groups if they describe the partition completely, otherwise links."""
         links = frozenset(Link(*link.split("->")) for link in value["cut"])
         groups = [list(group) for group in value["groups"]]
-        if len(groups) > 1 and link_sets.components(*groups) == links:
+        if len(groups) > 1 and partition_shapes.components(*groups) == links:
             return {"groups": groups}
         return {"links": [list(link) for link in sorted(links)]}
 
@@ -149,7 +149,7 @@ def _cut_groups(value: Any, view: ClusterView) -> Cut:
         raise BadInput("a group in 'groups' contains every node, so nothing would be cut")
     if len(set(grouped)) < len(grouped):
         raise BadInput("a node is in two 'groups'")
-    return Cut(link_sets.components(*groups), groups)
+    return Cut(partition_shapes.components(*groups), groups)
 
 
 def _cut_links(value: Any, view: ClusterView) -> Cut:

@@ -13,8 +13,15 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.details import AFTER_EFFECTS, TORN, check_names, node_details, node_set, require_free
 from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
+from raftstorm.harness.nemesis.fault_arguments import (
+    AFTER_EFFECTS,
+    TORN,
+    check_names,
+    node_details,
+    node_set,
+    require_free,
+)
 from raftstorm.harness.nemesis.targets import ALL, MAJORITY, MINORITY_WEIGHTS, WEIGHTS, choose_nodes, target_variants
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 

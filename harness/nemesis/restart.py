@@ -17,7 +17,8 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.details import (
+from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
+from raftstorm.harness.nemesis.fault_arguments import (
     check_names,
     node_details,
     node_list,
@@ -25,7 +26,6 @@ from raftstorm.harness.nemesis.details import (
     positive_seconds,
     require_free,
 )
-from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
 from raftstorm.harness.nemesis.targets import ALL, DEPOSED, WEIGHTS, choose_nodes, target_variants
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world import Future, World

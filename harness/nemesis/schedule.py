@@ -2,7 +2,7 @@
 
 A run starts and ends without faults, so that there is data to lose and time to recover. Each kind of fault has its own
 track, so different kinds overlap. Targets are chosen only when a fault begins, since the leader is unknown until then.
-coincidences.py aligns faults with each other, and load_shaping.py varies the load around partitions.
+fault_alignment.py aligns faults with each other, and load_shaping.py varies the load around partitions.
 
 In a swizzled schedule, after FoundationDB's "swizzle-clogging", each fault targets one node or link. Faults come in
 groups that begin in one order and end in another, which produces states that no single fault does.
@@ -18,9 +18,9 @@ from itertools import accumulate
 from random import Random
 from typing import Final, NamedTuple
 
-from raftstorm.harness.nemesis.coincidences import align_faults
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load
 from raftstorm.harness.nemesis.fault import FaultKind, Variant, has_single_target
+from raftstorm.harness.nemesis.fault_alignment import align_faults
 from raftstorm.harness.nemesis.load_shaping import load_changes
 from raftstorm.harness.nemesis.time_slots import Slot, Window
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle

@@ -1,10 +1,10 @@
 """Run a test matrix within a time budget and journal the results. results/nightly turns the journal into summaries.
 
-config.py, matrix.py, plan.py   from the configuration file to a list of seeded runs
-session.py                      the phases of one invocation; start reading here
-scheduler.py, runners.py        which run starts next, and where
-simulated_run.py, real_run.py   execute one run; run_result.py creates its journal entry
-shrinking.py, bisection.py      investigate simulated failures
-paired_runs.py                  confirm suspected performance regressions
-store.py, retention.py          the result directory and its cleanup
+config.py, matrix.py, plan.py      from the configuration file to a list of seeded runs
+session.py                         the phases of one invocation; start reading here
+scheduler.py, runners.py           which run starts next, and where
+simulated_run.py, real_run.py      execute one run; journal_entries.py creates its journal entry
+shrinking.py, bisection.py         investigate simulated failures
+confirm_performance_regression.py  confirm suspected performance regressions
+store.py, retention.py             the result directory and its cleanup
 """

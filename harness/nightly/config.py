@@ -14,7 +14,7 @@ import msgspec
 from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.harness.batch import durations
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.details import check_names
+from raftstorm.harness.nemesis.fault_arguments import check_names
 from raftstorm.harness.nightly.matrix import Cell, expand_cells, min_duration_s
 from raftstorm.harness.run.config.experiment import OPTION_NAMES
 from raftstorm.harness.toml_file import TomlFile, read_toml, with_final_period

@@ -15,8 +15,8 @@ from typing import IO, Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.harness.batch.runner import IS_CANCELLED
+from raftstorm.harness.nightly.journal_entries import RunResult, build_failure_entry, error_entry, verdict_entry
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.nightly.run_result import RunResult, build_failure_entry, error_entry, verdict_entry
 from raftstorm.harness.run.config.experiment import to_flags
 from raftstorm.results.errors import StoreError
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from raftstorm.harness.batch.command_line import run_command
 from raftstorm.harness.batch.local_executors import ProcessExecutor, ThreadExecutor
+from raftstorm.harness.batch.rerun_command import run_command
 from raftstorm.harness.batch.runner import BatchRunner, Executor, WorkerDied
 from raftstorm.harness.errors import BadInput, RaftstormError
+from raftstorm.harness.nightly.journal_entries import RunResult, build_failure_entry, error_entry
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.real_run import execute_real_run
-from raftstorm.harness.nightly.run_result import RunResult, build_failure_entry, error_entry
 from raftstorm.harness.nightly.simulated_run import simulate_run
 from raftstorm.results.nightly.journal_entry import JournalEntry
 

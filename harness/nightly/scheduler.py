@@ -17,9 +17,9 @@ from typing import Final
 import msgspec
 
 from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.nightly.journal_entries import build_failure_entry
 from raftstorm.harness.nightly.matrix import min_duration_s
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.nightly.run_result import build_failure_entry
 from raftstorm.harness.nightly.runners import Runners
 from raftstorm.harness.nightly.store import NightlyStore
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id

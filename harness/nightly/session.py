@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from raftstorm.harness.batch.progress import show_progress
 from raftstorm.harness.nightly.bisection import bisect_failures
 from raftstorm.harness.nightly.config import NUMBERS, Settings
-from raftstorm.harness.nightly.paired_runs import run_pairs
+from raftstorm.harness.nightly.confirm_performance_regression import run_pairs
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.runners import open_runners
 from raftstorm.harness.nightly.scheduler import Scheduler

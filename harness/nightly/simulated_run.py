@@ -10,10 +10,10 @@ from typing import Final
 import msgspec
 
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.execution.in_memory import verdict_in_memory
+from raftstorm.harness.execution.in_memory_check import verdict_in_memory
 from raftstorm.harness.exploring.trial import store_simulation
+from raftstorm.harness.nightly.journal_entries import RunResult, error_entry, verdict_entry
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.nightly.run_result import RunResult, error_entry, verdict_entry
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.results.errors import StoreError
 from raftstorm.results.nightly.journal_entry import JournalEntry

@@ -12,7 +12,7 @@ from enum import StrEnum
 from typing import Any, Final, NamedTuple, Protocol
 
 from raftstorm.harness.node.trigger_steps import Step
-from raftstorm.harness.on_nodes.impairment import Impairment
+from raftstorm.harness.on_nodes.link_impairment import Impairment
 
 IN_FORCE: Final = "in_force_after_s"
 """The evidence key for how soon a fault became active, used when verification takes much longer."""

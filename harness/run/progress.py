@@ -16,7 +16,7 @@ from rich.table import Table
 from rich.text import Text
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.harness.run.checking.budgets import KEY_PROGRESS
+from raftstorm.harness.run.checking.time_budgets import KEY_PROGRESS
 from raftstorm.results.phases import phase_label
 from raftstorm.results.sanitize import for_terminal, printable
 

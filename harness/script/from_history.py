@@ -16,8 +16,8 @@ from raftstorm.harness.client import Invocation
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.nemesis.commands import Load, Note
-from raftstorm.harness.nemesis.details import DELAYED_DETAILS
 from raftstorm.harness.nemesis.fault import FaultKind
+from raftstorm.harness.nemesis.fault_arguments import DELAYED_DETAILS
 from raftstorm.harness.script.timeline import Script, ScriptedFault, TimedCommand
 
 Roles = Callable[[int], Mapping[str, str]]

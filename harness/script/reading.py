@@ -16,9 +16,9 @@ from raftstorm.harness.client import READ_MODES, READ_ONLY, Invocation
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Load, Note, check_command
-from raftstorm.harness.nemesis.details import check_names
 from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, NoTarget
-from raftstorm.harness.script.format import check_format
+from raftstorm.harness.nemesis.fault_arguments import check_names
+from raftstorm.harness.script.format_version import check_format
 from raftstorm.harness.script.timeline import MAX, Script, ScriptedFault, TimedCommand
 from raftstorm.harness.toml_file import TomlFile, read_toml, with_final_period
 

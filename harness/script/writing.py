@@ -12,8 +12,8 @@ import msgspec
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.nemesis.commands import Load, Note
-from raftstorm.harness.nemesis.details import STEPS
-from raftstorm.harness.script.format import format_comment
+from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.script.format_version import format_comment
 from raftstorm.harness.script.timeline import MAX, Script, ScriptedFault, TimedCommand
 
 

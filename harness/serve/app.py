@@ -14,9 +14,9 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
 from raftstorm.harness.serve import live_page, run_page
+from raftstorm.harness.serve.access_control import Guard
 from raftstorm.harness.serve.compare_page import compare_page, timelines
 from raftstorm.harness.serve.failure_pages import failure_list, failure_page
-from raftstorm.harness.serve.guards import Guard
 from raftstorm.harness.serve.nightly_pages import nightly_list, nightly_result, nightly_summary
 from raftstorm.harness.serve.rendering import HERE, SHARED, render
 from raftstorm.harness.serve.run_list import run_list

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Capabilities
-from raftstorm.harness.shell.barrier import PacketFilter
-from raftstorm.harness.shell.clocks import ShellClocks
-from raftstorm.harness.shell.commands import ShellCommands
-from raftstorm.harness.shell.disks import ShellDisks, ShellPower
-from raftstorm.harness.shell.network import ShellNetwork
-from raftstorm.harness.shell.packets import ShellPackets
-from raftstorm.harness.shell.processes import ShellProcesses
+from raftstorm.harness.shell.clock_faults import ShellClocks
+from raftstorm.harness.shell.disk_faults import ShellDisks, ShellPower
+from raftstorm.harness.shell.link_blocking import PacketFilter
+from raftstorm.harness.shell.packet_faults import ShellPackets
+from raftstorm.harness.shell.partitions import ShellNetwork
+from raftstorm.harness.shell.process_faults import ShellProcesses
+from raftstorm.harness.shell.user_defined_faults import ShellCommands
 from raftstorm.harness.system import ChangesMembers, ReplacesNodes, System, traits
 from raftstorm.harness.world import World
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple
 
-from raftstorm.harness.on_nodes.impairment import FIRST_PROBE_PORT
+from raftstorm.harness.on_nodes.link_impairment import FIRST_PROBE_PORT
 
 PORT_COUNT: Final = 1 << 16
 MIN_RANGE_SIZE: Final = 512

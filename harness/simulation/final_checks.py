@@ -14,7 +14,7 @@ from functools import partial
 from raftstorm.checkers.raft_invariants import describe_violation
 from raftstorm.harness.simulation.bundled.protocol_probe import ProbeFailed, ProtocolProbe
 from raftstorm.harness.simulation.cluster import SimulatedCluster
-from raftstorm.harness.simulation.damaged_copies import check_damaged_copies
+from raftstorm.harness.simulation.disk_corruption_check import check_damaged_copies
 from raftstorm.harness.simulation.interface import Problem, Report
 from raftstorm.harness.simulation.quiescence import wait_for_rest
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.details import role_of, roles
+from raftstorm.harness.nemesis.fault_arguments import role_of, roles
 from raftstorm.harness.run.steering.parser import unknown_word
 from raftstorm.harness.simulation.bundled.commands import describe_command
 from raftstorm.harness.simulation.cluster import SimulatedCluster

@@ -16,11 +16,11 @@ from raftstorm.harness.simulation.interface import (
     LEADER,
     Node,
 )
+from raftstorm.harness.simulation.leadership_transfer_check import Transfers
 from raftstorm.harness.simulation.machine import Machine
-from raftstorm.harness.simulation.progress import Progress
+from raftstorm.harness.simulation.progress_check import Progress
 from raftstorm.harness.simulation.rules.node_state import has_quorum
-from raftstorm.harness.simulation.snapshot_catch_up import SnapshotCatchUp
-from raftstorm.harness.simulation.transfers import Transfers
+from raftstorm.harness.simulation.snapshot_catch_up_check import SnapshotCatchUp
 from raftstorm.harness.world.virtual import NS
 
 LOOK_S: Final = 0.1

@@ -13,7 +13,7 @@ from random import Random
 from typing import Any, Final, NamedTuple, Protocol
 
 from raftstorm.harness.node.capabilities import Link
-from raftstorm.harness.on_nodes.impairment import NO_IMPAIRMENT, Impairment
+from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT, Impairment
 from raftstorm.harness.simulation.interface import (
     MessageCodec,
 )

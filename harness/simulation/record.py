@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.harness.run.checking.completeness import HISTORY, LOG, TRACE, file_sizes
+from raftstorm.harness.run.checking.missing_files import HISTORY, LOG, TRACE, file_sizes
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.provenance import identify_system
 from raftstorm.harness.script import write_script

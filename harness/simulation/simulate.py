@@ -23,7 +23,7 @@ from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.raft_invariants import APPLICATION, INVARIANTS, describe_violation
 from raftstorm.harness.errors import CannotRun, HealFailed, RaftstormError
 from raftstorm.harness.nemesis.commands import kinds_for
-from raftstorm.harness.run.checking.completeness import Finding
+from raftstorm.harness.run.checking.missing_files import Finding
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.coordinator import (
@@ -34,24 +34,24 @@ from raftstorm.harness.run.driver.coordinator import (
     wait_leader,
 )
 from raftstorm.harness.run.driver.final_restart import RestartFailed
-from raftstorm.harness.run.driver.final_states import States
-from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
+from raftstorm.harness.run.driver.replica_comparison import States
+from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.script import Script
 from raftstorm.harness.simulation import swarm
 from raftstorm.harness.simulation.bundled.implementation import describe_node_error
-from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
+from raftstorm.harness.simulation.fault_injection import capabilities
 from raftstorm.harness.simulation.final_checks import FinalChecks
-from raftstorm.harness.simulation.implementations import open_implementation, restrict_faults, supported_kinds
+from raftstorm.harness.simulation.implementation_selection import open_implementation, restrict_faults, supported_kinds
 from raftstorm.harness.simulation.interface import (
     Implementation,
     NodeSettings,
 )
 from raftstorm.harness.simulation.liveness import LivenessMonitor
 from raftstorm.harness.simulation.message_log import ClusterObserver
+from raftstorm.harness.simulation.random_node_settings import apply_settings, choose_extremes
 from raftstorm.harness.simulation.safety import Violation
-from raftstorm.harness.simulation.tunables import apply_settings, choose_extremes
 from raftstorm.harness.world.virtual import NS, Halted, VirtualWorld
 
 QUIET_PERIOD_S: Final = 3.0

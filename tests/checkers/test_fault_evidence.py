@@ -11,7 +11,7 @@ from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.fault_evidence import DiskFaultResponse
 from raftstorm.checkers.history import History
-from raftstorm.harness.execution.in_memory import verdict_in_memory
+from raftstorm.harness.execution.in_memory_check import verdict_in_memory
 from raftstorm.harness.node.capabilities import Corruption
 from raftstorm.harness.run.config.loading import read_schedule
 from raftstorm.harness.run.config.plan import create_plan

@@ -20,8 +20,8 @@ from threading import Event, Lock
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from raftstorm.harness.batch.dask.fingerprint import source_fingerprint
 from raftstorm.harness.batch.dask.payload import INPUT_OPTIONS, Request, Response, pack_input, unpack_run
+from raftstorm.harness.batch.dask.source_fingerprint import source_fingerprint
 from raftstorm.harness.batch.local_executors import ThreadExecutor
 from raftstorm.harness.batch.runner import IS_CANCELLED, Executor, R, T, WorkerDied
 from raftstorm.harness.errors import BadInput, CannotRun

@@ -18,7 +18,7 @@ from zipfile import ZIP_DEFLATED, ZipFile
 
 import msgspec
 
-from raftstorm.harness.batch.command_line import run_command
+from raftstorm.harness.batch.rerun_command import run_command
 from raftstorm.harness.batch.runner import R, T
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node.bundle import python_files

@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from distributed import get_worker
 
-from raftstorm.harness.batch.dask.fingerprint import source_fingerprint
 from raftstorm.harness.batch.dask.payload import Request, Response, pack_run
+from raftstorm.harness.batch.dask.source_fingerprint import source_fingerprint
 from raftstorm.harness.batch.local_executors import ProcessExecutor
 from raftstorm.harness.batch.runner import IS_CANCELLED, R, T
 from raftstorm.harness.cluster.docker.engine import connect

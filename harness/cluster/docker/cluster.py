@@ -20,7 +20,6 @@ import docker.errors
 import paramiko
 from docker.types import Mount
 
-from raftstorm.harness.cluster.awaiting import gather_all, in_thread
 from raftstorm.harness.cluster.cleanup import remove_run
 from raftstorm.harness.cluster.clock_setup import DEFAULT_CLOCKS, ClockSetup
 from raftstorm.harness.cluster.cluster import Cluster
@@ -32,10 +31,9 @@ from raftstorm.harness.cluster.docker.engine import (
     connect,
     engine_errors,
 )
-from raftstorm.harness.cluster.docker.fuse import DEVICE
+from raftstorm.harness.cluster.docker.fuse_check import DEVICE
 from raftstorm.harness.cluster.docker.image import require
-from raftstorm.harness.cluster.docker.limits import ContainerLimits
-from raftstorm.harness.cluster.docker.podman import limit, name_and_version
+from raftstorm.harness.cluster.docker.podman_workarounds import limit, name_and_version
 from raftstorm.harness.cluster.docker.published_ports import (
     LOOPBACK,
     check_reachable,
@@ -43,15 +41,17 @@ from raftstorm.harness.cluster.docker.published_ports import (
     publish_address,
     published_port,
 )
-from raftstorm.harness.cluster.owner import owner
-from raftstorm.harness.control.keys import generate, private_text, public_text
+from raftstorm.harness.cluster.docker.resource_limits import ContainerLimits
+from raftstorm.harness.cluster.owner_process import owner
+from raftstorm.harness.cluster.uncancellable_tasks import gather_all, in_thread
 from raftstorm.harness.control.ssh import Endpoint, SshControl
+from raftstorm.harness.control.ssh_keys import generate, private_text, public_text
 from raftstorm.harness.errors import CannotRun, ControlError
 from raftstorm.harness.node import Address, Node
 from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.node.layout import IMAGE, NO_PORTS, DeclaredPorts, Layout
 from raftstorm.harness.shell import capabilities
-from raftstorm.harness.shell.disks import wait_for_disk
+from raftstorm.harness.shell.disk_faults import wait_for_disk
 from raftstorm.harness.system import System
 from raftstorm.harness.world import World
 

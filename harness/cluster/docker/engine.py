@@ -16,7 +16,7 @@ from docker.tls import TLSConfig
 from paramiko import SSHConfig, SSHException
 from requests.utils import get_environ_proxies
 
-from raftstorm.harness.cluster.docker.address import EngineAddress, check_socket, find_engine
+from raftstorm.harness.cluster.docker.engine_address import EngineAddress, check_socket, find_engine
 from raftstorm.harness.errors import CannotRun
 
 RUN_LABEL: Final = "raftstorm.run"

@@ -19,8 +19,8 @@ from urllib.parse import urlsplit
 import docker
 import docker.errors
 
-from raftstorm.harness.cluster.docker.address import find_engine
 from raftstorm.harness.cluster.docker.engine import engine_errors, ssh_host
+from raftstorm.harness.cluster.docker.engine_address import find_engine
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node.layout import CLIENT_PORT
 

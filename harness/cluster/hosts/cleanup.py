@@ -9,8 +9,8 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, field
 
-from raftstorm.harness.cluster.hosts.claim import current_claim, read_claim, release
 from raftstorm.harness.cluster.hosts.connections import HostConnections
+from raftstorm.harness.cluster.hosts.host_lock import current_claim, read_claim, release
 from raftstorm.harness.cluster.hosts.inventory import Host, Inventory
 from raftstorm.harness.cluster.hosts.preflight import base_directory, query_host
 from raftstorm.harness.control.ssh import SshControl

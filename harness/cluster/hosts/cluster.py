@@ -14,16 +14,15 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Final
 
-from raftstorm.harness.cluster.awaiting import gather_all, uninterruptible
 from raftstorm.harness.cluster.clock_setup import DEFAULT_CLOCKS, ClockSetup
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.docker.image.context import host_archive
-from raftstorm.harness.cluster.hosts import claim as claims
-from raftstorm.harness.cluster.hosts.bypass import FirewallBypassDetector
-from raftstorm.harness.cluster.hosts.chains import RunChains
-from raftstorm.harness.cluster.hosts.claim import RUN_VARIABLE, Claim, new_claim, read_claim, run_helper
+from raftstorm.harness.cluster.hosts import host_lock as claims
 from raftstorm.harness.cluster.hosts.connections import HostConnections
+from raftstorm.harness.cluster.hosts.host_lock import RUN_VARIABLE, Claim, new_claim, read_claim, run_helper
 from raftstorm.harness.cluster.hosts.inventory import Host, Inventory
+from raftstorm.harness.cluster.hosts.iptables_chain_names import RunChains
+from raftstorm.harness.cluster.hosts.partition_bypass_check import FirewallBypassDetector
 from raftstorm.harness.cluster.hosts.preflight import (
     DEFAULT_EPHEMERAL_PORTS,
     QUEUES_TEST,
@@ -31,19 +30,20 @@ from raftstorm.harness.cluster.hosts.preflight import (
     check,
     query_host,
 )
+from raftstorm.harness.cluster.uncancellable_tasks import gather_all, uninterruptible
 from raftstorm.harness.control.ssh import SshControl
 from raftstorm.harness.errors import CannotRun, ControlError
 from raftstorm.harness.node import Address, Node
 from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.node.layout import NO_PORTS, DeclaredPorts, Layout, under
 from raftstorm.harness.shell import capabilities
-from raftstorm.harness.shell.barrier import PacketFilter
 from raftstorm.harness.shell.execution import FaultError
-from raftstorm.harness.shell.network import ShellNetwork
-from raftstorm.harness.shell.packets import ShellPackets
-from raftstorm.harness.shell.probe import REACHED, probe
+from raftstorm.harness.shell.link_blocking import PacketFilter
+from raftstorm.harness.shell.nfqueue_rules import Queueing
+from raftstorm.harness.shell.packet_faults import ShellPackets
+from raftstorm.harness.shell.partitions import ShellNetwork
 from raftstorm.harness.shell.probe_ports import DEFAULT_PROBE_PORTS, MIN_RANGE_SIZE, ProbePorts, free_ports
-from raftstorm.harness.shell.queueing import Queueing
+from raftstorm.harness.shell.reachability_probe import REACHED, probe
 from raftstorm.harness.shell.server import run_checked
 from raftstorm.harness.system import System, traits
 from raftstorm.harness.world import World

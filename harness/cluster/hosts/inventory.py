@@ -15,7 +15,7 @@ import msgspec
 import paramiko
 
 from raftstorm.checkers.validation_messages import describe_validation_error
-from raftstorm.harness.cluster.hosts.keys import known_host_keys, pinned_host_key, private_key, resolve_path
+from raftstorm.harness.cluster.hosts.ssh_keys import known_host_keys, pinned_host_key, private_key, resolve_path
 from raftstorm.harness.control.known_hosts import SSH_PORT
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node.layout import CLIENT_PORT, PEER_PORT

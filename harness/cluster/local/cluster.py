@@ -13,20 +13,20 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final, get_args
 
-from raftstorm.harness.cluster.awaiting import gather_all
 from raftstorm.harness.cluster.clock_setup import DEFAULT_CLOCKS, ClockSetup
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.local import faulty_disk, run_directories
-from raftstorm.harness.cluster.local.disks import LocalDisks
-from raftstorm.harness.cluster.local.network import RelayBarrier, RelayBypassDetector
-from raftstorm.harness.cluster.local.packets import LocalPackets
+from raftstorm.harness.cluster.local.connection_resets import LocalResets
+from raftstorm.harness.cluster.local.file_corruption import LocalDisks
+from raftstorm.harness.cluster.local.packet_faults import LocalPackets
+from raftstorm.harness.cluster.local.partitions import RelayBarrier, RelayBypassDetector
 from raftstorm.harness.cluster.local.ports import HOST, Ports
-from raftstorm.harness.cluster.local.relay.commands import NodeConfig, SetSendTimeout, Start
 from raftstorm.harness.cluster.local.relay.connection import LINUX_SEND_TIMEOUT_S
+from raftstorm.harness.cluster.local.relay.control_protocol import NodeConfig, SetSendTimeout, Start
 from raftstorm.harness.cluster.local.relay_client import RelayClient, start_relay
-from raftstorm.harness.cluster.local.resets import LocalResets
 from raftstorm.harness.cluster.local.run_processes import NODE, RUN
 from raftstorm.harness.cluster.prerequisites import check_script, describe_missing
+from raftstorm.harness.cluster.uncancellable_tasks import gather_all
 from raftstorm.harness.control.local import LocalControl
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node import Address, Node
@@ -34,7 +34,7 @@ from raftstorm.harness.node.bundle import shipped_source
 from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.node.layout import NO_PORTS, ClockSkew, DeclaredPorts, Layout, under
 from raftstorm.harness.shell import capabilities
-from raftstorm.harness.shell.network import ShellNetwork
+from raftstorm.harness.shell.partitions import ShellNetwork
 from raftstorm.harness.shell.server import PID_FILE
 from raftstorm.harness.system import System, traits
 from raftstorm.harness.world import World

@@ -14,7 +14,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from raftstorm.harness.cluster.docker.fuse import DEVICE
+from raftstorm.harness.cluster.docker.fuse_check import DEVICE
 from raftstorm.harness.control.local import LocalControl
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node.layout import Layout

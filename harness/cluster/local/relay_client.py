@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.harness.cluster.local.relay.commands import Command, PathState, Request, Response, Start
+from raftstorm.harness.cluster.local.relay.control_protocol import Command, PathState, Request, Response, Start
 from raftstorm.harness.errors import CannotRun, ControlError
 
 LOG: Final = "relay.log"

@@ -12,8 +12,12 @@ from pathlib import Path
 from typing import Final
 
 from raftstorm.harness.cluster.local.run_processes import kill_all
-from raftstorm.harness.cluster.owner import alive, owner
-from raftstorm.harness.cluster.private_directory import check_private, ensure_private_directory, private_directory_path
+from raftstorm.harness.cluster.owner_process import alive, owner
+from raftstorm.harness.cluster.private_temp_directory import (
+    check_private,
+    ensure_private_directory,
+    private_directory_path,
+)
 from raftstorm.harness.errors import CannotRun
 
 _OWNER: Final = "owner"

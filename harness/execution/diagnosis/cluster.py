@@ -15,10 +15,10 @@ from raftstorm.harness.execution.diagnosis.operations import check_operations
 from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, NoTarget, has_single_target
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Capabilities
-from raftstorm.harness.run.config.limitations import find_limitations
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.config.unavailable_faults import find_limitations
 from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, describe_nodes, describe_status
-from raftstorm.harness.run.driver.monitor import Monitor
+from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.progress import Display, Progress
 from raftstorm.harness.shell.server import log_tail
 from raftstorm.harness.system import READY, UNAVAILABLE, System, traits

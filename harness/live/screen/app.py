@@ -19,7 +19,7 @@ from textual.events import Resize
 from textual.widgets import Static
 
 from raftstorm.harness.errors import CannotRun, RaftstormError
-from raftstorm.harness.live.screen import keys, panels
+from raftstorm.harness.live.screen import key_bindings, panels
 from raftstorm.harness.live.screen.command_line import CommandLine
 from raftstorm.harness.live.screen.completion import candidates
 from raftstorm.harness.live.screen.connection import Connection
@@ -76,7 +76,7 @@ class LiveScreen(App[None]):
         self._vocabulary: Mapping[str, Any] = {}
         self._resume_load: float | None = None
         self._refreshing = False
-        self._shortcuts: Sequence[keys.Key] = ()
+        self._shortcuts: Sequence[key_bindings.Key] = ()
         self._violation_s: float | None = None
         self._stop_warning = ""
         self._pending: list[PendingCommand] = []
@@ -102,11 +102,11 @@ class LiveScreen(App[None]):
         self._panels["faults"].border_title = "active faults"
         self._panels["clients"].border_title = "clients, last minute"
         self._prompt.focus()
-        self._bind(keys.DEFAULT)
+        self._bind(key_bindings.DEFAULT)
         self.set_interval(1, self._tick)
         self.run_worker(self._follow(), exit_on_error=True)
 
-    def _bind(self, shortcuts: Sequence[keys.Key]) -> None:
+    def _bind(self, shortcuts: Sequence[key_bindings.Key]) -> None:
         self._shortcuts = shortcuts
         scroll = partial(self._event_log.scroll_relative, animate=False)
         actions: dict[str, Callable[[], object]] = {
@@ -115,7 +115,11 @@ class LiveScreen(App[None]):
             "escape": self._cancel,
             "pageup": partial(scroll, y=-PAGE),
             "pagedown": partial(scroll, y=PAGE),
-            **{key.name.lower(): partial(self._submit, key.command) for key in (keys.HEAL, *shortcuts) if key.command},
+            **{
+                key.name.lower(): partial(self._submit, key.command)
+                for key in (key_bindings.HEAL, *shortcuts)
+                if key.command
+            },
         }
         if self.end is not None:
             arrows = {"up": (0, -1), "down": (0, 1), "left": (-PAGE, 0), "right": (PAGE, 0)}
@@ -200,7 +204,7 @@ class LiveScreen(App[None]):
             self._vocabulary = await self._client.request(["words"])
             self._resume_load = self._resume_load or self._vocabulary.get("load")
             if "step" in self._vocabulary["verbs"]:
-                self._bind(keys.SIMULATED)
+                self._bind(key_bindings.SIMULATED)
 
     def _show_status(self, status: Mapping[str, Any]) -> None:
         if not self._vocabulary:
@@ -216,7 +220,7 @@ class LiveScreen(App[None]):
 
     def _show_head(self) -> None:
         seconds = time.monotonic() - self._phase_s
-        exact = self._shortcuts == keys.SIMULATED
+        exact = self._shortcuts == key_bindings.SIMULATED
         parts = [self._phase] if self.end is not None else panels.headline(self._phase, self._status, seconds, exact)
         self._panels["head"].update(printable(f" {'  │  '.join([*parts, self._folder.name])}"), layout=False)
 
@@ -237,7 +241,7 @@ class LiveScreen(App[None]):
         self._phase, self._status = event["text"], None
         self._show_head()
         self._prompt.placeholder = "The run has ended."
-        self._bind(keys.FINISHED)
+        self._bind(key_bindings.FINISHED)
 
     # Commands.
 
@@ -321,13 +325,13 @@ class LiveScreen(App[None]):
 
     def _show_keys(self) -> None:
         """Shows the shortcuts, or the completions while the user is typing."""
-        text = keys.render(self._shortcuts)
+        text = key_bindings.render(self._shortcuts)
         if self.end is None and self._prompt.value:
             words = self._candidates(self._prompt.value)
             text = Text(printable("  ".join(words)) if words else "Enter: run   Esc: clear")
             text.truncate(self.size.width - 2, overflow="ellipsis")
         elif self.end is None and self.has_class("log-only"):
-            text = keys.render([keys.Key("Esc", "show the cluster")])
+            text = key_bindings.render([key_bindings.Key("Esc", "show the cluster")])
         self._panels["keys"].update(text)
 
     def on_resize(self, event: Resize) -> None:

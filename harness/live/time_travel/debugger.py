@@ -13,11 +13,11 @@ from typing import Any, Final, NoReturn
 import msgspec
 
 from raftstorm.harness.errors import BadInput, RaftstormError
-from raftstorm.harness.live.time_travel import inspection
-from raftstorm.harness.live.time_travel.advance import Advance, Response, Stepper, elapsed_text
+from raftstorm.harness.live.time_travel import inspect_commands
 from raftstorm.harness.live.time_travel.breakpoints import Observer
 from raftstorm.harness.live.time_travel.checkpoints import NEVER, Checkpoints, LoggedCommand, SeekTarget
 from raftstorm.harness.live.time_travel.simulator_connection import SimulatorConnection
+from raftstorm.harness.live.time_travel.step_commands import Advance, Response, Stepper, elapsed_text
 from raftstorm.harness.live.time_travel.stepping_world import SteppingWorld
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.steering import parser
@@ -333,7 +333,7 @@ class Debugger:
         if self._controller is None:
             return {"text": f"{self._now_s:.3f} s: {self._phase}", "status": None, "finished": self._finished}
         return status_response(
-            {**self._controller.status(), "nodes": inspection.node_statuses(self.simulation.cluster)}
+            {**self._controller.status(), "nodes": inspect_commands.node_statuses(self.simulation.cluster)}
         )
 
     def _words(self, rest: Sequence[str] = ()) -> Response:
@@ -346,14 +346,14 @@ class Debugger:
 
     def _messages(self, rest: Sequence[str]) -> Response:
         parser.check_no_arguments("messages", rest)
-        return inspection.messages(self.messages_in_flight)
+        return inspect_commands.messages(self.messages_in_flight)
 
     def _look(self, rest: Sequence[str]) -> Response:
-        return inspection.nodes(self.simulation.cluster, self.messages_in_flight, rest)
+        return inspect_commands.nodes(self.simulation.cluster, self.messages_in_flight, rest)
 
     def _digest(self, rest: Sequence[str]) -> Response:
         parser.check_no_arguments("digest", rest)
-        return {"text": inspection.digest(self.simulation, self.messages_in_flight)}
+        return {"text": inspect_commands.digest(self.simulation, self.messages_in_flight)}
 
 
 def _run_synchronously(coroutine: Coroutine[Any, Any, Response]) -> Response:

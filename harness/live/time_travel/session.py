@@ -20,7 +20,7 @@ import msgspec
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.live.control_server import ControlServer
 from raftstorm.harness.live.idle_timeout import wait_until_idle
-from raftstorm.harness.live.time_travel.reopen import reopen_request
+from raftstorm.harness.live.time_travel.reopen_at_anomaly import reopen_request
 from raftstorm.harness.live.time_travel.simulator_connection import StartRequest
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.progress import Display, Progress

@@ -14,7 +14,7 @@ import os
 import sys
 from collections.abc import Sequence
 
-from raftstorm.harness.on_nodes.clock.control import PAGE, Control
+from raftstorm.harness.on_nodes.clock.offset_files import PAGE, Control
 
 
 def main(action: str, directory: str, arguments: Sequence[str]) -> None:

@@ -12,7 +12,7 @@ import traceback
 from collections.abc import Callable, Sequence
 from typing import NoReturn
 
-from raftstorm.harness.on_nodes.clock.control import LOG, Control
+from raftstorm.harness.on_nodes.clock.offset_files import LOG, Control
 from raftstorm.harness.on_nodes.clock.ptrace import allow_tracer
 from raftstorm.harness.on_nodes.clock.stack import read_environment
 from raftstorm.harness.on_nodes.clock.tracer import Tracer

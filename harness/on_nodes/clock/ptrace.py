@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cached_property
 
-from raftstorm.harness.on_nodes.clock.machine import MACHINES
+from raftstorm.harness.on_nodes.clock.cpu_architectures import MACHINES
 
 CONT, DETACH, SYSCALL = 7, 17, 24
 GETREGSET, SETREGSET, SEIZE, INTERRUPT, LISTEN = range(0x4204, 0x4209)

@@ -14,8 +14,8 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 
-from raftstorm.harness.on_nodes.clock.control import FAKETIME_OFFSET
 from raftstorm.harness.on_nodes.clock.elf import Elf
+from raftstorm.harness.on_nodes.clock.offset_files import FAKETIME_OFFSET
 from raftstorm.harness.on_nodes.clock.ptrace import read_mappings
 from raftstorm.harness.on_nodes.clock.stack import InitialStack
 

@@ -9,9 +9,9 @@ import mmap
 import os
 import struct
 
-from raftstorm.harness.on_nodes.clock.control import PAGE
+from raftstorm.harness.on_nodes.clock.cpu_architectures import TRAMPOLINE_SIZE
 from raftstorm.harness.on_nodes.clock.elf import Elf
-from raftstorm.harness.on_nodes.clock.machine import TRAMPOLINE_SIZE
+from raftstorm.harness.on_nodes.clock.offset_files import PAGE
 from raftstorm.harness.on_nodes.clock.ptrace import Tracee, read_mappings
 
 STUB = "stub.o"

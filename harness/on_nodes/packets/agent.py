@@ -17,7 +17,7 @@ from random import Random
 from time import monotonic_ns
 from typing import Any, Final, NamedTuple, Protocol
 
-from raftstorm.harness.on_nodes.impairment import Impairment
+from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.on_nodes.packets.link_model import Delivery, LinkModel, flip_bit
 from raftstorm.harness.on_nodes.packets.nfqueue import DEFAULT_QUEUE_NUMBER, Packet, Queue
 

@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass
 from random import Random
 from typing import Final, NamedTuple
 
-from raftstorm.harness.on_nodes.impairment import NO_IMPAIRMENT
+from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT
 
 NS: Final = 1_000_000_000
 MAX_BACKLOG_NS: Final = NS

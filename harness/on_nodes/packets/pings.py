@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from time import monotonic
 from typing import Any, Final
 
-from raftstorm.harness.on_nodes.impairment import Impairment
+from raftstorm.harness.on_nodes.link_impairment import Impairment
 
 TRAIN_LENGTH: Final = 20
 SPACING_S: Final = 0.0005

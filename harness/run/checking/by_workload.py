@@ -11,8 +11,8 @@ from raftstorm.checkers.verdict import Result
 from raftstorm.harness import plugins
 from raftstorm.harness.client import READ_MODES
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.checking.budgets import Budgets, budgets
 from raftstorm.harness.run.checking.stored_run import filter_history, workload_results
+from raftstorm.harness.run.checking.time_budgets import Budgets, budgets
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.workload import Workload
 

@@ -18,8 +18,8 @@ from raftstorm.checkers.model_inference import infer_model
 from raftstorm.checkers.timestamp_order import check_both_orders
 from raftstorm.checkers.verdict import Result
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.checking.budgets import TIME_LIMIT_S, budgets
 from raftstorm.harness.run.checking.history_source import load_model
+from raftstorm.harness.run.checking.time_budgets import TIME_LIMIT_S, budgets
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.results.cause.evidence import Evidence
 from raftstorm.results.cause.verdict_json import with_causes

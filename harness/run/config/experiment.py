@@ -9,13 +9,13 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.harness import plugins
-from raftstorm.harness.cluster.docker import fuse
+from raftstorm.harness.cluster.docker import fuse_check
 from raftstorm.harness.cluster.local import faulty_disk
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.schedule import INTERVAL_S, rarity_of
-from raftstorm.harness.run.checking.budgets import TIME_LIMIT_S
-from raftstorm.harness.run.config.backends import needs_faulty_disks
-from raftstorm.harness.run.config.selection import NONE, USUAL
+from raftstorm.harness.run.checking.time_budgets import TIME_LIMIT_S
+from raftstorm.harness.run.config.backend_capabilities import needs_faulty_disks
+from raftstorm.harness.run.config.plugin_selection import NONE, USUAL
 from raftstorm.harness.system import traits
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.harness.world.random_streams import Fork, parse_fork
@@ -153,7 +153,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     def faulty_disks(self) -> bool:
         """True if the nodes' data must be on disks that support fault injection."""
         if self.steered:
-            return self.cluster == "docker" and not fuse.is_missing()
+            return self.cluster == "docker" and not fuse_check.is_missing()
         if self.cluster == "local" and faulty_disk.unavailable_reason():
             return False
         return needs_faulty_disks(self.nemesis)

@@ -23,9 +23,8 @@ from raftstorm.harness.client import READ_MODES
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.compose_options import load_project
 from raftstorm.harness.run.config.experiment import OPTION_NAMES, STEERED_DEFAULTS, STEERED_SIM_DEFAULTS, Experiment
-from raftstorm.harness.run.config.limitations import find_limitations
 from raftstorm.harness.run.config.plan import Plan, create_plan, node_names
-from raftstorm.harness.run.config.selection import (
+from raftstorm.harness.run.config.plugin_selection import (
     ALL,
     USUAL,
     default_read_mode,
@@ -34,6 +33,7 @@ from raftstorm.harness.run.config.selection import (
     resolve_workloads,
 )
 from raftstorm.harness.run.config.server_binary import read_program
+from raftstorm.harness.run.config.unavailable_faults import find_limitations
 from raftstorm.harness.run.config.validation import check, check_faults
 from raftstorm.harness.script import Bounds, Script, read_script
 from raftstorm.harness.toml_file import read_toml

@@ -12,7 +12,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
-from raftstorm.harness.run.config.backends import limited_variants
+from raftstorm.harness.run.config.backend_capabilities import limited_variants
 from raftstorm.harness.run.config.clock_drift import clock_rates
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.script import Script

@@ -10,7 +10,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.client import READ_MODES
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.schedule import SHAPES
-from raftstorm.harness.run.config.backends import (
+from raftstorm.harness.run.config.backend_capabilities import (
     BACKEND_CAPABILITIES,
     TCPDUMP_BACKENDS,
     available_capabilities,
@@ -18,8 +18,8 @@ from raftstorm.harness.run.config.backends import (
 )
 from raftstorm.harness.run.config.clock_drift import DRIFT_RANGE_PERCENT
 from raftstorm.harness.run.config.experiment import DEFAULT_CONCURRENCY, Experiment, parse_concurrency
-from raftstorm.harness.run.config.limitations import Limitation, missing_root_reason
 from raftstorm.harness.run.config.server_binary import check_accepts_binary
+from raftstorm.harness.run.config.unavailable_faults import Limitation, missing_root_reason
 from raftstorm.harness.system import traits
 from raftstorm.harness.world.random_streams import parse_fork
 

@@ -29,15 +29,15 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver import final_restart
-from raftstorm.harness.run.driver.final_states import (
+from raftstorm.harness.run.driver.interpreter import Interpreter
+from raftstorm.harness.run.driver.recorder import Recorder
+from raftstorm.harness.run.driver.replica_comparison import (
     CONVERGENCE_TIMEOUT_S,
     States,
     collect_final_states,
     compare_states,
 )
-from raftstorm.harness.run.driver.interpreter import Interpreter
-from raftstorm.harness.run.driver.monitor import Monitor
-from raftstorm.harness.run.driver.recorder import Recorder
+from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.system import ReportsState, Status, System

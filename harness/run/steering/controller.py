@@ -17,9 +17,9 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Command, End, Load, Note, check_command
-from raftstorm.harness.nemesis.details import roles
 from raftstorm.harness.nemesis.fault import FaultKind
-from raftstorm.harness.run.driver.monitor import Monitor
+from raftstorm.harness.nemesis.fault_arguments import roles
+from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.steering import parser
 from raftstorm.harness.run.steering.client_stats import ClientStats
 from raftstorm.harness.run.steering.event_text import describe_event

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from raftstorm.harness.simulation.bundled.duplicate_checker import DuplicateChecker
 from raftstorm.harness.simulation.bundled.expiry_checker import ExpiryChecker
-from raftstorm.harness.simulation.bundled.leftovers import find_leftovers
+from raftstorm.harness.simulation.bundled.resource_leaks import find_leftovers
 from raftstorm.harness.simulation.bundled.response_checker import ResponseChecker
 from raftstorm.harness.simulation.bundled.snapshot_checker import SnapshotChecker
 from raftstorm.harness.simulation.interface import Ledger, Problem

@@ -13,7 +13,7 @@ from typing import Any, Final, cast
 from raftstorm.checkers.raft_invariants import CONVENTIONS, FEATURES
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.simulation import interface
-from raftstorm.harness.simulation.bundled import messages
+from raftstorm.harness.simulation.bundled import message_codec
 from raftstorm.harness.simulation.bundled.application_checker import KeyValueChecker
 from raftstorm.harness.simulation.bundled.instrumentation import instrumented, recovered_tail
 from raftstorm.harness.simulation.interface import CorruptStorage, Ledger, NodeSettings, Observations, Timing
@@ -49,7 +49,7 @@ class BundledImplementation:
     """An `Implementation`. A `modified` copy may take longer than the original to abandon a leadership transfer."""
 
     name = "the bundled node"
-    codec: interface.MessageCodec = messages
+    codec: interface.MessageCodec = message_codec
 
     def __init__(self, *, modified: bool = False) -> None:
         self.timing = Timing(progress=PROGRESS_TIMEOUTS, transfer=Timing().transfer if modified else 1.0)

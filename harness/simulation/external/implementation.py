@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from random import Random
 
-from raftstorm.harness.simulation.external import messages
+from raftstorm.harness.simulation.external import message_codec
 from raftstorm.harness.simulation.external.node import ExternalNode
 from raftstorm.harness.simulation.external.process import AdapterProcess
 from raftstorm.harness.simulation.external.session import AdapterSession, Configuration, Entry
@@ -15,7 +15,7 @@ from raftstorm.harness.simulation.interface import Clocks, Ledger, MessageCodec,
 class ExternalImplementation:
     """An `Implementation` that owns `process` and closes it."""
 
-    codec: MessageCodec = messages
+    codec: MessageCodec = message_codec
 
     def __init__(self, process: AdapterProcess, names: Sequence[str]) -> None:
         self.process = process

@@ -16,7 +16,7 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.request_guard import NO_HELLO, TIMEOUT
 from raftstorm.harness.system import Definite, Indefinite, Response
 from raftstorm.harness.systems.custom import operations
-from raftstorm.harness.systems.custom.thread import ClientThread, Outcome
+from raftstorm.harness.systems.custom.client_thread import ClientThread, Outcome
 
 log = logging.getLogger("raftstorm.client")
 

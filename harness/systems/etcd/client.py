@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftstorm.harness.systems.etcd.keys import Keys
+from raftstorm.harness.systems.etcd.key_operations import Keys
 from raftstorm.harness.systems.etcd.locks import Locks
 from raftstorm.harness.systems.etcd.watches import Watches
 

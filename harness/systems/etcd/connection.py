@@ -15,7 +15,7 @@ from raftstorm.harness.system import Indefinite
 from raftstorm.harness.systems.etcd.errors import MALFORMED, classify_error
 from raftstorm.harness.systems.etcd.wire import Message
 from raftstorm.harness.world import Unreachable, World
-from raftstorm.harness.world.handshake import handshake
+from raftstorm.harness.world.handshake_errors import handshake
 from raftstorm.harness.world.http import HttpConnection, connect_http
 
 VERSION: Final = "/version"

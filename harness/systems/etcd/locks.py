@@ -19,7 +19,7 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.system import Definite, Indefinite, Refused, Response
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.errors import CONTENDED, HELD, NO_LEASE, NOT_HELD, TIMEOUT, TTL_TOO_SHORT
-from raftstorm.harness.systems.etcd.keys import RANGE, TXN
+from raftstorm.harness.systems.etcd.key_operations import RANGE, TXN
 from raftstorm.harness.systems.etcd.requester import Requester, SessionBase
 from raftstorm.harness.world import Task, World
 

@@ -25,7 +25,7 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.system import Definite, Indefinite, Status
 from raftstorm.harness.systems.etcd import wire
-from raftstorm.harness.systems.etcd.keys import DELETE
+from raftstorm.harness.systems.etcd.key_operations import DELETE
 from raftstorm.harness.systems.etcd.requester import Requester
 from raftstorm.harness.systems.etcd.status import MEMBERS
 from raftstorm.harness.world import World

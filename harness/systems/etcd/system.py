@@ -17,8 +17,8 @@ from raftstorm.harness.shell.server import kill_server, remove_data, start_serve
 from raftstorm.harness.system import Definite, Indefinite, Program, ReplicaSummary, Status
 from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.systems.etcd.connection import VERSION
-from raftstorm.harness.systems.etcd.keys import READ_MODES
-from raftstorm.harness.systems.etcd.logs import EtcdLogs
+from raftstorm.harness.systems.etcd.key_operations import READ_MODES
+from raftstorm.harness.systems.etcd.log_checker import EtcdLogs
 from raftstorm.harness.systems.etcd.membership import EtcdMembership, peer_url
 from raftstorm.harness.systems.etcd.replacement import EtcdReplacements
 from raftstorm.harness.systems.etcd.requester import Requester

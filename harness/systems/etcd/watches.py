@@ -13,7 +13,7 @@ from raftstorm.harness.system import Definite, Indefinite, Response
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.connection import OK, EtcdConnection, decode, dial
 from raftstorm.harness.systems.etcd.errors import MALFORMED, NO_HELLO, NOT_CAUGHT_UP, REFUSED, classify_error
-from raftstorm.harness.systems.etcd.keys import RANGE
+from raftstorm.harness.systems.etcd.key_operations import RANGE
 from raftstorm.harness.systems.etcd.requester import SessionBase
 from raftstorm.harness.world import Disconnected, Unreachable, World
 

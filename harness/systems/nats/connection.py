@@ -12,7 +12,7 @@ import msgspec
 
 from raftstorm.harness.systems.nats.errors import BROKEN, MALFORMED
 from raftstorm.harness.world import Connection, Disconnected, World
-from raftstorm.harness.world.handshake import handshake
+from raftstorm.harness.world.handshake_errors import handshake
 
 HEADERS: Final = b"NATS/1.0"
 NO_RESPONDERS: Final = 503

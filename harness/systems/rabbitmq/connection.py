@@ -18,7 +18,7 @@ from pamqp.heartbeat import Heartbeat
 from raftstorm.harness.systems.rabbitmq.errors import MALFORMED, Closed, close_error
 from raftstorm.harness.world import Connection as Stream
 from raftstorm.harness.world import World
-from raftstorm.harness.world.handshake import handshake
+from raftstorm.harness.world.handshake_errors import handshake
 
 F = TypeVar("F")
 

@@ -12,7 +12,7 @@ import msgspec
 
 from raftstorm.harness.systems.raft.errors import BROKEN, MALFORMED
 from raftstorm.harness.world import Connection, Disconnected, Future, Unreachable, World
-from raftstorm.harness.world.handshake import handshake
+from raftstorm.harness.world.handshake_errors import handshake
 
 HELLO: Final = "raftstorm"
 

@@ -21,11 +21,11 @@ from raftstorm.harness.node.capabilities import FileKind, Membership, Processes
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.shell.server import log_path, remove_data, run_checked, server_pid, start_server
 from raftstorm.harness.system import Bug, Definite, Indefinite, ReplicaSummary, Status
+from raftstorm.harness.systems.raft.bug_catalog import read_bugs
 from raftstorm.harness.systems.raft.client import RaftSession
 from raftstorm.harness.systems.raft.errors import BAD_REQUEST
 from raftstorm.harness.systems.raft.membership import RaftMembership
 from raftstorm.harness.systems.raft.replacement import RaftReplacements
-from raftstorm.harness.systems.raft.source import read_bugs
 from raftstorm.harness.world import World
 
 CONFIG: Final = "node.json"

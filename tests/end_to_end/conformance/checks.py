@@ -11,7 +11,7 @@ from typing import Any, Final
 import pytest
 
 from raftstorm.checkers.fault_coverage import coverage
-from raftstorm.harness.nemesis import Command, Nemesis, Stop, generate_schedule, link_sets, load_kinds
+from raftstorm.harness.nemesis import Command, Nemesis, Stop, generate_schedule, load_kinds, partition_shapes
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.membership import LeadershipTransfer
 from raftstorm.harness.nemesis.restart import Rolling, Storm
@@ -96,8 +96,8 @@ async def cuts_add_up(site: Site) -> None:
     """A link that two faults cut stays cut until both are healed."""
     network = site.capabilities.network
     assert network is not None
-    verified(await network.cut(FAULT, link_sets.components(site.names[:2], site.names[2:])))
-    verified(await network.cut(OTHER, link_sets.components(site.names[:1], site.names[1:])))
+    verified(await network.cut(FAULT, partition_shapes.components(site.names[:2], site.names[2:])))
+    verified(await network.cut(OTHER, partition_shapes.components(site.names[:1], site.names[1:])))
     verified(await network.heal(FAULT))
     failure_reason(await network.verify_healed())
     verified(await network.heal(OTHER))
@@ -109,8 +109,8 @@ async def cuts_may_begin_at_once(site: Site) -> None:
     network = site.capabilities.network
     assert network is not None
     cuts = {
-        FAULT: link_sets.components(site.names[:2], site.names[2:]),
-        OTHER: link_sets.components(site.names[:2], site.names[2:]),
+        FAULT: partition_shapes.components(site.names[:2], site.names[2:]),
+        OTHER: partition_shapes.components(site.names[:2], site.names[2:]),
     }
     begun = {fault: site.world.spawn(network.cut(fault, links), name=fault) for fault, links in cuts.items()}
     for cutting in begun.values():
@@ -127,7 +127,7 @@ async def one_way_is_one_way(site: Site) -> None:
     assert network is not None
     node = await follower(site)
     others = [name for name in site.names if name != node]
-    unheard, deaf = link_sets.one_way([node], others), link_sets.one_way(others, [node])
+    unheard, deaf = partition_shapes.one_way([node], others), partition_shapes.one_way(others, [node])
     verified(await network.cut(FAULT, unheard))
     assert await learns(site, node)
     verified(await network.heal(FAULT))

@@ -25,7 +25,7 @@ from uuid import uuid4
 from raftstorm.harness import plugins
 from raftstorm.harness.cluster.clock_setup import ClockSetup, choose_method
 from raftstorm.harness.cluster.cluster import Cluster
-from raftstorm.harness.cluster.docker import fuse
+from raftstorm.harness.cluster.docker import fuse_check
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.engine import RUN_LABEL, connect
 from raftstorm.harness.cluster.docker.image import ensure
@@ -37,11 +37,11 @@ from raftstorm.harness.cluster.local.run_processes import run_processes
 from raftstorm.harness.nemesis.fault import ClusterView, Injection
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
-from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES
-from raftstorm.harness.run.driver.monitor import Monitor
+from raftstorm.harness.run.config.backend_capabilities import BACKEND_CAPABILITIES
+from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.session import unsupported_capabilities
-from raftstorm.harness.simulation.capabilities import capabilities as simulated
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
+from raftstorm.harness.simulation.fault_injection import capabilities as simulated
 from raftstorm.harness.system import Definite, Indefinite, System
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld
@@ -178,7 +178,7 @@ def failure_reason(evidence: Evidence) -> str:
 def on_docker(check: Check, system: str = "raft") -> None:
     name = f"test-conformance-{uuid4().hex[:8]}"
     image = ensure(lambda text: None, packages=plugins.load("system", system).packages)
-    cluster = DockerCluster(name, NAMES, image=image, faulty_disks=not fuse.is_missing())
+    cluster = DockerCluster(name, NAMES, image=image, faulty_disks=not fuse_check.is_missing())
     asyncio.run(_check(_on_processes(cluster, system), check))
     with closing(connect()) as client:
         of_the_run = {"label": f"{RUN_LABEL}={name}"}

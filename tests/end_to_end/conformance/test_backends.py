@@ -19,7 +19,11 @@ from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.variant_subset import VariantSubset, restrict_variants
 from raftstorm.harness.node.capabilities import Capabilities
-from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES, available_capabilities, limited_variants
+from raftstorm.harness.run.config.backend_capabilities import (
+    BACKEND_CAPABILITIES,
+    available_capabilities,
+    limited_variants,
+)
 from tests.end_to_end.conformance import checks
 from tests.end_to_end.conformance.sites import BACKENDS, Check, Site, on_local, on_one_local
 

@@ -7,11 +7,11 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from raftstorm.harness.batch.command_line import run_command
 from raftstorm.harness.batch.dask import payload
+from raftstorm.harness.batch.rerun_command import run_command
 from raftstorm.harness.exploring.trial import store_simulation
+from raftstorm.harness.nightly.journal_entries import error_entry
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.nightly.run_result import error_entry
 from raftstorm.harness.nightly.runners import with_local_paths
 from raftstorm.harness.node.bundle import node_files, shipped_source
 from raftstorm.harness.run.config.plan import create_plan

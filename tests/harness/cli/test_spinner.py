@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.harness.cli import spinner as module
 from raftstorm.harness.cli.spinner import spinner
-from raftstorm.harness.run.checking.budgets import budgets
+from raftstorm.harness.run.checking.time_budgets import budgets
 
 
 class Stream(io.StringIO):

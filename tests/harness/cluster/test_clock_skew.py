@@ -24,10 +24,10 @@ from raftstorm.harness.cluster.faketime import packaged_library
 from raftstorm.harness.cluster.local.cluster import LocalCluster
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node import Node
+from raftstorm.harness.on_nodes.clock.cpu_architectures import MACHINES
 from raftstorm.harness.on_nodes.clock.elf import Elf
-from raftstorm.harness.on_nodes.clock.machine import MACHINES
-from raftstorm.harness.shell import clocks
-from raftstorm.harness.shell.clocks import ShellClocks
+from raftstorm.harness.shell import clock_faults
+from raftstorm.harness.shell.clock_faults import ShellClocks
 from raftstorm.harness.shell.process_state import STOPPED, signal
 from raftstorm.harness.shell.server import kill_server, server_pid, start_server
 from raftstorm.harness.system import Status
@@ -199,7 +199,7 @@ def test_a_fault_can_end_while_the_server_starts(build: Callable[[str], str], mo
         await kill_server(server.node)
         layout = replace(server.node.layout, client_port=listener.getsockname()[1])  # ends node-start's wait
         await start_server(replace(server.node, layout=layout), ["sleep", "600"])
-        monkeypatch.setattr(clocks, "RECORD_TIMEOUTS_S", (0.01,))
+        monkeypatch.setattr(clock_faults, "RECORD_TIMEOUTS_S", (0.01,))
         assert (await faults.shift("fault", {"n1": 0})).details["n1"].keys() == {"set_s", "process"}
         assert not (await faults.verify_healed()).effective
 

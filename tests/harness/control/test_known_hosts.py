@@ -5,8 +5,8 @@ from __future__ import annotations
 import paramiko
 import pytest
 
-from raftstorm.harness.control.keys import generate, public_text
 from raftstorm.harness.control.known_hosts import known_keys
+from raftstorm.harness.control.ssh_keys import generate, public_text
 
 KEY, OTHER = generate(), generate()
 CASES = [

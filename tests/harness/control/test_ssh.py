@@ -13,8 +13,8 @@ from uuid import uuid4
 import pytest
 
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
-from raftstorm.harness.control.keys import generate
 from raftstorm.harness.control.ssh import Endpoint, SshControl
+from raftstorm.harness.control.ssh_keys import generate
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.node import CommandResult
 

@@ -11,8 +11,8 @@ from unittest.mock import Mock
 import pytest
 
 from raftstorm.harness.control import ssh, ssh_login
-from raftstorm.harness.control.keys import generate
 from raftstorm.harness.control.ssh import SshControl
+from raftstorm.harness.control.ssh_keys import generate
 from raftstorm.harness.control.ssh_login import Endpoint
 from raftstorm.harness.errors import ControlError
 

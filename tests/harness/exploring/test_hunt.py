@@ -16,7 +16,7 @@ from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.batch.runner import BatchRunner
 from raftstorm.harness.cli.hunt import DockerTrials
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.exploring.hunt import BugResult, Hunt, HuntSettings, HuntStore, result_json
+from raftstorm.harness.exploring.bug_detection_benchmark import BugResult, Hunt, HuntSettings, HuntStore, result_json
 from raftstorm.harness.exploring.trial import Outcome, Trial
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.run.config.plan import Plan

@@ -10,7 +10,7 @@ from typing import TypeAlias
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness.client import Completion, Invocation
 from raftstorm.harness.generator.base import NS, Context, Dice, Generator
-from raftstorm.harness.generator.lift import Source, lift
+from raftstorm.harness.generator.from_values import Source, lift
 
 Outcome: TypeAlias = "Callable[[Invocation, Random], tuple[float, Completion]]"
 """Maps an invocation to its latency in seconds and its completion."""

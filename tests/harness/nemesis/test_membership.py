@@ -12,8 +12,8 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault import ClusterView, NoTarget
 from raftstorm.harness.nemesis.membership import FAULT, LeadershipTransfer, Removal
 from raftstorm.harness.node.capabilities import Evidence
-from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster
+from raftstorm.harness.simulation.fault_injection import capabilities
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.node_image.driver.config import NodeConfig
 

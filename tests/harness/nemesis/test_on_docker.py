@@ -13,7 +13,7 @@ from uuid import uuid4
 import pytest
 
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
-from raftstorm.harness.nemesis import link_sets
+from raftstorm.harness.nemesis import partition_shapes
 from raftstorm.harness.nemesis.clock import DRIFT_STEP_S, Jump
 from raftstorm.harness.nemesis.fault import Injection
 from raftstorm.harness.nemesis.membership import FAULT as MEMBERSHIP
@@ -54,7 +54,7 @@ async def partitions(site: Site) -> None:
         assert begun.details["probes"].keys() == ended.details["probes"].keys()
         await site.wait_leader()
 
-    split, isolated = link_sets.components(FOUR[:2], FOUR[2:]), link_sets.components(FOUR[:1], FOUR[1:])
+    split, isolated = partition_shapes.components(FOUR[:2], FOUR[2:]), partition_shapes.components(FOUR[:1], FOUR[1:])
     verified(await network.cut(FAULT, split))
     verified(await network.cut("f1.2", isolated))
     healed = verified(await network.heal(FAULT))

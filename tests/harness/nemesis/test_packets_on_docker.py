@@ -15,9 +15,9 @@ from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.image import ensure
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence, Link
-from raftstorm.harness.on_nodes.impairment import Impairment
-from raftstorm.harness.shell.packets import ShellPackets
-from raftstorm.harness.shell.probe import peer_host_and_port
+from raftstorm.harness.on_nodes.link_impairment import Impairment
+from raftstorm.harness.shell.packet_faults import ShellPackets
+from raftstorm.harness.shell.reachability_probe import peer_host_and_port
 from raftstorm.harness.world.real import RealWorld
 
 pytestmark = pytest.mark.docker

@@ -14,14 +14,14 @@ from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.clock import Drift, Jump, Strobe, random_offset_s
 from raftstorm.harness.nemesis.disk import FAULT as DISK
 from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, NoTarget, Variant
-from raftstorm.harness.nemesis.limits import CPU, MEMORY
-from raftstorm.harness.nemesis.link_sets import both_ways, one_way
 from raftstorm.harness.nemesis.packets import FAULT as PACKETS
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.partition import Cut
+from raftstorm.harness.nemesis.partition_shapes import both_ways, one_way
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.power import MAX_EFFECTS
 from raftstorm.harness.nemesis.process import KILL, PAUSE
+from raftstorm.harness.nemesis.resource_limits import CPU, MEMORY
 from raftstorm.harness.nemesis.restart import FAULT as RESTART
 from raftstorm.harness.nemesis.targets import WEIGHTS, choose_nodes, majority
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle

@@ -29,7 +29,7 @@ from raftstorm.harness.nemesis.schedule import (
     splice_schedules,
 )
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
-from raftstorm.harness.run.config.backends import LIMITED_VARIANTS
+from raftstorm.harness.run.config.backend_capabilities import LIMITED_VARIANTS
 from raftstorm.harness.simulation.swarm import VariantSubset, choose_kinds
 
 ALL: dict[str, FaultKind] = {kind.name: kind for kind in (PARTITION, KILL, PAUSE, CLOCK)}

@@ -10,9 +10,9 @@ import msgspec
 import pytest
 
 from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.nightly.journal_entries import error_entry
 from raftstorm.harness.nightly.matrix import Cell
 from raftstorm.harness.nightly.plan import PlannedRun, Shard, plan_runs
-from raftstorm.harness.nightly.run_result import error_entry
 from raftstorm.harness.nightly.scheduler import Scheduler
 from raftstorm.harness.nightly.store import NightlyStore, create_store
 from raftstorm.harness.run.config.experiment import Experiment

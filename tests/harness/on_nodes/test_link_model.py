@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.on_nodes.impairment import Impairment
+from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.on_nodes.packets.agent import PacketScheduler
 from raftstorm.harness.on_nodes.packets.link_model import MAX_BACKLOG_NS, NS, Delivery, LinkModel, flip_bit
 from raftstorm.harness.on_nodes.packets.nfqueue import Packet

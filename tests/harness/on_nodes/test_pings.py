@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.on_nodes.impairment import Impairment
+from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.on_nodes.packets.pings import Train, checksum, echo_request, parse_reply
 
 LATE = 60.0

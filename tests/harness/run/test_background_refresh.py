@@ -7,7 +7,7 @@ import threading
 
 from rich.console import Console
 
-from raftstorm.harness.run.checking.budgets import budgets
+from raftstorm.harness.run.checking.time_budgets import budgets
 from raftstorm.harness.run.progress import PlainDisplay, Progress, refresh_in_background
 
 

@@ -13,7 +13,7 @@ from typing import Any
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.node import CommandResult, Node
 from raftstorm.harness.node.capabilities import Link
-from raftstorm.harness.on_nodes.impairment import Impairment
+from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.on_nodes.packets.link_model import LinkModel
 from raftstorm.harness.on_nodes.packets.nfqueue import DEFAULT_QUEUE_NUMBER
 from raftstorm.harness.on_nodes.packets.pings import LARGE_BYTES, SMALL_BYTES, Train

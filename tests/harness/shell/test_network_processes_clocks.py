@@ -8,15 +8,15 @@ from typing import Any, TypeVar
 import pytest
 
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.nemesis import link_sets
+from raftstorm.harness.nemesis import partition_shapes
 from raftstorm.harness.node.capabilities import Capabilities, Clocks, Evidence, Network, Processes
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.firewall import drop_counts, parse_chain_names
 from tests.harness.shell.fake_nodes import Site
 
 T = TypeVar("T")
-SPLIT = link_sets.components(["n1", "n2"], ["n3", "n4", "n5"])
-ISOLATED = link_sets.components(["n1"], ["n2", "n3", "n4", "n5"])
+SPLIT = partition_shapes.components(["n1", "n2"], ["n3", "n4", "n5"])
+ISOLATED = partition_shapes.components(["n1"], ["n2", "n3", "n4", "n5"])
 
 
 def do(site: Site, work: Callable[[Capabilities], Coroutine[Any, Any, T]]) -> T:
@@ -46,9 +46,10 @@ def failed_with(evidence: Evidence, words: str) -> bool:
 
 
 @pytest.mark.parametrize(
-    "links", [SPLIT, ISOLATED, link_sets.one_way(["n1"], ["n2", "n3"]), link_sets.majorities_ring("abcde")]
+    "links",
+    [SPLIT, ISOLATED, partition_shapes.one_way(["n1"], ["n2", "n3"]), partition_shapes.majorities_ring("abcde")],
 )
-def test_cut_affects_only_its_links(links: link_sets.Links) -> None:
+def test_cut_affects_only_its_links(links: partition_shapes.Links) -> None:
     site = Site(sorted({name for link in links for name in link} | {"n4", "n5"}))
 
     async def work(capabilities: Capabilities) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.history import decode
-from raftstorm.harness.execution.in_memory import verdict_in_memory
+from raftstorm.harness.execution.in_memory_check import verdict_in_memory
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation import swarm
 from raftstorm.harness.simulation.bundled.application_checker import KeyValueChecker

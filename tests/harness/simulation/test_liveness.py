@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from raftstorm.harness.node.capabilities import Link, Membership
-from raftstorm.harness.on_nodes.impairment import Impairment
-from raftstorm.harness.simulation.capabilities import capabilities
+from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.simulation.cluster import SimulatedCluster
+from raftstorm.harness.simulation.fault_injection import capabilities
 from raftstorm.harness.simulation.liveness import LivenessMonitor
 from raftstorm.harness.simulation.machine import DiskSpeed
 from tests.harness.simulation.clusters import follower, lead, make, pass_time, run, started

@@ -12,7 +12,7 @@ from raftstorm.harness import node_loader
 from raftstorm.harness.exploring.trial import Trial, check_simulated, run_trial
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.run.config.plan import create_plan
-from raftstorm.harness.run.driver.final_states import collect_final_states, compare_states
+from raftstorm.harness.run.driver.replica_comparison import collect_final_states, compare_states
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.simulate import Simulated, simulate
 from tests.harness.exploring.helpers import experiment

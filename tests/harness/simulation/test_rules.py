@@ -10,7 +10,7 @@ import pytest
 
 from raftstorm.checkers.raft_invariants import INVARIANTS, describe_violation
 from raftstorm.harness.simulation.bundled.implementation import BundledImplementation
-from raftstorm.harness.simulation.bundled.messages import summarize
+from raftstorm.harness.simulation.bundled.message_codec import summarize
 from raftstorm.harness.simulation.rules import Rules
 from raftstorm.node_image.driver.effects import Clocks
 from raftstorm.node_image.raft import Configuration, Entry, EntryKind, HardState, Raft, ReadState, Ready, Role, Snapshot

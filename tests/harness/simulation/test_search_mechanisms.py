@@ -10,7 +10,7 @@ import pytest
 
 from raftstorm.harness.nemesis.variant_subset import VariantSubset
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.simulation import tunables
+from raftstorm.harness.simulation import random_node_settings
 from raftstorm.harness.simulation.simulate import Simulation, simulate
 from raftstorm.node_image.driver.effects import Remove
 from raftstorm.node_image.driver.group_commit import SNAPSHOT_FILE, GroupCommit
@@ -78,7 +78,7 @@ def test_tiny_limits_find_an_entry_that_never_fits_a_message(monkeypatch: pytest
 
     monkeypatch.setattr(Log, "slice", slice_strictly)
     assert finds_bug([tiny])
-    monkeypatch.setattr(tunables, "SHARES", (0.0,))
+    monkeypatch.setattr(random_node_settings, "SHARES", (0.0,))
     assert not finds_bug([tiny])
 
 

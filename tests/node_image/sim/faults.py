@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from raftstorm.harness.node.capabilities import Link
-from raftstorm.harness.on_nodes.impairment import Impairment
+from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.simulation.machine import DEFAULT_DISK_SPEED, DiskSpeed, Machine
 from raftstorm.harness.simulation.network import NO_IMPAIRMENT
 from raftstorm.node_image.driver.node import Node

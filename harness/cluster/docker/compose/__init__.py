@@ -8,6 +8,6 @@ Reading order: project and service (parsing); images, volumes and container (Doc
 """
 
 from raftstorm.harness.cluster.docker.compose.project import Project, read_project
-from raftstorm.harness.cluster.docker.compose.service import Service
+from raftstorm.harness.cluster.docker.compose.service_definition import Service
 
 __all__ = ["Project", "Service", "read_project"]

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import yaml
 
-from raftstorm.harness.cluster.docker.address import find_engine
+from raftstorm.harness.cluster.docker.engine_address import find_engine
 from raftstorm.harness.errors import BadInput, CannotRun
 
 MAX_FILE_BYTES: Final = 1 << 20

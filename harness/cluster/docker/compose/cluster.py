@@ -10,17 +10,17 @@ from typing import Any, Final
 
 from docker.types import Mount
 
-from raftstorm.harness.cluster.awaiting import gather_all, in_thread
 from raftstorm.harness.cluster.clock_setup import NO_CLOCKS, ClockSetup
 from raftstorm.harness.cluster.docker.cluster import SSH_PORT, DockerCluster, NodeSpec, image_record
-from raftstorm.harness.cluster.docker.compose import launcher
+from raftstorm.harness.cluster.docker.compose import clock_launcher
 from raftstorm.harness.cluster.docker.compose.container import ContainerSpec, ServiceContainer, container_spec
 from raftstorm.harness.cluster.docker.compose.images import Image
 from raftstorm.harness.cluster.docker.compose.project import Project
-from raftstorm.harness.cluster.docker.compose.server import ContainerServer
+from raftstorm.harness.cluster.docker.compose.server_process import ContainerServer
 from raftstorm.harness.cluster.docker.compose.startup import READY_TIMEOUT_S, Startup
 from raftstorm.harness.cluster.docker.compose.volumes import COPY_TO_DISK, SYNC_DISK, Volumes
-from raftstorm.harness.cluster.docker.shared_mounts import create_shared_mount
+from raftstorm.harness.cluster.docker.shared_fuse_mounts import create_shared_mount
+from raftstorm.harness.cluster.uncancellable_tasks import gather_all, in_thread
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.node import Address, Node
 from raftstorm.harness.node.capabilities import Capabilities
@@ -107,11 +107,11 @@ class ComposeCluster(DockerCluster):
         if not self._skewed:
             return
         holder = await in_thread(lambda: self.client.images.get(self._image).attrs)
-        if reason := launcher.why_unsupported({name: self._images[name] for name in self._project.nodes}, holder):
+        if reason := clock_launcher.why_unsupported({name: self._images[name] for name in self._project.nodes}, holder):
             self._nodes = await self._clocks.unavailable(reason).install(self._nodes)
         else:
             await gather_all(
-                [run_checked(node, "prepare clock skew", launcher.COPY_PLACEHOLDER) for node in self.nodes]
+                [run_checked(node, "prepare clock skew", clock_launcher.COPY_PLACEHOLDER) for node in self.nodes]
             )
 
     @property
@@ -119,7 +119,7 @@ class ComposeCluster(DockerCluster):
         return all(node.layout.clock_skew for node in self.nodes)
 
     def _clock_volume(self, name: str) -> Mount:
-        return launcher.shared_volume(self._resource_name(f"{name}-clock"), self._labels)
+        return clock_launcher.shared_volume(self._resource_name(f"{name}-clock"), self._labels)
 
     def _server(self, node: Node) -> ContainerServer:
         command = container_spec(self._project.services[node.name], self._images[node.name], ()).argv
@@ -159,7 +159,7 @@ class ComposeCluster(DockerCluster):
             holder = f"container:{self._resource_name(name)}"
             spec.host_options |= {"network_mode": holder, "pid_mode": holder, "init": False}
             if self._skewed:
-                spec.argv = list(launcher.PLACEHOLDER_COMMAND)
+                spec.argv = list(clock_launcher.PLACEHOLDER_COMMAND)
                 spec.mounts.append(self._clock_volume(name))
             return spec
         if service.restarts:  # not "always", which would revive a leftover whenever the engine starts

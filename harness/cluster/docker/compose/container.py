@@ -12,10 +12,10 @@ from typing import Any, Final, TypeVar
 import docker
 from docker.types import LogConfig, Mount
 
-from raftstorm.harness.cluster.awaiting import in_thread
 from raftstorm.harness.cluster.docker.compose.images import Image
-from raftstorm.harness.cluster.docker.compose.service import Service
+from raftstorm.harness.cluster.docker.compose.service_definition import Service
 from raftstorm.harness.cluster.docker.engine import engine_errors
+from raftstorm.harness.cluster.uncancellable_tasks import in_thread
 from raftstorm.harness.errors import CannotRun
 
 T = TypeVar("T")

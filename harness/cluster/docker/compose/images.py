@@ -12,7 +12,7 @@ import docker
 
 from raftstorm.harness.cluster.docker.compose import cli
 from raftstorm.harness.cluster.docker.compose.project import Project
-from raftstorm.harness.cluster.docker.compose.service import Service
+from raftstorm.harness.cluster.docker.compose.service_definition import Service
 from raftstorm.harness.cluster.docker.engine import connect, engine_errors
 from raftstorm.harness.cluster.docker.image.base import present
 from raftstorm.harness.errors import CannotRun

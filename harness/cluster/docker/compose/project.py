@@ -11,7 +11,13 @@ from pathlib import PurePosixPath
 from typing import Final
 
 from raftstorm.harness.cluster.docker.compose.cli import resolve
-from raftstorm.harness.cluster.docker.compose.service import COMPLETED, Config, Service, Volume, parse_service
+from raftstorm.harness.cluster.docker.compose.service_definition import (
+    COMPLETED,
+    Config,
+    Service,
+    Volume,
+    parse_service,
+)
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import unknown
 

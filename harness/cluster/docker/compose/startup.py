@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Final
 
 from raftstorm.harness.cluster.docker.compose.container import POLL_INTERVAL_S, ServiceContainer
-from raftstorm.harness.cluster.docker.compose.service import COMPLETED, HEALTHY
+from raftstorm.harness.cluster.docker.compose.service_definition import COMPLETED, HEALTHY
 from raftstorm.harness.errors import BadInput, CannotRun, ServerEnded
 from raftstorm.harness.node import Node
 from raftstorm.harness.shell.server import run_checked

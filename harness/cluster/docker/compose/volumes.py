@@ -26,10 +26,10 @@ from docker.types import Mount
 
 from raftstorm.harness.cluster.docker.compose.images import Image
 from raftstorm.harness.cluster.docker.compose.project import Project
-from raftstorm.harness.cluster.docker.compose.service import Volume
+from raftstorm.harness.cluster.docker.compose.service_definition import Volume
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node.layout import IMAGE
-from raftstorm.harness.shell.disks import SEEDED_MARKER
+from raftstorm.harness.shell.disk_faults import SEEDED_MARKER
 
 MAX_COPY_BYTES: Final = 512 << 20
 _SEED: Final = "/var/lib/raftstorm-seed"

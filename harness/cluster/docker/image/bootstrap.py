@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, Final
 
-from raftstorm.harness.cluster.docker.address import find_engine
+from raftstorm.harness.cluster.docker.engine_address import find_engine
 from raftstorm.harness.errors import CannotRun
 
 SUITE: Final = "bookworm"

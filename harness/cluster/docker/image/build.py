@@ -15,7 +15,7 @@ from raftstorm.harness.cluster.docker.engine import connect, engine_errors
 from raftstorm.harness.cluster.docker.image.base import find_base, present
 from raftstorm.harness.cluster.docker.image.bootstrap import Progress
 from raftstorm.harness.cluster.docker.image.context import BuildContext, build_context, variant_context
-from raftstorm.harness.cluster.private_directory import ensure_private_directory
+from raftstorm.harness.cluster.private_temp_directory import ensure_private_directory
 from raftstorm.harness.errors import BadInput, CannotRun
 
 REPOSITORY: Final = "raftstorm/node"

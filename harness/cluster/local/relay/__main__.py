@@ -11,10 +11,10 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.harness.cluster.local.relay import commands
-from raftstorm.harness.cluster.local.relay.commands import Command, Pairs, PathState, Request, Response, Start
+from raftstorm.harness.cluster.local.relay import control_protocol
 from raftstorm.harness.cluster.local.relay.connection import Connection, SendTimeout, Side, Signal
-from raftstorm.harness.cluster.local.relay.paths import Path
+from raftstorm.harness.cluster.local.relay.control_protocol import Command, Pairs, PathState, Request, Response, Start
+from raftstorm.harness.cluster.local.relay.link_state import Path
 from raftstorm.harness.cluster.local.relay.socket_owners import SocketOwners
 
 HOST: Final = "127.0.0.1"
@@ -54,29 +54,29 @@ class Relay:
 
     def execute(self, command: Command) -> Response:
         match command:
-            case commands.SetSendTimeout(seconds):
+            case control_protocol.SetSendTimeout(seconds):
                 self._send_timeout.seconds = seconds
-            case commands.Cut(fault, links):
+            case control_protocol.Cut(fault, links):
                 for path in self._on(links):
                     path.cut(fault)
-            case commands.Heal(fault, target):
+            case control_protocol.Heal(fault, target):
                 for path in self._to(target).values():
                     path.heal(fault)
-            case commands.Impair(fault, links, impairment):
+            case control_protocol.Impair(fault, links, impairment):
                 for path in self._on(links):
                     path.impair(fault, impairment)
-            case commands.Reset(fault, links, every_s):
+            case control_protocol.Reset(fault, links, every_s):
                 for path in self._on(links):
                     path.resetting.add(fault)
                 if fault not in self._resetting:
                     self._resetting[fault] = asyncio.ensure_future(self._reset(frozenset(links), every_s))
-            case commands.Restore(fault):
+            case control_protocol.Restore(fault):
                 if (resetting := self._resetting.pop(fault, None)) is not None:
                     resetting.cancel()
                 for path in self._paths.values():
                     path.remove_impairment(fault)
                     path.resetting.discard(fault)
-            case commands.GetPaths(target):
+            case control_protocol.GetPaths(target):
                 return Response(paths=[self._state(*link) for link in self._to(target)])
         return Response()
 

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final, cast
 
-from raftstorm.harness.cluster.local.relay.paths import Path, now
+from raftstorm.harness.cluster.local.relay.link_state import Path, now
 
 LINUX_SEND_TIMEOUT_S: Final = 924.6
 """The default time for which Linux retransmits unacknowledged data (tcp_retries2)."""

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from raftstorm.harness.cluster.docker.engine import connect
-from raftstorm.harness.cluster.docker.podman import name_and_version
+from raftstorm.harness.cluster.docker.podman_workarounds import name_and_version
 from raftstorm.harness.errors import CannotRun
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.control.keys import generate, private_text, public_text
+from raftstorm.harness.control.ssh_keys import generate, private_text, public_text
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.loading import build_experiment, read_plan
 from tests.command import command

@@ -15,16 +15,16 @@ from uuid import uuid4
 
 import pytest
 
-from raftstorm.harness.cluster import owner
+from raftstorm.harness.cluster import owner_process
 from raftstorm.harness.cluster.hosts import cleanup
 from raftstorm.harness.cluster.hosts.cleanup import clean_hosts
 from raftstorm.harness.cluster.hosts.cluster import HostsCluster
 from raftstorm.harness.cluster.hosts.connections import HostConnections
 from raftstorm.harness.cluster.hosts.inventory import read_inventory
-from raftstorm.harness.control.keys import generate, private_text, public_text
+from raftstorm.harness.control.ssh_keys import generate, private_text, public_text
 from raftstorm.harness.errors import CannotRun, ControlError
 from raftstorm.harness.node.capabilities import Link
-from raftstorm.harness.on_nodes.impairment import Impairment
+from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.world.real import RealWorld
 from tests.answering import answering
@@ -164,7 +164,7 @@ def test_leftovers_of_a_dead_harness_are_removed(
             pass
 
     asyncio.run(left(""))
-    monkeypatch.setattr(owner, "alive", lambda owner: False)
+    monkeypatch.setattr(owner_process, "alive", lambda owner: False)
     if keep:
         with pytest.raises(CannotRun, match=rf"is in use by the run {name} "):
             asyncio.run(next_run())

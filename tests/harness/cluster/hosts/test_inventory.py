@@ -8,9 +8,9 @@ from pathlib import Path
 import paramiko
 import pytest
 
-from raftstorm.harness.cluster.hosts import keys
+from raftstorm.harness.cluster.hosts import ssh_keys
 from raftstorm.harness.cluster.hosts.inventory import Inventory, read_inventory
-from raftstorm.harness.control.keys import generate, private_text, public_text
+from raftstorm.harness.control.ssh_keys import generate, private_text, public_text
 from raftstorm.harness.errors import BadInput
 from tests.paths import manual_page
 
@@ -145,7 +145,7 @@ def test_invalid_inventories(tmp_path: Path, text: str, message: str) -> None:
 
 def test_system_known_hosts_are_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path / "nobody"))
-    monkeypatch.setattr(keys, "OTHER_KNOWN_HOSTS", (str(tmp_path / "ssh_known_hosts"),))
+    monkeypatch.setattr(ssh_keys, "OTHER_KNOWN_HOSTS", (str(tmp_path / "ssh_known_hosts"),))
     (tmp_path / "ssh_known_hosts").write_text(f"10.0.0.1 {public_text(HOST_KEY)}\n")
     assert read(tmp_path, N1).hosts[0].host_keys == (HOST_KEY,)
     with pytest.raises(BadInput, match=r"there is no host key of 10\.0\.0\.2 port 22 in .*nobody/\.ssh/known_hosts"):

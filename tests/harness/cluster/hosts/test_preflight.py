@@ -8,7 +8,7 @@ import pytest
 
 from raftstorm.harness.cluster.hosts.inventory import Host
 from raftstorm.harness.cluster.hosts.preflight import ROOT_BASE, base_directory, check, query_host
-from raftstorm.harness.control.keys import generate
+from raftstorm.harness.control.ssh_keys import generate
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node import CommandResult
 

@@ -11,7 +11,7 @@ from random import Random
 import pytest
 
 from raftstorm.harness.cluster.local.relay.connection import Connection, SendTimeout, Side
-from raftstorm.harness.cluster.local.relay.paths import Path
+from raftstorm.harness.cluster.local.relay.link_state import Path
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.node_image.runtime.links import USER_TIMEOUT_S
 

@@ -12,7 +12,7 @@ from raftstorm.harness.cluster.local import faulty_disk
 from raftstorm.harness.cluster.local.cluster import LocalCluster
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.loading import build_experiment
-from raftstorm.harness.shell.disks import request_disk
+from raftstorm.harness.shell.disk_faults import request_disk
 
 
 def test_missing_support_is_reported_up_front(monkeypatch: pytest.MonkeyPatch) -> None:

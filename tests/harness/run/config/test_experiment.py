@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 from raftstorm.harness import plugins
-from raftstorm.harness.cluster.docker import fuse
+from raftstorm.harness.cluster.docker import fuse_check
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.config.backends import needs_faulty_disks
-from raftstorm.harness.run.config.limitations import skipped_faults
+from raftstorm.harness.run.config.backend_capabilities import needs_faulty_disks
 from raftstorm.harness.run.config.loading import build_experiment, load_file, read_plan
+from raftstorm.harness.run.config.unavailable_faults import skipped_faults
 
 EVERY_KIND = {
     "clock",
@@ -32,7 +32,7 @@ EVERY_KIND = {
 
 
 def test_defaults(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(fuse, "is_missing", lambda: False)
+    monkeypatch.setattr(fuse_check, "is_missing", lambda: False)
     experiment = build_experiment()
     assert experiment.workload == ("register", "follower-reads")
     assert set(experiment.nemesis) == {"partition", "kill", "pause", "clock"}
@@ -45,7 +45,7 @@ def test_defaults(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_without_fuse_power_and_disk_faults_are_left_out_or_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(fuse, "is_missing", lambda: True)
+    monkeypatch.setattr(fuse_check, "is_missing", lambda: True)
     everything = build_experiment({"nemesis": "all"})
     assert set(everything.nemesis) == EVERY_KIND - {"disk", "power"}
     assert skipped_faults(everything) == ("disk", "power")
@@ -57,16 +57,16 @@ def test_without_fuse_power_and_disk_faults_are_left_out_or_refused(monkeypatch:
 
 
 def test_faulty_disks_are_used_only_when_needed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(fuse, "is_missing", lambda: False)
+    monkeypatch.setattr(fuse_check, "is_missing", lambda: False)
     assert [needs_faulty_disks(kinds) for kinds in (("kill",), ("power",), ("disk", "kill"))] == [False, True, True]
     assert skipped_faults(build_experiment({"nemesis": "all"})) == ()
 
 
 def test_fuse_detection(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_HOST", "unix:///var/run/docker.sock")
-    assert (fuse.is_missing("/dev/null"), fuse.is_missing("/dev/no-such-device")) == (False, True)
+    assert (fuse_check.is_missing("/dev/null"), fuse_check.is_missing("/dev/no-such-device")) == (False, True)
     monkeypatch.setenv("DOCKER_HOST", "tcp://10.0.0.9:2376")
-    assert not fuse.is_missing("/dev/no-such-device"), "that machine is not seen from here"
+    assert not fuse_check.is_missing("/dev/no-such-device"), "that machine is not seen from here"
 
 
 def test_flags_win_over_the_file(tmp_path: Path) -> None:
@@ -167,7 +167,7 @@ def test_a_system_whose_members_cannot_change(monkeypatch: pytest.MonkeyPatch) -
     """It has every other kind of fault, and no nodes that leave."""
     fixed, load = SimpleNamespace(lacks={}), plugins.load
     monkeypatch.setattr(plugins, "load", lambda kind, name: fixed if kind == "system" else load(kind, name))
-    monkeypatch.setattr(fuse, "is_missing", lambda: False)
+    monkeypatch.setattr(fuse_check, "is_missing", lambda: False)
     assert set(build_experiment({"nemesis": "all"}).nemesis) == EVERY_KIND - {"membership"}
     with pytest.raises(BadInput, match="--system raft cannot do membership faults: it does not support"):
         build_experiment({"nemesis": "membership"})

@@ -10,7 +10,7 @@ import pytest
 from raftstorm.checkers.events import Event
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import Nemesis, Stop, load_kinds
-from raftstorm.harness.run.driver.monitor import Monitor
+from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.world.sync import Queue
 from raftstorm.harness.world.virtual import VirtualWorld

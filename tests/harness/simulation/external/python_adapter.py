@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.harness.simulation.bundled.messages import decode, encode, summarize
+from raftstorm.harness.simulation.bundled.message_codec import decode, encode, summarize
 from raftstorm.node_image.raft import (
     ChangeRefused,
     Configuration,

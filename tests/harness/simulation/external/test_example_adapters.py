@@ -15,7 +15,7 @@ from raftstorm.harness.simulation.external.implementation import ExternalImpleme
 from raftstorm.harness.simulation.external.process import AdapterProcess
 from tests.command import command
 from tests.harness.simulation.clusters import follower, lead, pass_time, started
-from tests.harness.simulation.test_progress import ask
+from tests.harness.simulation.test_progress_check import ask
 from tests.paths import ROOT
 
 pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")

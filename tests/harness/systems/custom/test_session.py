@@ -12,9 +12,9 @@ import pytest
 from raftstorm.client import Client, Definite, Indefinite, Node, Refused, Response
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import register_system
-from raftstorm.harness.run.config.selection import default_read_mode, default_workloads
+from raftstorm.harness.run.config.plugin_selection import default_read_mode, default_workloads
+from raftstorm.harness.systems.custom.client_thread import ClientThread
 from raftstorm.harness.systems.custom.operations import BadResult
-from raftstorm.harness.systems.custom.thread import ClientThread
 from raftstorm.harness.world.real import RealWorld
 
 WRITE, READ, CAS = ("write", "k", 1), ("read", "k"), ("cas", "k", 1, 2)

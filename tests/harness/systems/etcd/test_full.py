@@ -17,7 +17,7 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.system import Definite, Indefinite, Response
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.client import EtcdSession
-from raftstorm.harness.systems.etcd.keys import RANGE
+from raftstorm.harness.systems.etcd.key_operations import RANGE
 from raftstorm.harness.systems.etcd.requester import Requester
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld

@@ -12,7 +12,7 @@ from raftstorm.harness.errors import ServerEnded
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.system import Status
-from raftstorm.harness.systems.etcd.keys import DELETE
+from raftstorm.harness.systems.etcd.key_operations import DELETE
 from raftstorm.harness.systems.etcd.membership import (
     ADD,
     PROGRESS_TIMEOUT_S,

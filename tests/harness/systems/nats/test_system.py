@@ -14,7 +14,7 @@ import pytest
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node import Node
 from raftstorm.harness.run.config.loading import build_experiment
-from raftstorm.harness.run.driver.final_states import compare_states, keep_first_conflict
+from raftstorm.harness.run.driver.replica_comparison import compare_states, keep_first_conflict
 from raftstorm.harness.system import ReplicaSummary, Status
 from raftstorm.harness.systems.nats import SYNCED, SYSTEM
 from raftstorm.harness.systems.nats.message_store import parse_blocks

@@ -17,7 +17,7 @@ from raftstorm.harness.node.bundle import node_files, shipped_source
 from raftstorm.harness.node.layout import IMAGE, Layout, under
 from raftstorm.harness.system import Bug
 from raftstorm.harness.systems.raft import SYSTEM
-from raftstorm.harness.systems.raft.source import read_bugs
+from raftstorm.harness.systems.raft.bug_catalog import read_bugs
 from raftstorm.harness.world.virtual import VirtualWorld
 
 DONE = CommandResult(0, "", "")

@@ -14,7 +14,7 @@ import docker
 import pytest
 
 from raftstorm.harness.cluster.clock_setup import ClockSetup
-from raftstorm.harness.cluster.docker import fuse
+from raftstorm.harness.cluster.docker import fuse_check
 from raftstorm.harness.cluster.docker.compose import read_project
 from raftstorm.harness.cluster.docker.compose.cluster import ComposeCluster
 from raftstorm.harness.cluster.docker.compose.images import prepare_images
@@ -134,8 +134,8 @@ async def exercise(cluster: ComposeCluster) -> None:
 def test_project_is_honoured_and_user_data_is_untouched(
     tmp_path: Path, name: str, node_image: str, engine: docker.DockerClient, faulty_disks: bool, skew: Any
 ) -> None:
-    if faulty_disks and fuse.is_missing():
-        pytest.skip(fuse.MISSING)
+    if faulty_disks and fuse_check.is_missing():
+        pytest.skip(fuse_check.MISSING)
     (tmp_path / "data").mkdir()
     files = {"data/state": "original\n", "db.conf": "original\n", "token": "secret\n"}
     for path, text in files.items():

@@ -10,13 +10,13 @@ import docker
 import pytest
 
 from raftstorm.harness.cluster.cleanup import remove_run
-from raftstorm.harness.cluster.docker import fuse
+from raftstorm.harness.cluster.docker import fuse_check
 from raftstorm.harness.cluster.docker.image.base import find_base
 from tests.end_to_end.processes import finish, leftovers, lines, run, start, wait
 from tests.paths import ROOT
 
 pytestmark = [pytest.mark.docker, pytest.mark.usefixtures("compose_installed")]
-needs_fuse = pytest.mark.skipif(fuse.is_missing(), reason=fuse.MISSING)
+needs_fuse = pytest.mark.skipif(fuse_check.is_missing(), reason=fuse_check.MISSING)
 
 FAULTS = {
     "partition": "isolate-one",

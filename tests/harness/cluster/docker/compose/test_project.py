@@ -11,7 +11,7 @@ import pytest
 from raftstorm.harness.cluster.docker.compose import Project, read_project
 from raftstorm.harness.cluster.docker.compose.container import container_spec
 from raftstorm.harness.cluster.docker.compose.project import parse_project
-from raftstorm.harness.cluster.docker.compose.service import Volume
+from raftstorm.harness.cluster.docker.compose.service_definition import Volume
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.loading import read_plan
 

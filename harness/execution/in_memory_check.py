@@ -1,0 +1,56 @@
+"""Checks a simulated run in memory, without writing a run directory."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.history import History, decode
+from raftstorm.checkers.verdict import Result
+from raftstorm.harness.run.checking.stored_run import incomplete_run_results, run_checkers
+from raftstorm.harness.run.checking.verdict_json import verdict_object
+from raftstorm.harness.run.driver.replica_comparison import compare_states
+from raftstorm.results.cause.evidence import Evidence
+from raftstorm.results.cause.verdict_json import with_causes
+
+if TYPE_CHECKING:
+    from raftstorm.harness.simulation.simulate import Simulated
+
+CHECKER_LIMIT_S: Final = 60.0
+"""Time limit for each checker. A timeout makes the verdict unknown; it is not a finding."""
+
+
+def check_simulated(simulated: Simulated, history: History) -> list[Result]:
+    """Applies the same checkers as `check_run` does to a run directory."""
+    experiment = simulated.experiment
+    logs = {name: "\n".join(lines) for name, lines in simulated.logs.items()}
+    statuses = [msgspec.json.decode(line) for line in simulated.statuses]
+    recording = Recording(history, traces_of(simulated), logs, experiment.nemesis, statuses=statuses)
+    simulation = {"findings": msgspec.to_builtins(simulated.findings), "steps": simulated.steps}
+    results = run_checkers(experiment, recording, simulation, CHECKER_LIMIT_S, 1)
+    return results if simulated.states is None else [*results, compare_states(simulated.states)]
+
+
+def traces_of(simulated: Simulated) -> dict[str, list[dict[str, Any]]]:
+    return {name: [msgspec.json.decode(line) for line in lines] for name, lines in simulated.traces.items()}
+
+
+def evidence_of(simulated: Simulated, history: History) -> Evidence:
+    """Collects the input for root cause analysis. Simulated monotonic clocks start at 0."""
+    return Evidence.of(history, traces_of(simulated), {"mono_base_ns": 0})
+
+
+def verdict_in_memory(simulated: Simulated) -> dict[str, Any]:
+    """Returns the content of verdict.json for a run that is not stored."""
+    history = decode(b"".join(simulated.history))
+    results = check_simulated(simulated, history) + incomplete_run_results(None, simulated.interrupted)
+    verdict = verdict_object(results, history, simulated.experiment.nemesis)
+    return with_causes(verdict, evidence_of(simulated, history)) | {
+        "run": None,
+        "seed": simulated.experiment.seed,
+        "phases": simulated.phases,
+        "interrupted": msgspec.to_builtins(simulated.interrupted),
+        "seconds": simulated.end / 1e9,
+    }

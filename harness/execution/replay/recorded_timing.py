@@ -1,0 +1,39 @@
+"""Reads the timing and the node roles of a stored run, for `raftstorm replay` and `raftstorm schedule`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from raftstorm.checkers.history import History
+from raftstorm.harness.generator.base import NS
+from raftstorm.harness.nemesis.fault_arguments import role_of
+from raftstorm.harness.run.driver.status_monitor import MAX_SAMPLE_AGE_NS
+from raftstorm.harness.script.from_history import Roles
+
+
+def roles_in(statuses: Sequence[Mapping[str, Any]], nodes: Sequence[str]) -> Roles:
+    """Returns a function that gives each node's role at a time, according to the samples in status.jsonl."""
+
+    def roles_at(time_ns: int) -> Mapping[str, str]:
+        latest = {
+            each.get("node"): each for each in statuses if 0 <= time_ns - each.get("time", 0) <= MAX_SAMPLE_AGE_NS
+        }
+        leaders = [
+            (latest[node].get("term") or 0, node) for node in nodes if latest.get(node, {}).get("role") == "leader"
+        ]
+        return {node: role_of(node, max(leaders)[1], nodes) for node in nodes} if leaders else {}
+
+    return roles_at
+
+
+def main_phase(run: Mapping[str, Any], history: History, time_limit_s: float) -> tuple[int, int]:
+    """Returns the start and end of the main phase in run time. The end never exceeds the time limit.
+
+    A killed run may not have recorded its phases; it counts from its first operation.
+    """
+    phases: list[dict[str, Any]] = run.get("phases", [])
+    phase = next((phase for phase in phases if phase.get("name") == "main"), {})
+    begins_ns: int = phase.get("begin", history.operations[0].invoke.time if history.operations else 0)
+    limit_ns = begins_ns + round(time_limit_s * NS)
+    return begins_ns, min(phase.get("end") or limit_ns, limit_ns)

@@ -1,0 +1,70 @@
+"""Repeated TCP connection resets.
+
+A partition delays data, and TCP retransmits much of it. A reset closes the connection in the middle of a message, so
+the sender cannot know how much arrived, as when a middlebox drops its state.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from random import Random
+from typing import Any, Final
+
+from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
+from raftstorm.harness.nemesis.fault_arguments import check_names, links, positive_seconds
+from raftstorm.harness.nemesis.packets import EVERYWHERE, GROUPS, LINK, NODE, choose_links
+from raftstorm.harness.nemesis.targets import log_uniform
+from raftstorm.harness.node.capabilities import Capabilities, Evidence, Link
+
+INTERVAL_RANGE_S: Final = (0.05, 2.0)
+_WEIGHTS: Final = {EVERYWHERE: 2, NODE: 2, LINK: 1, GROUPS: 1}
+
+
+@dataclass(frozen=True)
+class ConnectionResets:
+    """Resets the connections that each link's source has opened to its target."""
+
+    links: frozenset[Link]
+    every_s: float
+
+    @property
+    def targets(self) -> tuple[str, ...]:
+        return tuple(sorted({name for link in self.links for name in link}))
+
+    def describe(self) -> Mapping[str, Any]:
+        return {"links": [link.label for link in sorted(self.links)], "every_s": self.every_s}
+
+    async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
+        return await require(capabilities.resets).begin(fault, self.links, self.every_s)
+
+    async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
+        return await require(capabilities.resets).end(fault)
+
+
+@dataclass(frozen=True)
+class ResetFault:
+    name: str = "reset"
+    needs: str = "resets"
+    exclusive: bool = False
+
+    @cached_property
+    def variants(self) -> Mapping[str, Variant]:
+        return {name: Variant(weight) for name, weight in _WEIGHTS.items()}
+
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> ConnectionResets:
+        if len(view.nodes) < 2:
+            raise NoTarget("there are no connections between fewer than two nodes")
+        return ConnectionResets(choose_links(variant, view, rng), round(log_uniform(rng, *INTERVAL_RANGE_S), 3))
+
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> ConnectionResets:
+        """Accept `links` and `every_s`, the seconds between resets."""
+        check_names(details, ["links", "every_s"], "a reset fault")
+        return ConnectionResets(links(details, view), positive_seconds(details, "every_s"))
+
+    def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
+        return {"links": [link.split("->") for link in value["links"]], "every_s": value["every_s"]}
+
+
+FAULT: Final = ResetFault()

@@ -1,0 +1,72 @@
+"""Replacement faults: a machine is lost together with its disk, and an empty one takes its place.
+
+As an operator would, the fault removes the lost node from the membership and lets the new one join and catch up. No
+committed state may depend on the lost node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from random import Random
+from typing import Any, Final
+
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
+from raftstorm.harness.nemesis.fault_arguments import check_names, node_details, node_set, require_free
+from raftstorm.harness.nemesis.targets import (
+    LEADER,
+    MINORITY_WEIGHTS,
+    ONE,
+    choose_nodes,
+    spares_quorum,
+    target_variants,
+)
+from raftstorm.harness.node.capabilities import Capabilities, Evidence
+
+
+@dataclass(frozen=True)
+class Replacement:
+    targets: tuple[str, ...]
+
+    def describe(self) -> Mapping[str, Any]:
+        return {}
+
+    async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
+        return await require(capabilities.replacements).lose(fault, self.targets)
+
+    async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
+        return await require(capabilities.replacements).replace(fault, self.targets)
+
+
+@dataclass(frozen=True)
+class ReplaceFault:
+    name: str = "replace"
+    needs: str = "replacements"
+    exclusive: bool = True
+
+    @cached_property
+    def variants(self) -> Mapping[str, Variant]:
+        """Only a minority is lost, because a quorum must remove it from the membership."""
+        return target_variants(MINORITY_WEIGHTS | {ONE: 3, LEADER: 2})
+
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Replacement:
+        targets = choose_nodes(variant, view, rng)
+        if not spares_quorum(targets, view):
+            raise NoTarget("too few nodes would be left to remove the lost ones")
+        return Replacement(targets)
+
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Replacement:
+        """Accept `nodes`, which must be a minority."""
+        check_names(details, ["nodes"], "a replace fault")
+        nodes = node_set(details, "nodes", view)
+        if not spares_quorum(nodes, view):
+            raise BadInput("'nodes' must be fewer than half of all nodes, so that the rest can remove them")
+        return Replacement(require_free(nodes, view))
+
+    def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
+        return node_details(value)
+
+
+FAULT: Final = ReplaceFault()

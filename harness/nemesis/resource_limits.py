@@ -1,0 +1,104 @@
+"""CPU and memory faults.
+
+A node that is starved of CPU time responds late and intermittently. A server without memory is killed by the kernel,
+and cannot restart until the fault ends. Both kinds are exclusive, because other faults could not be verified in time on
+a node that barely runs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from random import Random
+from typing import Any, Final
+
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
+from raftstorm.harness.nemesis.fault_arguments import check_names, fraction, node_details, node_set, require_free
+from raftstorm.harness.nemesis.targets import choose_nodes, log_uniform, target_variants
+from raftstorm.harness.node.capabilities import Capabilities, Evidence
+
+CPU_SHARE_RANGE: Final = (0.02, 0.15)
+"""Fractions of one CPU."""
+MIN_CPU_SHARE: Final = 0.01
+
+
+@dataclass(frozen=True)
+class CpuLimit:
+    targets: tuple[str, ...]
+    share: float
+
+    def describe(self) -> Mapping[str, Any]:
+        return {"share": self.share}
+
+    async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
+        return await require(capabilities.limits).limit_cpu(self.targets, self.share)
+
+    async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
+        return await require(capabilities.limits).unlimit_cpu(self.targets)
+
+
+@dataclass(frozen=True)
+class MemoryLimit:
+    targets: tuple[str, ...]
+
+    def describe(self) -> Mapping[str, Any]:
+        return {}
+
+    async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
+        return await require(capabilities.limits).limit_memory(self.targets)
+
+    async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
+        return await require(capabilities.limits).unlimit_memory(self.targets)
+
+
+@dataclass(frozen=True)
+class CpuFault:
+    name: str = "cpu"
+    needs: str = "limits"
+    exclusive: bool = True
+
+    @cached_property
+    def variants(self) -> Mapping[str, Variant]:
+        return target_variants()
+
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> CpuLimit:
+        share = round(log_uniform(rng, *CPU_SHARE_RANGE), 3)
+        return CpuLimit(choose_nodes(variant, view, rng), share)
+
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> CpuLimit:
+        """Accept `nodes` and `share`, the fraction of one CPU that each of them gets."""
+        check_names(details, ["nodes", "share"], "a cpu fault")
+        nodes = node_set(details, "nodes", view)
+        if (share := fraction(details, "share")) < MIN_CPU_SHARE:
+            raise BadInput(f"'share' takes {MIN_CPU_SHARE:g} to 1 of a processor, not {share:g}")
+        return CpuLimit(require_free(nodes, view), share)
+
+    def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
+        return node_details(value, "share")
+
+
+@dataclass(frozen=True)
+class MemoryFault:
+    name: str = "memory"
+    needs: str = "limits"
+    exclusive: bool = True
+
+    @cached_property
+    def variants(self) -> Mapping[str, Variant]:
+        return target_variants(stops=True)
+
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> MemoryLimit:
+        return MemoryLimit(choose_nodes(variant, view, rng))
+
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> MemoryLimit:
+        check_names(details, ["nodes"], "a memory fault")
+        return MemoryLimit(require_free(node_set(details, "nodes", view), view))
+
+    def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
+        return node_details(value)
+
+
+CPU: Final = CpuFault()
+MEMORY: Final = MemoryFault()

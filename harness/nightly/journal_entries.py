@@ -1,0 +1,83 @@
+"""Convert the verdict of a run, or the error that prevented one, into a journal entry."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.rerun_command import run_command
+from raftstorm.harness.nightly.plan import PlannedRun
+from raftstorm.results.availability import CHECKER as AVAILABILITY
+from raftstorm.results.failure import Failure, ObservedFailure, failure_groups, flatten_groups
+from raftstorm.results.metrics import extract_metrics
+from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome
+
+STARVED_MS: Final = 100.0
+"""Above this scheduling lag, timings are meaningless and missed heartbeats are not the nodes' fault."""
+MAX_REASON_LENGTH: Final = 1200
+
+
+class RunResult(NamedTuple):
+    entry: JournalEntry
+    lag_ms: float = 0.0
+    """The 99th percentile of how late an idle process woke up during the run."""
+
+
+def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float = 0.0, error: str = "") -> JournalEntry:
+    """Create the entry for a checked run. `error` describes a harness error that occurred during it."""
+    starved = lag_ms > STARVED_MS
+    outcome = _classify(verdict, starved, error)
+    reasons = [f"processes woke {lag_ms:.0f} ms late"] if outcome is Outcome.STARVED else []
+    if outcome not in (Outcome.VALID, Outcome.INVALID):
+        unknown = [each for each in verdict["checkers"] if each.get("reason") and each.get("verdict") != Verdict.VALID]
+        reasons += [error] if error else [f"{each['checker']}: {each['reason']}" for each in unknown]
+    return msgspec.structs.replace(
+        _entry(run, outcome, *reasons),
+        failures=flatten_groups(failure_groups({"options": {"system": run.tested.system}}, verdict)),
+        figures={} if starved else extract_metrics(verdict),
+    )
+
+
+def error_entry(run: PlannedRun, reason: str) -> JournalEntry:
+    """Create the entry for a run that a harness error left without a verdict."""
+    return _entry(run, Outcome.HARNESS, reason)
+
+
+def build_failure_entry(run: PlannedRun, error: str) -> JournalEntry:
+    """Create the entry for a run whose node source does not load."""
+    if run.canary:  # an invalid outcome would count as finding the canary
+        return _entry(run, Outcome.UNKNOWN, error)
+    observed = ObservedFailure(Failure(run.tested.system, "", BUILD, "broken-node-source"), error, cause=error)
+    return msgspec.structs.replace(_entry(run, Outcome.INVALID), failures=(observed,))
+
+
+def _entry(run: PlannedRun, outcome: Outcome, *reasons: str) -> JournalEntry:
+    retry = [f"first attempt: {run.retry_reason}"] if run.retry_reason else []
+    return JournalEntry(
+        cell=run.cell,
+        number=run.number,
+        seed=run.seed,
+        backend=run.experiment.cluster,
+        outcome=outcome,
+        tested=run.tested,
+        reason="; ".join([*reasons, *retry])[:MAX_REASON_LENGTH] or None,
+        canary=run.canary,
+        tries=1 + len(retry),
+        command=run_command(run.experiment),
+        ended=f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}",
+    )
+
+
+def _classify(verdict: Mapping[str, Any], starved: bool, error: str) -> Outcome:
+    match Verdict(verdict["verdict"]):
+        case Verdict.VALID:
+            return Outcome.VALID
+        case Verdict.INVALID:
+            only_timing = all(anomaly.get("checker") == AVAILABILITY for anomaly in verdict["anomalies"])
+            return Outcome.STARVED if starved and only_timing else Outcome.INVALID
+        case _:
+            return Outcome.STARVED if starved else Outcome.HARNESS if error else Outcome.UNKNOWN

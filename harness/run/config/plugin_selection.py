@@ -1,0 +1,84 @@
+"""Resolves `--workload` and `--nemesis`, including keywords such as "all", to plug-in names."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from raftstorm.harness import plugins
+from raftstorm.harness.client import READ_MODES
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.run.config.backend_capabilities import available_capabilities
+from raftstorm.harness.session import included_in_all, supported_workloads
+from raftstorm.harness.system import traits
+
+ALL: Final = "all"
+NONE: Final = "none"
+USUAL: Final = "usual"
+"""The default for `--nemesis`. A short run has time for only a few fault kinds, and these find the most bugs."""
+OPT_IN_FAULTS: Final = ("replace",)
+"""Fault kinds that "all" excludes.
+
+Replacing a node requires all others to be healthy, which is rare among other faults, and a kind that never takes effect
+makes the verdict unknown. Shell faults are excluded too, since their commands are specific to one system.
+"""
+SWARM_FAULTS: Final = ("trigger",)
+"""Fault kinds that "all" includes only in a swarm."""
+DEFAULT_FAULTS: Final = ("partition", "kill", "pause", "clock")
+
+
+def default_workloads(system: str, read_mode: str | None = None) -> tuple[str, ...]:
+    """Returns the workloads that the system declares, or else those that follow from its operations."""
+    plugin = plugins.load("system", system)
+    return tuple(traits(plugin).workloads or supported_workloads(plugin, read_mode))
+
+
+def default_read_mode(system: str) -> str | None:
+    """Returns the strongest read mode of a system without linearizable reads, and None for all others."""
+    modes = plugins.load("system", system).read_modes
+    return None if READ_MODES[0] in modes else next((mode for mode in READ_MODES if mode in modes), None)
+
+
+def resolve_workloads(requested: Sequence[str], system: str = "raft") -> tuple[str, ...]:
+    """Returns workload names. "all" selects those the system supports, except opt-in ones. Raises BadInput."""
+    known = plugins.names("workload")
+    if not requested:
+        raise BadInput(f"No workload is named: there are {', '.join(known)}.")
+    if list(requested) == [ALL]:
+        return tuple(
+            name for name in known if included_in_all(plugins.load("workload", name), plugins.load("system", system))
+        )
+    if ALL in requested:
+        raise BadInput(f"--workload takes {ALL!r} or workloads, not both: {', '.join(known)}.")
+    for name in requested:
+        if name not in known:
+            raise plugins.unknown("workload", name, [*known, ALL])
+    if len(set(requested)) < len(requested):
+        raise BadInput("A workload is named twice: name each once.")
+    return tuple(requested)
+
+
+def resolve_faults(
+    requested: Sequence[str], cluster: str = "docker", unavailable: Collection[str] = (), *, swarm: bool = False
+) -> tuple[str, ...]:
+    """Returns the names of fault kinds. Raises BadInput for an unknown one.
+
+    "all" selects what the backend supports, except opt-in kinds and those that need an `unavailable` capability.
+    "usual" selects `DEFAULT_FAULTS`, or all kinds in the simulator, where each run picks its own subset.
+    """
+    known = plugins.names("fault")
+    keywords = (ALL, USUAL, NONE)
+    if len(requested) > 1 and set(requested) & set(keywords):
+        raise BadInput(f"--nemesis takes one of {', '.join(keywords)}, or kinds of fault: {', '.join(known)}.")
+    if list(requested) == [NONE]:
+        return ()
+    if list(requested) in ([ALL], [USUAL]):
+        supported = set(available_capabilities(cluster)) - set(unavailable)
+        excluded = OPT_IN_FAULTS if swarm else (*OPT_IN_FAULTS, *SWARM_FAULTS)
+        every = [name for name in known if name not in excluded and plugins.load("fault", name).needs != "shell"]
+        wanted = DEFAULT_FAULTS if list(requested) == [USUAL] and cluster != "sim" else every
+        return tuple(name for name in known if name in wanted and plugins.load("fault", name).needs in supported)
+    for name in requested:
+        if name not in known:
+            raise plugins.unknown("fault", name, [*known, *keywords])
+    return tuple(dict.fromkeys(requested))

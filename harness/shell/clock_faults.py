@@ -1,0 +1,191 @@
+"""Injects and verifies clock faults. Each fault has its own offset, and a node's clock is off by their sum.
+
+`Layout.clock_skew` selects one of two methods (docs/internals/how-faults-work.md). With both, the evidence comes from
+the server process itself.
+"""
+
+from __future__ import annotations
+
+import shlex
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Evidence
+from raftstorm.harness.on_nodes.clock.offset_files import LOG
+from raftstorm.harness.shell.execution import Details, FaultError, on_each, python_command, run
+from raftstorm.harness.shell.process_state import GONE, STOPPED, process_state
+from raftstorm.harness.shell.server import node_pid
+from raftstorm.harness.system import System
+from raftstorm.harness.world import World
+from raftstorm.harness.world.sync import Lock
+
+TOLERANCE_S: Final = 0.0005
+READINGS: Final = 10
+"""The maximum number of readings. Preemption between the two clock reads can spoil several in a row."""
+STATUS_TIMEOUT_S: Final = 1.0
+RECORD_TIMEOUTS_S: Final = (0.2, 0.5, 1.0, 3.0)
+"""How long each attempt waits for the server to read a clock."""
+EPOCH_AGE_NS: Final = 10_000_000_000
+"""How long the kernel's difference of wall and monotonic clock is assumed to stay the same: the host's clock is
+disciplined."""
+_EPOCH_SCRIPT: Final = """\
+from time import monotonic_ns, time_ns
+readings = [(monotonic_ns(), time_ns(), monotonic_ns()) for _ in range(20)]
+before, wall, after = min(readings, key=lambda reading: reading[2] - reading[0])
+print(wall - (before + after) // 2)
+"""
+"""Takes the tightest of twenty readings, because the script can be preempted too."""
+
+
+@dataclass
+class _NodeClock(ABC):
+    """The clock offsets applied to one node."""
+
+    world: World
+    system: System
+    node: Node
+    lock: Lock
+    """One change at a time, so that the value read back belongs to the value written."""
+    offsets_s: dict[str, float] = field(default_factory=dict)
+    """The offset of each active fault."""
+
+    @property
+    def total_s(self) -> float:
+        return sum(self.offsets_s.values())
+
+    @abstractmethod
+    async def write(self) -> None:
+        """Put the total offset into force."""
+
+    @abstractmethod
+    async def read(self) -> float | None:
+        """Return the offset that the server sees, or None if it gives no evidence."""
+
+    async def explain_silence(self) -> str:
+        return "the server does not report its time"
+
+    async def is_starting(self) -> bool:
+        """Return True if the server cannot give evidence yet because it does not listen."""
+        listening = f"grep -qsE ':{self.node.layout.client_port:04X} [0-9A-F]+:0000 0A ' /proc/net/tcp /proc/net/tcp6"
+        return (await self.node.control.run(listening)).exit_code != 0
+
+    async def process_state(self) -> str:
+        pid = await node_pid(self.system, self.node)
+        return GONE if pid is None else await process_state(self.node, pid)
+
+
+class _VdsoClock(_NodeClock):
+    """A clock under the launcher, whose stub records the true and the returned time on request."""
+
+    async def write(self) -> None:
+        await self._call("set", round(self.total_s * 1e9))
+
+    async def read(self) -> float | None:
+        recorded = await self._call("read", RECORD_TIMEOUTS_S[0])
+        for timeout_s in RECORD_TIMEOUTS_S[1:]:
+            if recorded or await self.process_state() in (GONE, STOPPED):
+                break
+            # An idle server may read no clock until a request wakes it.
+            await self.system.status(self.world, self.node, timeout_s=STATUS_TIMEOUT_S)
+            recorded = await self._call("wait", timeout_s)
+        return int(recorded) / 1e9 if recorded else None
+
+    async def explain_silence(self) -> str:
+        log = shlex.quote(f"{self.node.layout.clock_directory}/{LOG}")
+        last_line = (await run(self.node, f"tail -n 1 {log}")).strip()
+        return "the server did not read the skewed clock" + (f": {last_line}" if last_line else "")
+
+    async def _call(self, action: str, argument: float) -> str:
+        return (await run(self.node, shlex.join(self.node.layout.clock_command(action, str(argument))))).strip()
+
+
+class _FaketimeClock(_NodeClock):
+    """A clock under libfaketime, whose server reports its wall and monotonic clocks at one moment.
+
+    Their difference is compared with the same difference in the node's kernel, so neither network delay nor the
+    harness's own clock matters.
+    """
+
+    _epoch_ns = 0
+    """The kernel's wall clock less its monotonic clock."""
+    _epoch_read_ns: int | None = None
+
+    async def write(self) -> None:
+        file = shlex.quote(self.node.layout.clock_file)
+        await run(self.node, f"echo '{self.total_s:+.6f}' > {file}.new && mv -f {file}.new {file}")
+
+    async def read(self) -> float | None:
+        best: float | None = None
+        for _ in range(READINGS):
+            status = await self.system.status(self.world, self.node, timeout_s=STATUS_TIMEOUT_S)
+            if status is None or status.wall is None or status.mono is None:
+                return best
+            offset_s = (status.wall - status.mono - await self._epoch()) / 1e9
+            repeated = best is not None and _near(offset_s, best)
+            if best is None or abs(offset_s - self.total_s) < abs(best - self.total_s):
+                best = offset_s
+            if repeated or _near(best, self.total_s):
+                break
+            self._epoch_read_ns = None
+        return best
+
+    async def _epoch(self) -> int:
+        now = self.world.now()
+        if self._epoch_read_ns is None or now - self._epoch_read_ns > EPOCH_AGE_NS:
+            self._epoch_ns = int(await run(self.node, python_command(self.node, _EPOCH_SCRIPT)))
+            self._epoch_read_ns = now
+        return self._epoch_ns
+
+
+class ShellClocks:
+    def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
+        self._world = world
+        self._clocks: dict[str, _NodeClock] = {}
+        for node in nodes:
+            kind = _VdsoClock if node.layout.clock_skew == "vdso" else _FaketimeClock
+            self._clocks[node.name] = kind(world, system, node, Lock(world))
+
+    async def shift(self, fault: str, offsets_s: Mapping[str, float], *, prove: bool = True) -> Evidence:
+        shifts = {name: _shift(self._clocks[name], fault, offsets_s[name], prove) for name in offsets_s}
+        return await on_each(self._world, shifts, name="shift")
+
+    async def verify_healed(self) -> Evidence:
+        checks = {name: _verify_healed(clock) for name, clock in self._clocks.items()}
+        return await on_each(self._world, checks, name="verify")
+
+
+async def _shift(clock: _NodeClock, fault: str, seconds: float, prove: bool) -> Details:
+    async with clock.lock:
+        clock.offsets_s[fault] = seconds
+        if not seconds:
+            del clock.offsets_s[fault]
+        details: Details = {"set_s": round(clock.total_s, 6)}
+        await clock.write()
+        if not prove:
+            return details
+        if (offset_s := await clock.read()) is not None:
+            return details | _compare(clock, offset_s, clock.total_s)
+        # Healing accepts a dead, paused or starting server, since it sees the new offset once it runs.
+        state = await clock.process_state()
+        if seconds or not (state in (GONE, STOPPED) or await clock.is_starting()):
+            raise FaultError(f"{clock.node.name}: {await clock.explain_silence()} (process state {state})")
+        return details | {"process": state}
+
+
+async def _verify_healed(clock: _NodeClock) -> Details:
+    if (offset_s := await clock.read()) is None:
+        raise FaultError(f"{clock.node.name}: {await clock.explain_silence()}")
+    return _compare(clock, offset_s, 0.0)
+
+
+def _compare(clock: _NodeClock, offset_s: float, expected_s: float) -> Details:
+    if not _near(offset_s, expected_s):
+        raise FaultError(f"{clock.node.name}: the clock is off by {offset_s:+.4f} s, not by {expected_s:+.4f} s")
+    return {"read_s": round(offset_s, 6)}
+
+
+def _near(offset_s: float, expected_s: float) -> bool:
+    return abs(offset_s - expected_s) <= TOLERANCE_S

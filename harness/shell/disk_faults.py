@@ -1,0 +1,267 @@
+"""Power and disk faults, injected by the FUSE disk (node_image/disk) through the `node-disk` command.
+
+The disk reports what it lost or changed, and a probe confirms that I/O fails as requested. An unresponsive disk is a
+harness error, never a finding.
+"""
+
+from __future__ import annotations
+
+import shlex
+from abc import ABC, abstractmethod
+from collections.abc import Collection, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.harness.errors import ControlError, ServerEnded
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Corruption, DiskFailure, Evidence, FileKind
+from raftstorm.harness.shell.corruption import Damage, SyncedFile, choose_damage, file_patterns, majority_error
+from raftstorm.harness.shell.execution import (
+    Details,
+    FaultError,
+    NodeCapability,
+    evidence,
+    reason,
+    run,
+)
+from raftstorm.harness.shell.process_faults import POLL_INTERVAL_S, STATUS_TIMEOUT_S, ShellProcesses, running_pid
+from raftstorm.harness.shell.process_state import GONE, signal
+from raftstorm.harness.shell.server import log_tail, node_pid, start_node
+from raftstorm.harness.system import System
+from raftstorm.harness.world import World
+
+REQUEST_TIMEOUT_S: Final = 30.0
+"""The request timeout. Responses usually take milliseconds, but up to ten seconds under heavy load."""
+OPERATION_WAIT_S: Final = 3.0
+"""How long a power fault waits for the targeted disk operation before it cuts the power anyway."""
+SEEDED_MARKER: Final = "disk-seeded"
+"""A file in the state directory whose timestamp separates a disk's initial content from a managed server's writes."""
+STATUS: Final = {"do": "status"}
+POWER_ON: Final = {"do": "power"}
+REPAIR: Final = {"do": "repair"}
+PROBE: Final = "probe"
+_CLEAR_FAULTS: Final = {"do": "set"}
+_SETTINGS: Final = {
+    DiskFailure.FULL: {"no_space": True},
+    DiskFailure.WRITES: {"write_fails": True},
+    DiskFailure.SYNCS: {"sync_fails": True},
+    DiskFailure.READS: {"read_fails": True},
+}
+_EXPECTED_ERRORS: Final = {
+    DiskFailure.FULL: ("write", "ENOSPC"),
+    DiskFailure.WRITES: ("write", "EIO"),
+    DiskFailure.SYNCS: ("sync", "EIO"),
+    DiskFailure.READS: ("read", "EIO"),
+}
+"""The probe step that must fail for each failure, and its errno."""
+_FAULTS: Final = ("sync_s", *(name for setting in _SETTINGS.values() for name in setting))
+_HEALTHY_PROBE: Final = {"write": "ok", "sync": "ok", "read": "ok"}
+_MIN_SYNC_FRACTION: Final = 0.75
+"""The file system makes a slow sync take at least four fifths of the requested time."""
+_NO_RESPONSE_EXIT_CODE: Final = 2
+"""The exit code of `node-disk` when the disk does not respond."""
+
+
+async def wait_for_disk(node: Node) -> None:
+    """Wait until the node's FUSE disk is mounted. Raises ControlError."""
+    result = await node.control.run("node-disk wait", timeout_s=REQUEST_TIMEOUT_S)
+    if result.exit_code != 0:
+        raise ControlError(f"Node {node.name} could not mount its faulty disk: {reason(result)}")
+
+
+async def request_disk(node: Node, *requests: dict[str, Any] | str) -> list[Details]:
+    """Send requests to a node's disk and return one response each. Raises FaultError, ControlError."""
+    arguments = [request if isinstance(request, str) else msgspec.json.encode(request).decode() for request in requests]
+    result = await node.control.run(shlex.join(["node-disk", *arguments]), timeout_s=REQUEST_TIMEOUT_S)
+    if result.exit_code == _NO_RESPONSE_EXIT_CODE:
+        raise ControlError(f"The disk of node {node.name} could not be controlled: {reason(result)}")
+    if result.exit_code != 0:
+        raise FaultError(f"{node.name}: {reason(result)}")
+    return [msgspec.json.decode(line, type=dict[str, Any]) for line in result.stdout.splitlines()]
+
+
+async def _check_disk_used(node: Node) -> None:
+    """Raise FaultError if an unmodified image keeps its data elsewhere, where a disk fault would test nothing."""
+    written = f"find {node.layout.data} -type f -newer {node.layout.state}/{SEEDED_MARKER} -print -quit; true"
+    if node.server is not None and not await run(node, written):
+        raise FaultError(f"{node.name}: the server has written nothing to its volumes; is its data directory one?")
+
+
+class DiskCapability(NodeCapability):
+    def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
+        super().__init__(world, nodes, system)
+        self._processes = ShellProcesses(world, nodes, system)
+        self._rng = world.random("disks")
+
+    async def _restart_after(self, before: Evidence, names: Collection[str]) -> Evidence:
+        """Restart these nodes' servers if the previous step was effective."""
+        if not before.effective:
+            return before
+        started = await self._processes.restart(names)
+        details = {name: {**before.details[name], **started.details[name]} for name in before.details}
+        return evidence(details, [started.reason] if started.reason else [])
+
+    async def _kill(self, node: Node) -> Details:
+        killed = await self._processes.kill([node.name])
+        if killed.reason:
+            raise FaultError(killed.reason)
+        return {"killed": killed.details[node.name]["pid"]}
+
+    async def _try_start(self, node: Node) -> Details:
+        """Try to start the server, and record its last log line if it exits."""
+        try:
+            pid = await start_node(self._system, node)
+            if not await self._serves(node):
+                raise ServerEnded(node.name, await log_tail(node))
+            return {"starts": True, "pid": pid}
+        except ServerEnded as error:
+            return {"starts": False, "refuses": error.last_line}
+
+    async def _serves(self, node: Node) -> bool:
+        """Return False if the server exits before responding, which may happen after `start` returns."""
+        deadline_ns = self._world.now() + int(REQUEST_TIMEOUT_S * 1e9)
+        while await self._system.status(self._world, node, timeout_s=STATUS_TIMEOUT_S) is None:
+            if await node_pid(self._system, node) is None:
+                return False
+            if self._world.now() > deadline_ns:
+                break
+            await self._world.sleep(POLL_INTERVAL_S)
+        return True
+
+    def _seed(self) -> int:
+        return self._rng.getrandbits(32)
+
+
+class ShellPower(DiskCapability):
+    async def cut(self, names: Collection[str], *, after_effects: int | None = None, torn: bool = False) -> Evidence:
+        return await self._each(names, lambda node: self._cut(node, after_effects, torn), "cut")
+
+    async def restore(self, names: Collection[str]) -> Evidence:
+        return await self._restart_after(await self._each(names, self._switch_on, "restore"), names)
+
+    async def verify_healed(self) -> Evidence:
+        return await self._each(self._nodes, self._verify, "verify")
+
+    async def _cut(self, node: Node, after_effects: int | None, torn: bool) -> Details:
+        await _check_disk_used(node)
+        pid = await running_pid(self._system, node)
+        command = {"do": "cut", "pid": pid, "seed": self._seed(), "after": after_effects, "tear": torn}
+        [outage] = await request_disk(node, {**command, "within_s": OPERATION_WAIT_S})
+        state = await signal(node, pid, "KILL", "''|Z|X")
+        if state != GONE:
+            raise FaultError(f"{node.name}: process {pid} still runs without power, in state {state}")
+        if torn and not outage["at_work"]:
+            raise FaultError(
+                f"{node.name}: the server did not sync anything that could be torn within {OPERATION_WAIT_S:g} s"
+            )
+        return {"pid": pid, "state": state, **outage}
+
+    async def _switch_on(self, node: Node) -> Details:
+        await request_disk(node, POWER_ON)
+        return {}
+
+    async def _verify(self, node: Node) -> Details:
+        [status] = await request_disk(node, STATUS)
+        if status["off"]:
+            raise FaultError(f"{node.name} has no power")
+        return {"off": False}
+
+
+class CorruptibleDisks(DiskCapability, ABC):
+    """The backend-independent part of corrupting and repairing files."""
+
+    def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
+        super().__init__(world, nodes, system)
+        self._corrupted: set[str] = set()
+
+    async def corrupt(
+        self, names: Collection[str], corruption: Corruption, file_kind: FileKind | None = None
+    ) -> Evidence:
+        among = file_patterns(self._system, file_kind)
+        if not among:
+            return evidence({}, [f"{self._system.name} does not declare which files hold its {file_kind}"])
+        if error := majority_error(self._corrupted.union(names), self._nodes):
+            return evidence({}, [error])
+        self._corrupted.update(names)
+        return await self._each(names, lambda node: self._corrupt(node, corruption, among), corruption)
+
+    async def repair(self, names: Collection[str]) -> Evidence:
+        repaired = await self._each(names, self._repair, "repair")
+        if repaired.effective:
+            self._corrupted.difference_update(names)
+        return await self._restart_after(repaired, names)
+
+    async def _corrupt(self, node: Node, corruption: Corruption, among: Sequence[str]) -> Details:
+        """Kill the server, corrupt a file that matches one of the patterns, and try to restart it."""
+        await _check_disk_used(node)
+        killed = await self._kill(node)
+        damage = choose_damage(await self._synced_files(node), corruption, self._rng, among)
+        if damage is None:
+            raise FaultError(f"{node.name}: there is no file that could be damaged that way")
+        return {**killed, **await self._apply_damage(node, damage), **await self._try_start(node)}
+
+    @abstractmethod
+    async def _synced_files(self, node: Node) -> Sequence[SyncedFile]: ...
+
+    @abstractmethod
+    async def _apply_damage(self, node: Node, damage: Damage) -> Details: ...
+
+    @abstractmethod
+    async def _repair(self, node: Node) -> Details: ...
+
+
+class ShellDisks(CorruptibleDisks):
+    async def slow(self, names: Collection[str], sync_s: float) -> Evidence:
+        return await self._each(names, lambda node: self._slow(node, sync_s), "slow")
+
+    async def fail(self, names: Collection[str], failure: DiskFailure) -> Evidence:
+        return await self._each(names, lambda node: self._fail(node, failure), failure)
+
+    async def verify_healed(self) -> Evidence:
+        return await self._each(self._nodes, self._verify, "verify")
+
+    async def _slow(self, node: Node, sync_s: float) -> Details:
+        await _check_disk_used(node)
+        _, probe = await request_disk(node, {"do": "set", "sync_s": sync_s}, PROBE)
+        if probe["sync"] != "ok" or probe["sync_s"] < _MIN_SYNC_FRACTION * sync_s:
+            raise FaultError(f"{node.name}: a sync took {probe['sync_s']:g} s, not {sync_s:g} s")
+        return {"probe": probe}
+
+    async def _fail(self, node: Node, failure: DiskFailure) -> Details:
+        await _check_disk_used(node)
+        reads = failure is DiskFailure.READS
+        process = await self._kill(node) if reads else {"pid": await node_pid(self._system, node)}
+        _, probe = await request_disk(node, {"do": "set", **_SETTINGS[failure]}, PROBE)
+        step, error = _EXPECTED_ERRORS[failure]
+        if probe[step] != error:
+            raise FaultError(f"{node.name}: the probe's {step} returned {probe[step]} instead of {error}")
+        return {**process, "probe": probe, **(await self._try_start(node) if reads else {})}
+
+    async def _synced_files(self, node: Node) -> Sequence[SyncedFile]:
+        [response] = await request_disk(node, {"do": "files"})
+        return [SyncedFile(*file) for file in response["files"]]
+
+    async def _apply_damage(self, node: Node, damage: Damage) -> Details:
+        [response] = await request_disk(node, {"do": "damage", **damage._asdict()})
+        return response
+
+    async def _repair(self, node: Node) -> Details:
+        repaired, before, probe = await request_disk(node, REPAIR, _CLEAR_FAULTS, PROBE)
+        self._check_healthy(node, probe)
+        response = {name: before[name] for name in ("syncs", "syncs_failed", "slowest_sync_s")}
+        return {**repaired, **response, "probe": probe}
+
+    async def _verify(self, node: Node) -> Details:
+        status, probe = await request_disk(node, STATUS, PROBE)
+        if status["damaged"]:
+            raise FaultError(f"{node.name}: {', '.join(status['damaged'])} is damaged")
+        if active := [name for name in _FAULTS if status[name]]:
+            raise FaultError(f"{node.name}: the disk is not repaired: {', '.join(active)}")
+        self._check_healthy(node, probe)
+        return {"probe": probe}
+
+    def _check_healthy(self, node: Node, probe: Details) -> None:
+        failures = {step: probe[step] for step in _HEALTHY_PROBE if probe[step] != _HEALTHY_PROBE[step]}
+        if failures:
+            raise FaultError(f"{node.name}: the disk is not repaired: {failures}")

@@ -1,0 +1,77 @@
+"""The backend-specific mechanism that cuts links, and its iptables implementation."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Protocol
+
+from raftstorm.harness.node import Node
+from raftstorm.harness.shell import firewall
+from raftstorm.harness.shell.firewall import Chains
+from raftstorm.harness.shell.reachability_probe import peer_host_and_port, probe
+
+
+class Barrier(Protocol):
+    """Blocks traffic between nodes. All methods may raise FaultError or ControlError."""
+
+    @property
+    def counter_key(self) -> str:
+        """The evidence key for the counters that `held` returns."""
+
+    async def block(self, node: Node, fault: str, sources: Mapping[str, Node]) -> None:
+        """Block all traffic from these sources to the node. Idempotent."""
+
+    async def unblock(self, node: Node, fault: str) -> None:
+        """Remove this fault's rules. Idempotent."""
+
+    async def held(self, node: Node, fault: str, sources: Mapping[str, Node]) -> Mapping[str, int]:
+        """Return how much traffic this fault has blocked, by source."""
+
+    async def leftovers(self, node: Node) -> list[str]:
+        """Return the names of all fault rules on the node."""
+
+    def rule_name(self, fault: str) -> str:
+        """Return the name under which `leftovers` lists this fault's rule."""
+
+    async def probe(self, source: Node, targets: Mapping[str, Node], *, timeout_s: float) -> Mapping[str, str]:
+        """Return "open", "refused", "silent" or an errno name for each target."""
+
+
+class PacketFilter:
+    """Drops a peer's packets with iptables rules on the receiving node.
+
+    Replies on connections that the receiver opened can be allowed. Otherwise the lost ACKs make a one-way cut block
+    both directions.
+    """
+
+    counter_key = "dropped_packets"
+
+    def __init__(self, *, allow_replies: bool = False, chains: Chains | None = None) -> None:
+        self._allow_replies = allow_replies
+        self._chains = chains or Chains()
+
+    async def block(self, node: Node, fault: str, sources: Mapping[str, Node]) -> None:
+        reply_ports = (
+            {name: peer_host_and_port(source)[1] for name, source in sources.items()} if self._allow_replies else {}
+        )
+        exempt_ports, chain = self._chains.exempt_ports, self._chains.of(fault)
+        await firewall.block(node, chain, _addresses(sources), exempt_ports=exempt_ports, reply_ports=reply_ports)
+
+    async def unblock(self, node: Node, fault: str) -> None:
+        await firewall.remove_chain(node, self._chains.of(fault))
+
+    async def held(self, node: Node, fault: str, sources: Mapping[str, Node]) -> Mapping[str, int]:
+        return await firewall.dropped(node, self._chains.of(fault), _addresses(sources))
+
+    async def leftovers(self, node: Node) -> list[str]:
+        return self._chains.among(await firewall.leftovers(node))
+
+    def rule_name(self, fault: str) -> str:
+        return self._chains.of(fault)
+
+    async def probe(self, source: Node, targets: Mapping[str, Node], *, timeout_s: float) -> Mapping[str, str]:
+        return await probe(source, targets, timeout_s=timeout_s, ports=self._chains.probes)
+
+
+def _addresses(sources: Mapping[str, Node]) -> dict[str, str]:
+    return {name: peer_host_and_port(node)[0] for name, node in sources.items()}

@@ -1,0 +1,281 @@
+"""Injects and verifies packet faults: loss, duplication, corruption, delay, reordering, bandwidth limits and clogs.
+
+Faults on the same link are combined and heal independently. Pings from the source must show each requested effect;
+corruption is verified by the receiver's checksum errors. After healing, pings must return once, in order and as fast as
+before. Links on which another fault hides these effects are not measured.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from typing import Any, Final
+
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import IN_FORCE, Evidence, Link
+from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT, Impairment, combine
+from raftstorm.harness.shell.execution import Details, FaultError, by_name, evidence, on_each, run
+from raftstorm.harness.shell.nfqueue_rules import PROGRAM, Queueing
+from raftstorm.harness.shell.partitions import by_link
+from raftstorm.harness.shell.reachability_probe import SILENT, peer_host_and_port, probe
+from raftstorm.harness.shell.remote_program import run_program
+from raftstorm.harness.world import World
+from raftstorm.harness.world.gather import gather
+from raftstorm.harness.world.sync import Lock
+
+MEASURE_S: Final = 2.0
+"""The time allowed for a measurement, on top of the injected delay."""
+MAX_MEASURE_S: Final = 7.0
+VERIFY_TIMEOUT_S: Final = 3.0
+"""How long verification is retried on a busy machine. It is short, because the fault is already active."""
+PROBE_TIMEOUT_S: Final = 0.3
+BASELINE_TOLERANCE_S: Final = 0.005
+"""The most by which a healed link's fastest ping may exceed its baseline."""
+BANDWIDTH_TOLERANCE: Final = 1.3
+"""The tolerance on measured bandwidth, since packets sent after a pause arrive early."""
+
+ExpectedAndTotal = tuple[Impairment, Impairment]
+"""The impairment to verify on a link, and the link's total impairment."""
+PingStats = dict[str, Any]
+"""The ping statistics of one link."""
+
+
+class ShellPackets:
+    def __init__(self, world: World, nodes: Sequence[Node], queueing: Queueing | None = None) -> None:
+        self._world = world
+        self._nodes = by_name(nodes)
+        self._queue = queueing or Queueing(self._nodes)
+        self._active: dict[str, dict[Link, Impairment]] = {}
+        self._healing: set[str] = set()
+        """Faults that were removed but whose healing is not verified yet."""
+        self._locks = {name: Lock(world) for name in self._nodes}
+        """Serialises updates per node, so that the latest one wins."""
+        self._kernels: dict[str, dict[str, Any]] = {}
+        """The kernel counters at the start of each fault, by node."""
+        self._initial_checksum_errors: dict[str, dict[str, int]] = {}
+        """The ICMP checksum errors at the start of each fault, by node."""
+        self._baseline_ms: dict[Link, float] = {}
+        """The fastest round trip of each link without faults."""
+        self._baseline_lock = Lock(world)
+        """Ensures that concurrent faults measure the baseline only once."""
+
+    async def impair(self, fault: str, links: Collection[Link], impairment: Impairment) -> Evidence:
+        try:
+            async with self._baseline_lock:
+                await self._measure_baseline()
+            # Recorded first, so that a partly applied fault is healed too.
+            self._active[fault] = dict.fromkeys(links, impairment)
+            return await self._impair(fault, sorted(links))
+        except FaultError as error:
+            return evidence({}, [str(error)])
+
+    async def verify_active(self, fault: str) -> Evidence:
+        return await self._on_targets(fault, lambda name: self._intact(name, fault), "verify")
+
+    async def heal(self, fault: str) -> Evidence:
+        self._healing.add(fault)
+        removed = await self._on_targets(fault, lambda name: self._remove(name, fault), "heal")
+        if not removed.effective:
+            return removed
+        links = self._active.get(fault, {})
+        try:
+            measured, errors = await self._verify_unimpaired(
+                link for link in links if self._total_impairment(link) is NO_IMPAIRMENT
+            )
+        except FaultError as error:
+            return evidence(removed.details, [str(error)])
+        if not errors:  # otherwise it stays in `_healing`, to be verified again
+            self._forget(fault)
+        return evidence(removed.details | {"links": by_link(measured)}, errors)
+
+    async def verify_healed(self) -> Evidence:
+        checks = {name: self._queue.leftovers(name) for name in self._nodes}
+        try:
+            left = await gather(self._world, checks, name="leftovers")
+            measured, errors = await self._verify_unimpaired(self._baseline_ms)  # empty if there never was a fault
+        except FaultError as error:
+            return evidence({}, [str(error)])
+        return evidence({"links": by_link(measured)}, [*(error for each in left.values() for error in each), *errors])
+
+    # Adding, removing
+
+    def _forget(self, fault: str) -> None:
+        for by_fault in (self._active, self._kernels, self._initial_checksum_errors):
+            by_fault.pop(fault, None)
+        self._healing.discard(fault)
+
+    async def _impair(self, fault: str, links: Sequence[Link]) -> Evidence:
+        corrupted = {link.target for link in links if self._active[fault][link].corrupt}
+        self._initial_checksum_errors[fault] = await self._checksum_errors(corrupted)
+        start_ns = self._world.now()
+        applied = await self._on_targets(fault, lambda name: self._add(name, fault), "impair")
+        if not applied.effective:
+            return applied
+        after = {IN_FORCE: round((self._world.now() - start_ns) / 1e9, 3)}
+        deadline_ns = self._world.now() + int(VERIFY_TIMEOUT_S * 1e9)
+        result = await self._verify(fault, links)
+        while not result.effective and self._world.now() < deadline_ns:
+            result = await self._verify(fault, links)
+        return Evidence(
+            effective=result.effective, details=applied.details | after | result.details, reason=result.reason
+        )
+
+    async def _verify(self, fault: str, links: Sequence[Link]) -> Evidence:
+        expected = {link: self._total_impairment(link) for link in links}
+        measured = await self._measure(self._active[fault], expected)
+        cut = await self._cut(link for link in links if not measured[link]["answered"])
+        clogged = [link for link in links if expected[link].clogged and not self._active[fault][link].clogged]
+        open_links = [link for link in links if link not in cut and link not in clogged]
+        corrupting = [link for link in open_links if self._active[fault][link].corrupt and not expected[link].clogged]
+        checksum_errors = await self._new_checksum_errors(fault, {link.target for link in corrupting})
+        hidden = {"cut": [link.label for link in cut], "clogged": [link.label for link in clogged]}
+        details = {"links": by_link(measured), "checksum_errors": checksum_errors, **hidden}
+        errors = [
+            f"{link.label} {error}"
+            for link in open_links
+            if (error := missing_effect(measured[link], self._active[fault][link], expected[link]))
+        ]
+        if not open_links:
+            errors.append("other faults cut or clog all of these links")
+        shown = {name: value for name, value in details.items() if value}
+        return evidence(shown, errors + missing_checksum_errors(checksum_errors))
+
+    async def _add(self, name: str, fault: str) -> Details:
+        async with self._locks[name]:
+            response = await self._queue.add_fault(name, fault, _sources(self._active[fault], name), self._peers(name))
+            self._kernels.setdefault(fault, {})[name] = response.pop("kernel", {})
+            return response
+
+    async def _intact(self, name: str, fault: str) -> Details:
+        async with self._locks[name]:
+            return await self._queue.verify_active(name, fault)
+
+    async def _remove(self, name: str, fault: str) -> Details:
+        async with self._locks[name]:
+            response = await self._queue.remove_fault(name, fault, self._peers(name))
+            before = self._kernels.get(fault, {}).get(name, {})
+            after = response.pop("kernel", {})
+            return response | {"kernel": {count: after[count] - before.get(count, after[count]) for count in after}}
+
+    def _peers(self, name: str) -> dict[str, Impairment]:
+        """Return the total impairment of each link to this node, by source."""
+        links = {link for fault in self._applied_faults() for link in self._active[fault]}
+        return {source: self._total_impairment(Link(source, name)) for source in _sources(links, name)}
+
+    def _total_impairment(self, link: Link) -> Impairment:
+        """Return a link's total impairment."""
+        return combine(self._active[fault][link] for fault in self._applied_faults() if link in self._active[fault])
+
+    def _applied_faults(self) -> list[str]:
+        """Return the active faults that are not being healed."""
+        return sorted(self._active.keys() - self._healing)
+
+    async def _on_targets(self, fault: str, action: Callable[[str], Awaitable[Details]], name: str) -> Evidence:
+        """Run an action on each node that receives packets affected by the fault."""
+        targets = sorted({link.target for link in self._active.get(fault, {})})
+        response = await on_each(self._world, {target: action(target) for target in targets}, name=name)
+        return Evidence(effective=response.effective, details={"nodes": response.details}, reason=response.reason)
+
+    # Verification
+
+    async def _measure_baseline(self) -> None:
+        """Measure the baseline of the unimpaired links that have none yet."""
+        unknown = [
+            link
+            for link in self._all_links()
+            if link not in self._baseline_ms and self._total_impairment(link) is NO_IMPAIRMENT
+        ]
+        if not unknown or (self._baseline_ms and self._active):
+            return
+        free = dict.fromkeys(unknown, NO_IMPAIRMENT)
+        for link, measured in (await self._measure(free, free)).items():
+            if "round_trip_ms" in measured:
+                self._baseline_ms[link] = measured["round_trip_ms"][0]
+
+    async def _measure(
+        self, expected: Mapping[Link, Impairment], total: Mapping[Link, Impairment]
+    ) -> dict[Link, PingStats]:
+        """Ping all links concurrently, looking for the `expected` effects. Raises FaultError, ControlError."""
+        targets: dict[str, dict[str, ExpectedAndTotal]] = {}
+        for link in sorted(expected):
+            targets.setdefault(link.source, {})[link.target] = expected[link], total[link]
+        requests = {source: self._measure_from(source, targets[source]) for source in targets}
+        response = await gather(self._world, requests, name="measure")
+        return {Link(source, target): response[source][target] for source, target in sorted(expected)}
+
+    async def _measure_from(self, source: str, targets: Mapping[str, ExpectedAndTotal]) -> dict[str, PingStats]:
+        by_address = {peer_host_and_port(self._nodes[target])[0]: target for target in targets}
+        links = {each: [one.as_dict() for one in targets[target]] for each, target in by_address.items()}
+        max_delay_s = max(total.delay_s + total.jitter_s + total.slow_s for _, total in targets.values())
+        seconds = min(MAX_MEASURE_S, MEASURE_S + 3 * max_delay_s)
+        response, _ = await run_program(self._nodes[source], PROGRAM, "measure", {"links": links, "seconds": seconds})
+        return {by_address[each]: response[each] for each in response}
+
+    async def _cut(self, silent: Iterable[Link]) -> list[Link]:
+        """Return the links that are partitioned rather than merely lossy."""
+        requests: dict[str, dict[str, Node]] = {}
+        for source, target in silent:
+            requests.setdefault(source, {})[target] = self._nodes[target]
+        ports = self._queue.probes
+        probes = {
+            name: probe(self._nodes[name], requests[name], timeout_s=PROBE_TIMEOUT_S, ports=ports) for name in requests
+        }
+        outcomes = await gather(self._world, probes, name="reach")
+        return [Link(source, to) for source in outcomes for to in outcomes[source] if outcomes[source][to] == SILENT]
+
+    async def _new_checksum_errors(self, fault: str, targets: Collection[str]) -> dict[str, int]:
+        """Return each target's ICMP checksum errors since the fault began."""
+        now = await self._checksum_errors(targets)
+        return {name: now[name] - self._initial_checksum_errors[fault][name] for name in now}
+
+    async def _checksum_errors(self, targets: Collection[str]) -> dict[str, int]:
+        reads = {name: run(self._nodes[name], "grep ^Icmp: /proc/net/snmp") for name in sorted(targets)}
+        output = await gather(self._world, reads, name="checksums")
+        return {name: _snmp(output[name])["InCsumErrors"] for name in output}
+
+    async def _verify_unimpaired(self, links: Iterable[Link]) -> tuple[dict[Link, PingStats], list[str]]:
+        """Measure healed links. Return the statistics, and an error for each link that is still impaired."""
+        listed = sorted(links)
+        free = dict.fromkeys(listed, NO_IMPAIRMENT)
+        measured = await self._measure(free, free)
+        slow = [link for link in listed if not measured[link]["shown"] or self._slower(link, measured[link])]
+        cut = await self._cut(slow)
+        return measured, [f"{link.label} is still impaired: {measured[link]}" for link in slow if link not in cut]
+
+    def _slower(self, link: Link, measured: PingStats) -> bool:
+        baseline_ms = self._baseline_ms.get(link)
+        return baseline_ms is not None and measured["round_trip_ms"][0] > baseline_ms + BASELINE_TOLERANCE_S * 1000
+
+    def _all_links(self) -> list[Link]:
+        return [Link(source, target) for source in self._nodes for target in self._nodes if source != target]
+
+
+def _sources(links: Iterable[Link], target: str) -> list[str]:
+    """Return the sources of the links to `target`."""
+    return sorted(link.source for link in links if link.target == target)
+
+
+def missing_effect(measured: PingStats, expected: Impairment, total: Impairment) -> str | None:
+    """Describe an expected effect that the measurement does not show, or return None."""
+    if not measured["shown"]:
+        return f"did not show {', '.join(expected.as_dict())}: {measured}"
+    min_ms = 1000 * (total.delay_s - total.jitter_s)
+    fastest_ms = measured["round_trip_ms"][0] if "round_trip_ms" in measured else None  # None if all pings were lost
+    if not total.clogged and fastest_ms is not None and fastest_ms < min_ms:
+        return f"takes {fastest_ms:g} ms, not {min_ms:g} ms or more"
+    if (
+        expected.bytes_per_s
+        and not expected.clogged
+        and measured["bytes_per_s"] > BANDWIDTH_TOLERANCE * expected.bytes_per_s
+    ):
+        return f"carries {measured['bytes_per_s']:g} bytes per second, not {expected.bytes_per_s:g}"
+    return None
+
+
+def missing_checksum_errors(checksum_errors: Mapping[str, int]) -> list[str]:
+    return [f"{name} has counted no checksum error" for name, count in checksum_errors.items() if count <= 0]
+
+
+def _snmp(text: str) -> dict[str, int]:
+    """Parse one protocol's counters from /proc/net/snmp: a line of names, then a line of values."""
+    names, numbers = (line.split()[1:] for line in text.splitlines()[:2])
+    return dict(zip(names, map(int, numbers), strict=True))

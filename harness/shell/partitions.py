@@ -1,0 +1,161 @@
+"""Injects and verifies network partitions.
+
+Each fault has its own rules, so faults overlap and heal independently. Clients and the harness are never cut off.
+
+A cut is verified when probes get no response and the rule has blocked traffic; the second condition is waived if
+another fault cuts the same link. Healing is verified when the rule is gone and a probe succeeds; the probe is skipped
+while another fault cuts either direction.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, Final
+
+from raftstorm.checkers.fault_coverage import BYPASS
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Evidence, Link
+from raftstorm.harness.shell.execution import FaultError, by_name, evidence
+from raftstorm.harness.shell.link_blocking import Barrier, PacketFilter
+from raftstorm.harness.shell.partition_bypass_check import BypassDetector
+from raftstorm.harness.shell.reachability_probe import REACHED, SILENT
+from raftstorm.harness.world import World
+from raftstorm.harness.world.gather import gather
+
+CUT_PROBE_S: Final = 0.25
+"""The silence that counts as a cut. A response normally takes 0.1 ms."""
+MAX_VERIFY_ATTEMPTS: Final = 3
+"""The number of verification attempts, since a packet can outlast a probe on a busy machine."""
+HEALED_PROBE_S: Final = 1.0
+"""The probe timeout when a link is expected to work."""
+
+
+class ShellNetwork:
+    def __init__(
+        self,
+        world: World,
+        nodes: Sequence[Node],
+        barrier: Barrier | None = None,
+        detector: BypassDetector | None = None,
+    ) -> None:
+        self._world = world
+        self._blocker = barrier or PacketFilter()
+        self._detector = detector
+        self._nodes = by_name(nodes)
+        self._cuts: dict[str, frozenset[Link]] = {}
+
+    async def cut(self, fault: str, links: Collection[Link]) -> Evidence:
+        # Recorded first, so that a partly applied cut is healed too.
+        self._cuts[fault] = frozenset(links)
+        try:
+            return await self._cut(fault, self._cuts[fault])
+        except FaultError as error:
+            return evidence({}, [str(error)])
+
+    async def _cut(self, fault: str, links: frozenset[Link]) -> Evidence:
+        sources = self._sources(links)
+        blocks = {name: self._blocker.block(self._nodes[name], fault, sources[name]) for name in sources}
+        await gather(self._world, blocks, name="cut")
+        result = await self._verify_cut(fault, links, sources)
+        for _ in range(MAX_VERIFY_ATTEMPTS - 1):
+            if result.effective:
+                break
+            result = await self._verify_cut(fault, links, sources)
+        if bypasses := await self._bypasses(fault, links):
+            return evidence(result.details | {BYPASS: bypasses}, [f"traffic bypasses the partition: {bypasses[0]}"])
+        return result
+
+    async def _bypasses(self, fault: str, links: frozenset[Link]) -> list[str]:
+        return sorted(set(await self._detector.find(fault, links))) if self._detector and links else []
+
+    async def _verify_cut(
+        self, fault: str, links: frozenset[Link], sources: Mapping[str, Mapping[str, Node]]
+    ) -> Evidence:
+        outcomes = await self._probe(links, CUT_PROBE_S)
+        counts = {name: self._blocker.held(self._nodes[name], fault, sources[name]) for name in sources}
+        held = await gather(self._world, counts, name="count")
+        reached = [f"{link.source} still reaches {link.target}" for link in outcomes if outcomes[link] != SILENT]
+        unverified = [
+            f"{link.target} has dropped nothing from {link.source}"
+            for link in sorted(links)
+            if not held[link.target][link.source] and not self._others_cut(link, fault)
+        ]
+        return evidence({"probes": by_link(outcomes), self._blocker.counter_key: held}, reached + unverified)
+
+    async def heal(self, fault: str) -> Evidence:
+        try:
+            healed = await self._heal(fault, self._cuts.get(fault, frozenset()))
+        except FaultError as error:
+            return evidence({}, [str(error)])
+        if healed.effective:
+            self._cuts.pop(fault, None)
+        return healed
+
+    async def _heal(self, fault: str, links: frozenset[Link]) -> Evidence:
+        targets = self._sources(links)
+        bypasses = await self._bypasses(fault, links)
+        unblocks = {name: self._blocker.unblock(self._nodes[name], fault) for name in targets}
+        await gather(self._world, unblocks, name="heal")
+        leftovers = await self._leftovers(targets)
+        outcomes = await self._probe(self._uncut(links, fault), HEALED_PROBE_S)
+        kept = [
+            f"{name} still has the rules of {fault}"
+            for name in leftovers
+            if self._blocker.rule_name(fault) in leftovers[name]
+        ]
+        details = {"probes": by_link(outcomes), "rules_left": kept, **({BYPASS: bypasses} if bypasses else {})}
+        return evidence(details, kept + unreachable_errors(outcomes))
+
+    async def verify_healed(self) -> Evidence:
+        pairs = [Link(source, target) for source in self._nodes for target in self._nodes if source != target]
+        try:
+            leftovers = await self._leftovers(self._nodes)
+            outcomes = await self._probe(pairs, HEALED_PROBE_S)
+        except FaultError as error:
+            return evidence({}, [str(error)])
+        kept = [f"{name} still has the rules {', '.join(leftovers[name])}" for name in leftovers if leftovers[name]]
+        return evidence({"probes": by_link(outcomes)}, kept + unreachable_errors(outcomes))
+
+    def _sources(self, links: Iterable[Link]) -> dict[str, dict[str, Node]]:
+        """Group the links' source nodes by target."""
+        sources: dict[str, dict[str, Node]] = {}
+        for source, target in sorted(links):
+            sources.setdefault(target, {})[source] = self._nodes[source]
+        return sources
+
+    def _uncut(self, links: Iterable[Link], fault: str) -> list[Link]:
+        """Return the links that no other fault cuts in either direction."""
+        return [
+            link
+            for link in links
+            if not self._others_cut(link, fault) and not self._others_cut(Link(link.target, link.source), fault)
+        ]
+
+    def _others_cut(self, link: Link, fault: str) -> bool:
+        return any(link in cut for other, cut in self._cuts.items() if other != fault)
+
+    async def _probe(self, links: Iterable[Link], timeout_s: float) -> dict[Link, str]:
+        """Probe the links, with one command per source node."""
+        targets: dict[str, dict[str, Node]] = {}
+        for source, target in sorted(links):
+            targets.setdefault(source, {})[target] = self._nodes[target]
+        probes = {name: self._blocker.probe(self._nodes[name], targets[name], timeout_s=timeout_s) for name in targets}
+        outcomes = await gather(self._world, probes, name="probe")
+        return {Link(source, target): outcomes[source][target] for source in outcomes for target in outcomes[source]}
+
+    async def _leftovers(self, names: Iterable[str]) -> dict[str, list[str]]:
+        return await gather(
+            self._world, {name: self._blocker.leftovers(self._nodes[name]) for name in names}, name="rules"
+        )
+
+
+def unreachable_errors(outcomes: Mapping[Link, str]) -> list[str]:
+    return [
+        f"{link.source} does not reach {link.target} ({outcome})"
+        for link, outcome in outcomes.items()
+        if outcome not in REACHED
+    ]
+
+
+def by_link(outcomes: Mapping[Link, Any]) -> dict[str, Any]:
+    return {link.label: outcome for link, outcome in outcomes.items()}
