@@ -277,7 +277,8 @@ class Machine:
         self.log_message("CRITICAL the node failed\n" + "".join(traceback.format_exception(error)).rstrip())
 
     def _notify_state(self, node: Node) -> None:
-        state = (node.raft.term, node.raft.role, node.raft.commit)
+        raft = node.raft
+        state = (raft.term, raft.role, raft.commit)
         if state != self._reported_state:
             self._reported_state = state
             term, role, commit = state

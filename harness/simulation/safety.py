@@ -184,10 +184,11 @@ class Safety:
     def compare_state(self, node: Node) -> None:
         """Compares the node's running hash with those of other nodes at the same index."""
         index = node.replica.applied
-        before = self._checked.get(node.raft.id)
+        name = node.raft.id
+        before = self._checked.get(name)
         if before == index:
             return
-        self._checked[node.raft.id] = index
+        self._checked[name] = index
         digest = node.replica.applied_hash
         known = self._hashes.setdefault(index, digest)
         if known != digest:

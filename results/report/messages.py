@@ -146,8 +146,8 @@ def records(path: Path) -> Iterator[tuple[int, str, Record]]:
                 record = decoder.decode(line)
             except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
                 continue
-            time = whole(record.time)
-            if time is not None and isinstance(record.event, str):
+            time = record.time if type(record.time) is int else whole(record.time)
+            if time is not None and type(record.event) is str:
                 yield time, record.event, record
 
 
@@ -157,12 +157,16 @@ def _outline(path: Path, listed: Sequence[str]) -> Outline | None:
     begin: int | None = None
     end = 0
     for time, event, record in records(path):
-        begin, end = time if begin is None else min(begin, time), max(end, time)
+        if begin is None or time < begin:
+            begin = time
+        if time > end:
+            end = time
         if event == "send":
             sends.append(time)
-        for name in (record.node, record.peer):
-            if isinstance(name, str):
-                seen[name] = None
+        if type(record.node) is str:
+            seen[record.node] = None
+        if type(record.peer) is str:
+            seen[record.peer] = None
     if begin is None:
         return None
     others = sorted({plain(name, 40) for name in seen} - set(listed))
@@ -220,8 +224,11 @@ class _Reader:
 
     def read(self, path: Path) -> None:
         for time, event, record in records(path):
+            if event == "send" and time < self._interval.begin_ns:
+                continue  # most of a long run precedes the embedded interval
             if event in ("deliver", "drop"):
-                self._arrive(time, event, record)
+                if self._diagram.messages:
+                    self._arrive(time, event, record)
             elif event in ("fault-begin", "fault-end"):
                 self._fault(time, event, record)
             elif time <= self._interval.end_ns and (node := self._node(record.node)) is not None:
