@@ -43,12 +43,10 @@ class Cluster:
     undone. An invalid command or a fault without a target raises ValueError.
     """
 
-    def __init__(
-        self, folder: Path, options: Mapping[str, object], home: Path, report_progress: Callable[[str], object]
-    ) -> None:
+    def __init__(self, folder: Path, options: Mapping[str, object], home: Path, tell: Callable[[str], object]) -> None:
         self.folder = folder
         """The run directory, with the history, report and node logs."""
-        self._report_progress = report_progress
+        self._report_progress = tell
         self._output = tempfile.TemporaryFile()  # noqa: SIM115 - open for the whole run
         self._keepalive: socket.socket | None = None
         """The run stops when this connection closes, even if pytest is killed."""

@@ -79,3 +79,8 @@ def test_every_moved_module_is_imported_once():
 def test_every_alias_has_a_target():
     names = [(module, name) for module, aliases in ALIASES.items() for name in aliases if name.isidentifier()]
     assert [(module, name) for module, name in names if not hasattr(import_module(module), name)] == []
+
+
+def test_importing_a_moved_module_keeps_the_function_of_the_same_name():
+    import_module("raftstorm.harness.generator.play")
+    assert inspect.isfunction(import_module("raftstorm.harness.generator").play)

@@ -58,6 +58,14 @@ class _AliasingLoader(SourceFileLoader):
         add_aliases(module, ALIASES[self.name])
 
 
+class _PackageWithShadowedModule(ModuleType):
+    """A package that exports a function under a former module's name. Importing that module must not replace it."""
+
+    def __setattr__(self, name: str, value: object) -> None:
+        if not (isinstance(value, ModuleType) and callable(vars(self).get(name))):
+            super().__setattr__(name, value)
+
+
 class _RedirectingLoader:
     def __init__(self, target: str) -> None:
         self._target = target
@@ -68,6 +76,9 @@ class _RedirectingLoader:
     def exec_module(self, module: ModuleType) -> None:
         # An import returns whatever is in sys.modules afterwards, so the empty placeholder is discarded.
         sys.modules[module.__name__] = import_module(self._target)
+        parent, _, child = module.__name__.rpartition(".")
+        if parent and callable(vars(sys.modules[parent]).get(child)):
+            sys.modules[parent].__class__ = _PackageWithShadowedModule
 
     def get_code(self, name: str) -> CodeType | None:
         """Supports `python -m` with an earlier name."""
