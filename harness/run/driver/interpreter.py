@@ -20,7 +20,7 @@ from typing import Final
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness import plugins
 from raftstorm.harness.client import Client, ClientFactory, Completion, Invocation, is_read_only, keys_of
-from raftstorm.harness.generator import Context, Dice, Generator, Source, from_values
+from raftstorm.harness.generator import Context, Dice, Generator, Source, lift
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.world import Future, World
@@ -64,7 +64,7 @@ class Interpreter:
             self._threads.append(_Thread(self, world, factory, concurrency, log, nemesis))
         self._processes = tuple(thread.process for thread in self._threads)
         self._all_threads = self._free = (1 << len(self._threads)) - 1
-        self._generator: Generator = from_values(None)
+        self._generator: Generator = lift(None)
         self._seed = world.random("generator").getrandbits(64)
         self._issued = 0
         self._keys: dict[str, None] = {}
@@ -98,7 +98,7 @@ class Interpreter:
         One run at a time. Raises CannotRun where the history cannot be written, Stuck, and what the generator
         raises."""
         assert not self._running, "one run at a time"
-        self._running, self._begun, self._generator = True, True, from_values(source)
+        self._running, self._begun, self._generator = True, True, lift(source)
         tasks = [self._world.spawn(thread.serve(), name=f"thread-{thread.number}") for thread in self._threads]
         try:
             await self._issue_all()
