@@ -14,7 +14,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from hashlib import blake2b
-from random import Random
 from typing import Any, Final
 
 import msgspec
@@ -46,11 +45,10 @@ from raftstorm.harness.simulation.final_checks import FinalChecks
 from raftstorm.harness.simulation.implementation_selection import open_implementation, restrict_faults, supported_kinds
 from raftstorm.harness.simulation.interface import (
     Implementation,
-    NodeSettings,
 )
 from raftstorm.harness.simulation.liveness import LivenessMonitor
 from raftstorm.harness.simulation.message_log import ClusterObserver
-from raftstorm.harness.simulation.random_node_settings import apply_settings, choose_extremes
+from raftstorm.harness.simulation.random_node_settings import apply_settings
 from raftstorm.harness.simulation.safety import Violation
 from raftstorm.harness.world.virtual import NS, Halted, VirtualWorld
 
@@ -129,14 +127,10 @@ class Simulation:
         self._world = VirtualWorld(experiment.seed, forks=experiment.forks) if world is None else world
         rng = self._world.random("swarm-nodes")
         plan = replace(plan, kinds=swarm.simulated(plan.kinds))
-        if experiment.swarm:
-            plan = _swarm_plan(
-                self._world.random("swarm-faults"), plan, leases="leases" in self._implementation.features
-            )
         names = plan.node_names
         configs = swarm.configurations(rng, names, experiment.bug, **experiment.node_config)
         if experiment.swarm:
-            plan = _with_extremes(self._world.random("swarm-settings"), plan, configs[names[0]])
+            plan = swarm.choose_plan(self._world, plan, configs[names[0]], self._implementation.features)
         self._plan, experiment = plan, plan.experiment
         configs = {name: apply_settings(config, experiment.node_settings) for name, config in configs.items()}
         oscillators = swarm.oscillators(rng, names, experiment.drift)
@@ -264,7 +258,8 @@ class Simulation:
 
     def _observe(self, event: Event) -> None:
         if self._healed and event.process != NEMESIS:
-            self._final_reads[event.type] += 1
+            # A read that goes through the log may find its session expired, which only a working cluster can tell.
+            self._final_reads[EventType.OK if event.error == "session-expired" else event.type] += 1
 
     @contextmanager
     def _phase(self, name: str, seconds: float | None = None) -> Iterator[None]:
@@ -300,33 +295,6 @@ class Simulation:
 
 
 WALL_BASE_NS: Final = 1_700_000_000 * NS
-
-
-def _swarm_plan(rng: Random, plan: Plan, *, leases: bool) -> Plan:
-    kinds = swarm.choose_kinds(rng, plan.kinds)
-    workloads = swarm.choose_workloads(rng, plan.workloads)
-    read_mode = swarm.read_mode(rng) if leases else None
-    concurrency = swarm.concurrency(rng)
-    requested = plan.experiment
-    experiment = msgspec.structs.replace(
-        requested,
-        nemesis=tuple(kinds),
-        nemesis_interval=max(round(requested.interval_s * swarm.interval_factor(rng), 3), 0.5),
-        workload=tuple(workload.name for workload in workloads),
-        read_mode=requested.read_mode or read_mode,
-        concurrency=requested.concurrency or concurrency,
-    )
-    return replace(plan, experiment=experiment, kinds=kinds, workloads=workloads)
-
-
-def _with_extremes(rng: Random, plan: Plan, config: NodeSettings) -> Plan:
-    """Adds random node settings to those that the user has fixed."""
-    experiment = plan.experiment
-    fixed = {*experiment.node_config, *(setting.partition("=")[0] for setting in experiment.node_settings)}
-    chosen = [setting for setting in choose_extremes(rng, config) if setting.partition("=")[0] not in fixed]
-    return replace(
-        plan, experiment=msgspec.structs.replace(experiment, node_settings=(*experiment.node_settings, *chosen))
-    )
 
 
 def _displayed_settings(config: Any, speed: Any) -> dict[str, Any]:

@@ -6,22 +6,29 @@ which those features would mask (Groce et al., "Swarm Testing", ISSTA 2012).
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
 from random import Random
 from typing import Any, Final
 
+import msgspec
+
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.variant_subset import VariantSubset
 from raftstorm.harness.run.config.clock_drift import clock_rates
+from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.simulation.bundled.implementation import node_settings
 from raftstorm.harness.simulation.interface import (
     NodeSettings,
 )
 from raftstorm.harness.simulation.machine import DiskSpeed, Oscillator
+from raftstorm.harness.simulation.random_node_settings import choose_extremes
+from raftstorm.harness.simulation.themes import Theme, choose_theme
 from raftstorm.harness.workload import Workload
+from raftstorm.harness.world import World
 
 ELECTION_TIMEOUTS_S: Final = (0.15, 0.3, 0.5)
+TIMEOUT_SETTINGS: Final = ("election_timeout_s", "heartbeat_interval_s")
 KIND_SHARE: Final = 0.55
 SPARSE_SHARE: Final = 0.5
 """The fraction of runs with triggers and few other faults, which would mask the situations that a chain sets up."""
@@ -48,6 +55,45 @@ def simulated(kinds: Mapping[str, FaultKind]) -> dict[str, FaultKind]:
         name: kind if len(names[name]) == len(kind.variants) else VariantSubset(kind, names[name])
         for name, kind in kinds.items()
     }
+
+
+def choose_plan(world: World, plan: Plan, config: NodeSettings, features: Set[str]) -> Plan:
+    """Makes all choices of a swarm run, except those that the user has fixed, and records them as options."""
+    rng, requested = world.random("swarm-faults"), plan.experiment
+    kinds = choose_kinds(rng, plan.kinds)
+    workloads = choose_workloads(rng, plan.workloads)
+    read_mode = rng.choice(READ_MODES) if "leases" in features else None
+    concurrency, interval_factor = rng.choice(CONCURRENCIES), rng.choice(INTERVAL_FACTORS)
+    settings = choose_extremes(world.random("swarm-settings"), config)
+    if (theme := choose_theme(world.random("swarm-theme"), plan.kinds)) is not None:
+        kinds = {name: VariantSubset(plan.kinds[name], variants) for name, variants in sorted(theme.variants.items())}
+        concurrency, interval_factor, settings = CONCURRENCIES[-1], max(INTERVAL_FACTORS), _theme_settings(theme)
+    fixed = {*requested.node_config, *(setting.partition("=")[0] for setting in requested.node_settings)}
+    if fixed & set(TIMEOUT_SETTINGS):  # they must fit each other
+        fixed |= set(TIMEOUT_SETTINGS)
+    added = [setting for setting in settings if setting.partition("=")[0] not in fixed]
+    experiment = msgspec.structs.replace(
+        requested,
+        nemesis=tuple(kinds),
+        nemesis_interval=max(round(requested.interval_s * interval_factor, 3), 0.5),
+        workload=tuple(workload.name for workload in workloads),
+        read_mode=requested.read_mode or read_mode,
+        concurrency=requested.concurrency or concurrency,
+        node_settings=(*requested.node_settings, *added),
+    )
+    return replace(plan, experiment=experiment, kinds=kinds, workloads=workloads)
+
+
+def _theme_settings(theme: Theme) -> tuple[str, ...]:
+    """Frequent snapshots and a short log make a returning node need a snapshot."""
+    timeout_s = _scaled_timeout(theme.election_timeout_s)
+    timeouts = (f"election_timeout_s={timeout_s:g}", f"heartbeat_interval_s={timeout_s / 5:g}")
+    return (*timeouts, "snapshot_every_entries=4", "trailing_entries=1", "snapshot_chunk_bytes=300")
+
+
+def _scaled_timeout(seconds: float) -> float:
+    """Timeouts are relative to the node's own default, so that a commit that changes it shows up in simulations."""
+    return seconds * (node_settings(node="n", peers=frozenset("n")).election_timeout_s / max(ELECTION_TIMEOUTS_S))
 
 
 def choose_kinds(rng: Random, kinds: Mapping[str, FaultKind]) -> dict[str, FaultKind]:
@@ -77,30 +123,13 @@ def choose_workloads(rng: Random, workloads: Sequence[Workload]) -> list[Workloa
     return [workloads[number] for number in sorted(chosen)]
 
 
-def read_mode(rng: Random) -> str | None:
-    return rng.choice(READ_MODES)
-
-
-def interval_factor(rng: Random) -> float:
-    """Picks the multiplier for the mean time between two faults of one kind."""
-    return rng.choice(INTERVAL_FACTORS)
-
-
-def concurrency(rng: Random) -> str:
-    return rng.choice(CONCURRENCIES)
-
-
 def configurations(rng: Random, names: Sequence[str], bug: str | None, **overrides: Any) -> dict[str, NodeSettings]:
     """Picks the settings that all nodes share, apart from fixed `overrides`.
 
     Snapshot intervals, segments and chunks are usually small, so that events which are rare in a large log happen
     often. The log kept after a snapshot is usually short, so that returning nodes need the snapshot.
     """
-    election_timeout_s = rng.choice(ELECTION_TIMEOUTS_S)
-    # Timeouts are relative to the node's own default, so that a commit that changes it shows up in simulations.
-    election_timeout_s *= node_settings(node=names[0], peers=frozenset(names)).election_timeout_s / max(
-        ELECTION_TIMEOUTS_S
-    )
+    election_timeout_s = _scaled_timeout(rng.choice(ELECTION_TIMEOUTS_S))
     every = rng.choice((4, 4, 20, 60, 10_000))
     shared = node_settings(
         node=names[0],

@@ -11,6 +11,7 @@ from raftstorm.harness.nemesis.fault import ClusterView
 from raftstorm.harness.run.config.loading import build_experiment, read_plan
 from raftstorm.harness.simulation import swarm
 from raftstorm.harness.simulation.simulate import simulate
+from raftstorm.harness.simulation.themes import THEMES, choose_theme
 
 NAMES = ["n1", "n2", "n3"]
 KINDS = load_kinds(build_experiment({"cluster": "sim"}).nemesis)
@@ -31,6 +32,13 @@ def test_swarm_picks_subsets() -> None:
 def test_half_of_the_runs_combine_triggers_with_few_other_faults() -> None:
     drawn = [swarm.choose_kinds(Random(seed), KINDS) for seed in SEEDS]
     assert 0.45 < sum("trigger" in kinds and len(kinds) <= 3 for kinds in drawn) / len(drawn) < 0.6
+
+
+def test_a_quarter_of_the_runs_have_a_theme() -> None:
+    drawn = [choose_theme(Random(seed), swarm.simulated(KINDS)) for seed in SEEDS]
+    assert 0.15 < sum(theme is not None for theme in drawn) / len(drawn) < 0.35
+    assert all(theme in drawn for theme in THEMES)
+    assert not any(choose_theme(Random(seed), {"kill": KINDS["kill"]}) for seed in SEEDS)
 
 
 def test_only_swarms_include_triggers_by_default() -> None:
