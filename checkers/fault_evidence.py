@@ -17,8 +17,6 @@ from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 KIND: Final = "disk-fault-ignored"
 INVARIANT: Final = "disk-faults-stop-the-node"
-PROBE_SYNCS: Final = 1
-"""The harness verifies a sync fault with one failing sync of its own."""
 
 
 @dataclass(frozen=True)
@@ -55,10 +53,10 @@ def _violations(events: Sequence[Event]) -> Iterator[tuple[Event, str, str]]:
                 pids[event.fault, node] = evidence.get("pid")
                 if evidence.get("starts") is True:
                     yield event, node, f"{node} started although {_describe_damage(value.get('shape'), evidence)}"
-            elif (pid := pids.get((event.fault, node))) is not None and pid == evidence.get("pid"):
-                failed = evidence.get("syncs_failed", 0) - PROBE_SYNCS
-                if failed > 0:
-                    yield event, node, f"{node} kept running as process {pid} although {failed} of its syncs failed"
+                continue
+            pid, failed = pids.get((event.fault, node)), evidence.get("syncs_failed")
+            if failed and pid is not None and pid == evidence.get("pid"):
+                yield event, node, f"{node} kept running as process {pid} although {failed} of its syncs failed"
 
 
 def _by_node(event: Event) -> Iterator[tuple[str, Mapping[str, Any]]]:

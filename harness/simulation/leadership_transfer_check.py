@@ -20,7 +20,7 @@ class Transfers:
     def __init__(self, cluster: SimulatedCluster) -> None:
         self._cluster = cluster
 
-    def look(self) -> Iterator[tuple[str, dict[str, Any]]]:
+    def check(self) -> Iterator[tuple[str, dict[str, Any]]]:
         """Yields the description and details of each transfer that is overdue by its leader's clock."""
         for name, (term, began) in self._cluster.safety.transfers.items():
             machine = self._cluster.machines[name]

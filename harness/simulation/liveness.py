@@ -62,11 +62,11 @@ class LivenessMonitor:
             for machine in self._cluster.machines.values():
                 self._check_quorum(machine)
                 self._schedule_lease_probe(machine)
-            if (lagging := self._catch_up.look()) is not None:
+            if (lagging := self._catch_up.check()) is not None:
                 self._report("who-is-behind-gets-a-snapshot", *lagging)
-            for overdue in self._transfers.look():
+            for overdue in self._transfers.check():
                 self._report_once("transfers-are-given-up", *overdue)
-            if checks_progress and (stall := self._progress.look(self._leader())) is not None:
+            if checks_progress and (stall := self._progress.check(self._leader())) is not None:
                 self._report_once(*stall)
             self._check_disruptions()
 
@@ -142,7 +142,7 @@ class LivenessMonitor:
         for other, rival in self._servers():
             campaigned = rival.raft.vote == other.name and terms.get(other.name, rival.raft.term) < rival.raft.term
             counts = term < rival.raft.term <= node.raft.term
-            transferred = (other.name, rival.raft.term) in self._cluster.safety.hand_overs
+            transferred = (other.name, rival.raft.term) in self._cluster.safety.transfer_elections
             if campaigned and counts and not transferred and not node.raft.configuration.has_voter(other.name):
                 return other.name
         return None

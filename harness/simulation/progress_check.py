@@ -42,7 +42,7 @@ class Progress:
         self._periods: dict[str, _StablePeriod] = {}
         """Each node's stable period since the last commit."""
 
-    def look(self, leader: Machine | None) -> Stall | None:
+    def check(self, leader: Machine | None) -> Stall | None:
         """Returns a stall that has lasted too long. `leader` is a running leader that may reach a quorum."""
         committed = len(self._cluster.safety.committed)
         if committed > self._committed or (leader is not None and _has_committed_all(_raft(leader))):

@@ -42,7 +42,7 @@ class Violation(AssertionError):
     """Unwinds the simulation after a safety violation. It is a finding, not a harness error."""
 
 
-class Broken(NamedTuple):
+class ViolationReport(NamedTuple):
     rule: str
     """The invariant's id."""
     text: str
@@ -50,7 +50,7 @@ class Broken(NamedTuple):
     """The nodes, terms and indexes involved."""
 
 
-Notice = Callable[[Broken], object]
+Notice = Callable[[ViolationReport], object]
 
 
 class Safety:
@@ -76,9 +76,9 @@ class Safety:
         self._now = now
         self._found = found
         self._running = running
-        self.violation: Broken | None = None
+        self.violation: ViolationReport | None = None
         """The first violation: anything after it proves nothing."""
-        self.notice: Notice = lambda broken: None
+        self.notice: Notice = lambda found: None
         self._noticed: set[str] = set()
         self.leaders: dict[int, str] = {}
         self.committed: list[Committed] = []
@@ -87,7 +87,7 @@ class Safety:
         self.requests = RequiredResponseChecker(self.note)
         self.steps = 0
         """The number of node inputs that have been checked."""
-        self.hand_overs: set[tuple[str, int]] = set()
+        self.transfer_elections: set[tuple[str, int]] = set()
         """The candidate and term of each election that a leadership transfer started."""
         self.transfers: dict[str, tuple[int, float]] = {}
         """The term and monotonic start time of each leader's last transfer."""
@@ -199,7 +199,7 @@ class Safety:
         self.sent[sender, message.kind] += 1
         self.rules.on_send(sender, to, message)
         if message.transfer:
-            self.hand_overs.add((sender, message.term))
+            self.transfer_elections.add((sender, message.term))
 
     def _report_divergence(self, node: str, before: int | None, index: int, digest: str) -> None:
         """Reports a diverged state, naming the skipped entry if that explains the hash."""
@@ -338,14 +338,14 @@ class Safety:
         """Reports a violation and lets the run continue, so that its effect on clients shows."""
         if rule not in self._noticed and rule not in self.not_applicable:
             self._noticed.add(rule)
-            self.notice(Broken(rule, describe_violation(rule, what), details))
+            self.notice(ViolationReport(rule, describe_violation(rule, what), details))
 
     def fail(self, rule: str, what: str, **details: Any) -> None:
         """Reports a violation and ends the run, unless the invariant does not apply."""
         if rule in self.not_applicable:
             return
         text = describe_violation(rule, what)
-        self.violation = self.violation or Broken(rule, text, details)
+        self.violation = self.violation or ViolationReport(rule, text, details)
         self._found()
         raise Violation(text)
 

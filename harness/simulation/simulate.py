@@ -137,7 +137,7 @@ class Simulation:
         self.cluster = SimulatedCluster(
             self._world, configs, oscillators=oscillators, observer=observer, implementation=self._implementation
         )
-        self.cluster.safety.notice = lambda broken: self._find("promise", broken.rule, broken.text, **broken.details)
+        self.cluster.safety.notice = lambda found: self._find("promise", found.rule, found.text, **found.details)
         if observer is not None:
             observer.attach(self.cluster)
         speed = swarm.disk_speed(rng)

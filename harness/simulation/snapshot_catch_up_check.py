@@ -29,7 +29,7 @@ class SnapshotCatchUp:
         """Keyed by leader, term and follower."""
         self._reported = False
 
-    def look(self) -> tuple[str, dict[str, Any]] | None:
+    def check(self) -> tuple[str, dict[str, Any]] | None:
         """Returns the description and details of the first violation, once."""
         before, self._waits = self._waits, {}
         leader = self._cluster.leader

@@ -15,6 +15,7 @@ from raftstorm.harness.execution.in_memory_check import verdict_in_memory
 from raftstorm.harness.node.capabilities import Corruption
 from raftstorm.harness.run.config.loading import read_schedule
 from raftstorm.harness.run.config.plan import create_plan
+from raftstorm.harness.simulation import final_checks
 from raftstorm.harness.simulation.disk import Damage, Disk
 from raftstorm.harness.simulation.simulate import simulate
 from tests.harness.exploring.helpers import experiment
@@ -38,9 +39,9 @@ FLIPPED = {"file": "snapshot", "byte": 7}
         ("truncate", {"file": "wal-1", "size_bytes": 9, "starts": True}, {}, "wal-1 was damaged at byte 9 (truncate)"),
         ("read-fails", {"starts": True}, {}, "its files could not be read"),
         ("sync-fails", {"pid": 1}, {"pid": 2, "syncs_failed": 2}, None),
-        ("sync-fails", {"pid": 1}, {"pid": 1, "syncs_failed": 1}, None),
+        ("sync-fails", {"pid": 1}, {"pid": 1, "syncs_failed": 0}, None),
         ("sync-fails", {}, {"pid": 1, "syncs_failed": 4}, None),
-        ("sync-fails", {"pid": 1}, {"pid": 1, "syncs_failed": 4}, "3 of its syncs failed"),
+        ("sync-fails", {"pid": 1}, {"pid": 1, "syncs_failed": 1}, "1 of its syncs failed"),
     ],
 )
 def test_evidence(shape: str, begin: dict[str, Any], end: dict[str, Any], expected: str | None) -> None:
@@ -58,6 +59,7 @@ def test_evidence(shape: str, begin: dict[str, Any], end: dict[str, Any], expect
 def test_node_that_does_not_verify_its_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The flipped bit is harmless here, so only the evidence shows that the node did not notice it."""
     monkeypatch.setattr(Disk, "_flip", lambda self, name, byte, bit: Damage(name, byte, b"", Corruption.BIT_FLIP))
+    monkeypatch.setattr(final_checks, "check_damaged_copies", lambda cluster: None)
     schedule = tmp_path / "schedule.toml"
     schedule.write_text(SCHEDULE)
     options = experiment(nodes=3, time_limit=2, schedule=str(schedule))

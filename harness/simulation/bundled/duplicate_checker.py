@@ -16,6 +16,7 @@ from raftstorm.node_image.replica.requests import COMMANDS, BadRequest, parse_co
 
 EXECUTED_ERRORS: Final = frozenset({"wrong-type", "out-of-range", "held", "not-held", "condition-failed"})
 """Errors that are the result of executing a committed command."""
+RESULT_FIELDS: Final[tuple[str, ...]] = ("index", "error", "value", "matched", "token")
 
 
 class DuplicateChecker:
@@ -55,7 +56,7 @@ class DuplicateChecker:
     def on_response(self, node: str, request: dict[str, Any], response: dict[str, Any]) -> None:
         if "session" not in request or not (response.get("ok") or response.get("error") in EXECUTED_ERRORS):
             return
-        result = {name: response[name] for name in ("index", "error", "value", "matched", "token") if name in response}
+        result = {name: response[name] for name in RESULT_FIELDS if name in response}
         first = self._results.setdefault((request["session"], request["seq"]), result)
         if first != result:
             what = (

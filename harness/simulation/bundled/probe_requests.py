@@ -122,7 +122,7 @@ MALFORMED: Final[tuple[Request, ...]] = (
     {"op": "txn", "steps": [["w", _KEY, _nested(65)]]},
     *({"op": "read", "keys": keys} for keys in ([], [1], ["k"] * 1001)),
     *({**_READ, "timeout_s": timeout_s} for timeout_s in (-1, True, 3601)),
-    *({**_READ, "mode": mode} for mode in ("unknown", [])),
+    *({**_READ, "mode": mode} for mode in ("unknown", [0])),
     {**_READ, "min_index": -1},
     {"op": "transfer"},
     {"op": "reconfigure", "voters": "n1"},

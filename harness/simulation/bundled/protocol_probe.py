@@ -116,8 +116,11 @@ class ProtocolProbe:
     async def _check_short_ttls(self, generator: RequestGenerator) -> None:
         generator.ttls_ms += (SHORT_TTL_MS, SHORT_TTL_MS)
         before_expiry = self._world.now() + SHORT_TTL_MS * NS // 2000
-        expiring = [{"op": "write", "key": ALL_KEYS[0], "value": 1}, {"op": "acquire", "key": KEYS["lock"][0]}]
-        for request in chain([{**each, "ttl_ms": SHORT_TTL_MS} for each in expiring], generator.one_of_each()):
+        expiring: list[Request] = [
+            {"op": "write", "key": ALL_KEYS[0], "value": 1, "ttl_ms": SHORT_TTL_MS},
+            {"op": "acquire", "key": KEYS["lock"][0], "ttl_ms": SHORT_TTL_MS},
+        ]
+        for request in chain(expiring, generator.one_of_each()):
             if self._world.now() < before_expiry:
                 await self._execute(request)
         await self._execute({"op": "write", "key": ALL_KEYS[1], "value": 1, "ttl_ms": SHORT_TTL_MS})

@@ -180,7 +180,7 @@ def test_transfer_target_may_be_removed_concurrently() -> None:
             await offered.restore("f1")
 
     run(cluster, scenario())
-    assert len(cluster.safety.hand_overs) > 10
+    assert len(cluster.safety.transfer_elections) > 10
     assert found == []
 
 
@@ -204,7 +204,7 @@ def test_lagging_follower_gets_a_snapshot(bug: str | None) -> None:
 def test_lease_expiry_is_probed_without_reads(bug: str | None) -> None:
     cluster = started(3, bug=bug)
     noticed: list[str] = []
-    cluster.safety.notice = lambda broken: noticed.append(broken.rule)
+    cluster.safety.notice = lambda found: noticed.append(found.rule)
     watched(cluster)
     pass_time(cluster, 1)
     lead(cluster).wall_shift_s = -60.0
