@@ -19,7 +19,7 @@ import msgspec
 
 from benchmarks import check_register
 from benchmarks.check_search import Mix, Simulation
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History

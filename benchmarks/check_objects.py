@@ -28,7 +28,7 @@ from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.models import MODELS, Action, Model
 from raftstorm.checkers.models.model import read_actions
 from raftstorm.checkers.objects import check_object
-from raftstorm.checkers.objects.decide import decide
+from raftstorm.checkers.objects.algorithm_selection import decide
 from raftstorm.checkers.objects.search import search
 
 SIZES: Final = (25_000, 50_000, 100_000, 200_000)

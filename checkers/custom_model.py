@@ -22,13 +22,13 @@ from typing import Any, Final, NamedTuple, Protocol, cast
 
 import msgspec
 
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, NotOfModel, OutOfTime, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.linearizability.operation_text import interval, value
 from raftstorm.checkers.models.model import Action, Call, Model, State, read_actions
-from raftstorm.checkers.objects.decide import SEARCH
+from raftstorm.checkers.objects.algorithm_selection import SEARCH
 from raftstorm.checkers.objects.outcome import Linearizable, Violation
 from raftstorm.checkers.objects.search import search
 from raftstorm.checkers.objects.shrink import ShrinkBudget, shrink

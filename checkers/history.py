@@ -21,7 +21,7 @@ from raftstorm.checkers.operation import PENDING, READS, Operation, Table, is_ir
 from raftstorm.checkers.validation_messages import describe_validation_error
 
 if TYPE_CHECKING:
-    from raftstorm.checkers.lines import LazyEvents
+    from raftstorm.checkers.event_columns import LazyEvents
 
 __all__ = ["LONG", "PENDING", "READS", "History", "HistoryError", "Operation", "decode", "encode", "pair"]
 
@@ -72,7 +72,7 @@ class History:
     def operations(self) -> Sequence[Operation]:
         """Client operations in order of invocation. Raises HistoryError if pairing fails."""
         if len(self.events) >= LONG:
-            from raftstorm.checkers.columns import Operations, PairingError  # imports numpy
+            from raftstorm.checkers.operation_columns import Operations, PairingError  # imports numpy
 
             with contextlib.suppress(PairingError):
                 return Operations.paired(self.events)
@@ -111,7 +111,7 @@ def as_lazy_events(events: Sequence[Event]) -> LazyEvents | None:
     """Returns the events if they are stored in columns, otherwise None."""
     if isinstance(events, list | tuple):
         return None
-    from raftstorm.checkers.lines import LazyEvents
+    from raftstorm.checkers.event_columns import LazyEvents
 
     return events if isinstance(events, LazyEvents) else None
 
@@ -142,7 +142,7 @@ def _decode_bulk(data: bytes, end: int) -> Sequence[Event] | None:
     """Decodes in bulk. Returns None for blank or invalid lines, whose numbers this path cannot report."""
     try:
         if end >= LARGE_BYTES:
-            from raftstorm.checkers.lines import LazyEvents
+            from raftstorm.checkers.event_columns import LazyEvents
 
             with paused_gc():
                 return LazyEvents.decoded(data, end)

@@ -35,7 +35,7 @@ from raftstorm.checkers.history import READS, History, HistoryError
 from raftstorm.checkers.model_catalog import MODELS, Model, UnknownModel, model_named, resolve_model
 from raftstorm.checkers.model_inference import infer_model
 from raftstorm.checkers.nil_reads import check_both_meanings
-from raftstorm.checkers.responses import (
+from raftstorm.checkers.response_validation import (
     has_false_response,
     normalize_responses,
     unused_input_remarks,

@@ -53,7 +53,7 @@ class Model:
     """The updates that may return whether they had an effect. `boolean_checker` handles such histories."""
     boolean_checker: Callable[[Any], Checker] | None = None
     raw_responses: bool = False
-    """True if the checker interprets all responses itself, so that responses.py must not touch them."""
+    """True if the checker interprets all responses itself, so that response_validation.py must not touch them."""
 
 
 def accept_string(initial: Any) -> None:
@@ -91,8 +91,8 @@ def rw_register(level: str = "strict-serializable") -> Checker:
 
 def _invariant_checker(name: str, initial: Any) -> Checker:
     from raftstorm.checkers.invariants import CausalReverse, LongFork, Monotonic, UniqueIds
-    from raftstorm.checkers.invariants.bank_file import BankFromFile
     from raftstorm.checkers.invariants.convergence import ConvergentCounter, ConvergentSet
+    from raftstorm.checkers.invariants.imported_bank import BankFromFile
 
     checkers: dict[str, Callable[[], Checker]] = {
         "bank": lambda: BankFromFile(initial),
@@ -124,7 +124,7 @@ def _step_checker(name: str, initial: Any) -> Checker:
 
 
 def _accept_balances(initial: Any) -> None:
-    from raftstorm.checkers.invariants.bank_file import accept_initial
+    from raftstorm.checkers.invariants.imported_bank import accept_initial
 
     accept_initial(initial)
 

@@ -14,8 +14,8 @@ from types import MappingProxyType
 from typing import Final
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.crash_reports import MAX_LINES, parse_crash
 from raftstorm.checkers.events import Event
+from raftstorm.checkers.stack_traces import MAX_LINES, parse_crash
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 PATTERNS: Final[Mapping[str, str]] = MappingProxyType(

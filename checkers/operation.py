@@ -61,7 +61,7 @@ def operation(invoke: Event, completion: Event | None) -> Operation:
 def is_irregular(op: Operation) -> bool:
     """Returns True for a successful operation other than a simple read or a simply acknowledged update.
 
-    Only these can need the attention of responses.py and nil_reads.py."""
+    Only these can need the attention of response_validation.py and nil_reads.py."""
     if op.outcome is not EventType.OK or op.completion is None:
         return False
     argument, response = op.invoke.value, op.completion.value

@@ -6,7 +6,7 @@ import traceback
 from collections.abc import Callable, Sequence
 
 from raftstorm.checkers.checker import Budget, Checker, OutOfTime, Recording
-from raftstorm.checkers.tracebacks import describe_exception
+from raftstorm.checkers.exception_text import describe_exception
 from raftstorm.checkers.verdict import Result, Verdict
 
 

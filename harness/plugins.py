@@ -13,7 +13,7 @@ from functools import cache
 from traceback import walk_tb
 from typing import TYPE_CHECKING, Any
 
-from raftstorm.checkers.tracebacks import describe_exception, package_of
+from raftstorm.checkers.exception_text import describe_exception, package_of
 from raftstorm.harness import system_loader
 from raftstorm.harness.errors import BadInput, RaftstormError
 

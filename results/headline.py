@@ -9,7 +9,7 @@ from typing import Any, Final
 from raftstorm.results.cause.claims import Cause, Claim
 from raftstorm.results.cause.direct_violations import SIMULATION
 from raftstorm.results.cause.verdict_json import stored
-from raftstorm.results.failure import failure_groups
+from raftstorm.results.failure_signature import failure_groups
 from raftstorm.results.report.untrusted_values import mappings, plain
 
 _VIOLATION_TITLES: Final = {

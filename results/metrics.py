@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from raftstorm.results.availability import availability
+from raftstorm.results.availability_text import availability
 from raftstorm.results.report.untrusted_values import mapping, mappings, number, plain
 
 THROUGHPUT: Final = "throughput"

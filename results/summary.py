@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results import availability
+from raftstorm.results import availability_text
 from raftstorm.results.headline import headlines
 from raftstorm.results.plural import plural
 from raftstorm.results.replay_command import replay_command
 from raftstorm.results.report.formatting import NOT_APPLICABLE, NOT_PROVEN, SYMBOLS, interrupted_text, outcome
-from raftstorm.results.report.reads import Mode, modes
+from raftstorm.results.report.read_consistency import Mode, modes
 from raftstorm.results.report.untrusted_values import mapping, mappings, number, plain, whole
 from raftstorm.results.summary_tables import tables
 
@@ -96,16 +96,16 @@ def _notes(verdict: Mapping[str, Any]) -> list[Field]:
 
 
 def _statistics(verdict: Mapping[str, Any]) -> Iterator[Field]:
-    details = availability.availability(verdict)
+    details = availability_text.availability(verdict)
     yield "Checkers", _checkers(verdict)
     yield "Operations", _operations(mapping(verdict.get("operations")))
     yield "Faults", _faults(mappings(verdict.get("faults"))) if "faults" in verdict else ""
     yield "Reads", "; ".join(dict.fromkeys(_reads(mode) for mode in modes(verdict) if mode.reads != 0))
     yield "Availability", _served(mappings(details.get("workloads")))
-    if failover := availability.failover_text(details):
-        yield "Failover", f"{availability.FAILOVER_DEFINITION}: {failover}"
-    if recovery := availability.recovery_text(details):
-        yield "Recovery", f"{availability.RECOVERY_DEFINITION}: {recovery}"
+    if failover := availability_text.failover_text(details):
+        yield "Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}"
+    if recovery := availability_text.recovery_text(details):
+        yield "Recovery", f"{availability_text.RECOVERY_DEFINITION}: {recovery}"
 
 
 def _checkers(verdict: Mapping[str, Any]) -> str:
@@ -141,7 +141,7 @@ def _reads(mode: Mode) -> str:
     if mode.verdict != Verdict.VALID and mode.promised:
         text += f", {'expected' if mode.verdict == Verdict.INVALID else 'undecided whether'} {mode.promised[0]}"
     if mode.stale:
-        text += f" ({mode.stale_text} stale, by up to {availability.time_text(mode.milliseconds.get('max', 0))})"
+        text += f" ({mode.stale_text} stale, by up to {availability_text.time_text(mode.milliseconds.get('max', 0))})"
     return text
 
 
@@ -150,9 +150,9 @@ def _served(workloads: Sequence[Mapping[str, Any]]) -> str:
     total = sum(operations for _, operations in counts)
     if not total:
         return ""
-    share = availability.share_text(sum(share * operations for share, operations in counts) / total)
+    share = availability_text.share_text(sum(share * operations for share, operations in counts) / total)
     gap_s = max(number(row.get("longest_gap_s")) or 0 for row in workloads)
-    return f"{share} of operations served, longest gap {availability.time_text(1000 * gap_s)}"
+    return f"{share} of operations served, longest gap {availability_text.time_text(1000 * gap_s)}"
 
 
 def _footer(verdict: Mapping[str, Any], report: Path | None) -> list[str]:

@@ -9,7 +9,7 @@ from typing import Any, Final
 from tabulate import tabulate
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.availability import (
+from raftstorm.results.availability_text import (
     FAILOVER_DEFINITION,
     RECOVERY,
     availability,
@@ -19,7 +19,7 @@ from raftstorm.results.availability import (
     share_text,
 )
 from raftstorm.results.report.formatting import SYMBOLS, outcome, worst_first
-from raftstorm.results.report.reads import Mode, modes
+from raftstorm.results.report.read_consistency import Mode, modes
 from raftstorm.results.report.untrusted_values import mapping, mappings, plain
 
 MIN_LAST_COLUMN: Final = 16

@@ -13,7 +13,7 @@ from typing import Final
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.transactions import ListAppend
 from raftstorm.harness.workload import WorkloadOptions
-from raftstorm.workloads.transactions import MIN_TRANSACTIONS, TransactionWorkload
+from raftstorm.workloads.transaction_generator import MIN_TRANSACTIONS, TransactionWorkload
 
 
 def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:

@@ -11,10 +11,10 @@ from itertools import pairwise
 from typing import Final
 
 from raftstorm.checkers.checker import Budget
+from raftstorm.checkers.consistency.causal_violations import find_cycle
 from raftstorm.checkers.consistency.levels import Level
 from raftstorm.checkers.consistency.operation_text import MAX_DESCRIBED, past_tense
 from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom
-from raftstorm.checkers.consistency.refute import find_cycle
 from raftstorm.checkers.consistency.shrink import shrink
 from raftstorm.checkers.consistency.visibility import server_of
 from raftstorm.checkers.consistency.write_order import Constraint, Cycle

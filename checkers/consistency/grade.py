@@ -8,18 +8,18 @@ from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
 from raftstorm.checkers.consistency import sequential
-from raftstorm.checkers.consistency.eventual import check_convergence, find_quiet_period
-from raftstorm.checkers.consistency.explain import explain, explain_invented_value
-from raftstorm.checkers.consistency.level_result import LevelResult
-from raftstorm.checkers.consistency.levels import SESSION_GUARANTEES, WEAKER, Level
-from raftstorm.checkers.consistency.reads_from import ReadsFrom, resolve_reads
-from raftstorm.checkers.consistency.refute import (
+from raftstorm.checkers.consistency.causal_violations import (
     Constraints,
     causal_witness,
     collect_constraints,
     cycle_across_keys,
     cycle_within_key,
 )
+from raftstorm.checkers.consistency.eventual import check_convergence, find_quiet_period
+from raftstorm.checkers.consistency.explain import explain, explain_invented_value
+from raftstorm.checkers.consistency.level_result import LevelResult
+from raftstorm.checkers.consistency.levels import SESSION_GUARANTEES, WEAKER, Level
+from raftstorm.checkers.consistency.reads_from import ReadsFrom, resolve_reads
 from raftstorm.checkers.consistency.write_order import Cycle
 from raftstorm.checkers.events import FINAL_RESTART, EventType
 from raftstorm.checkers.history import READS, History

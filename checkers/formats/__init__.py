@@ -1,7 +1,7 @@
 """Readers for history files. `read` is the entry point.
 
     - file_decoding.py, detect.py: decompress and decode a file, and recognize its format
-- edn.py, json_objects.py: parse EDN and JSON; edn_lines.py transcodes large EDN files to JSON
+- edn.py, json_objects.py: parse EDN and JSON; edn_records.py transcodes large EDN files to JSON
 - raftstorm.py, jepsen_*.py, elle_edn.py, porcupine_kv.py: formats with one record per event
 - operation_rows.py, csv_rows.py, porcupine_json.py: formats with one record per operation
 - normalize.py: the steps that all formats share, ending in history_builder.py

@@ -10,7 +10,7 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
-from raftstorm.checkers.compiled import compiled
+from raftstorm.checkers.jit import compiled
 
 Bytes = npt.NDArray[np.uint8]
 

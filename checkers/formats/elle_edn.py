@@ -14,7 +14,7 @@ from typing import Any, Unpack
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS
-from raftstorm.checkers.formats.edn_lines import edn_records, transcode_large
+from raftstorm.checkers.formats.edn_records import edn_records, transcode_large
 from raftstorm.checkers.formats.micro_operations import ELLE_STEPS, TRANSACTION, expand_reads, is_transaction
 from raftstorm.checkers.formats.normalize import ReadOptions, build_history
 from raftstorm.checkers.formats.process_numbers import has_processes

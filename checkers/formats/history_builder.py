@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.formats.edn_values import as_json, as_text, name_of
 from raftstorm.checkers.formats.records import (

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Final, Unpack
 
-from raftstorm.checkers.formats.edn_lines import edn_records, transcode_large
+from raftstorm.checkers.formats.edn_records import edn_records, transcode_large
 from raftstorm.checkers.formats.history_builder import READ_MODES
 from raftstorm.checkers.formats.normalize import ReadOptions, build_history
 from raftstorm.checkers.formats.raftstorm import decode_standard_lines

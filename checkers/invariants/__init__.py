@@ -7,12 +7,12 @@ explain them. Each module states what it decides and what it leaves to the linea
 from raftstorm.checkers.invariants.availability import Availability
 from raftstorm.checkers.invariants.bank import Bank
 from raftstorm.checkers.invariants.causal_reverse import CausalReverse
+from raftstorm.checkers.invariants.client_exceptions import UnhandledExceptions
 from raftstorm.checkers.invariants.counter import CounterBounds
 from raftstorm.checkers.invariants.exactly_once import ExactlyOnce
-from raftstorm.checkers.invariants.exceptions import UnhandledExceptions
 from raftstorm.checkers.invariants.fenced_locks import FencedLocks
 from raftstorm.checkers.invariants.lease_expiry import LeaseExpiry
-from raftstorm.checkers.invariants.lease_times import LeaseTimes
+from raftstorm.checkers.invariants.lease_overlap import LeaseTimes
 from raftstorm.checkers.invariants.log_order import LogOrder
 from raftstorm.checkers.invariants.long_fork import LongFork
 from raftstorm.checkers.invariants.monotonic import Monotonic

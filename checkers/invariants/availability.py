@@ -13,10 +13,10 @@ from typing import Any, Final
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.failover import measure_failovers, summarize_failovers
+from raftstorm.checkers.invariants.failover_time import measure_failovers, summarize_failovers
 from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.invariants.outages import NS, done_ns, served_row, width_s
-from raftstorm.checkers.invariants.recovery import Recovery, by_kind
+from raftstorm.checkers.invariants.recovery_time import Recovery, by_kind
 from raftstorm.checkers.verdict import Result
 
 INFORMATIONAL: Final = "Informational: the share of operations served, and the recovery time after faults."

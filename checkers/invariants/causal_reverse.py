@@ -21,7 +21,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, NotOfModel, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import Final
 
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, NotOfModel, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable
 from typing import Any
 
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import NotOfModel
 from raftstorm.checkers.history import Operation
 

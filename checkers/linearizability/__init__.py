@@ -3,8 +3,8 @@
 Linearizability is compositional (Herlihy and Wing, 1990), so each key is checked separately. Reading order:
 
 1. actions.py: the effect of each operation, given its outcome
-2. zones.py, clusters.py: the O(n log n) algorithm for unique values, with its proof
-3. frontier.py, sweep.py, open_actions.py, live_values.py: the general search
+2. zones.py, write_clusters.py: the O(n log n) algorithm for unique values, with its proof
+3. frontier_search.py, frontier_sweep.py, open_actions.py, live_values.py: the general search
 4. register.py: chooses between the two
 5. shortest_prefix.py, shrink.py, shrink_suffix.py, prefix_states.py, shrink_budget.py: minimal counterexamples
 6. explain.py, operation_text.py: their descriptions

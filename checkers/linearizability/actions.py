@@ -20,7 +20,7 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import NotOfModel
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, READS, Operation

@@ -56,8 +56,8 @@ class Linearizability:
         """Checks most keys in vectorised batches, and the rest one by one."""
         import numpy as np  # already loaded for a Table
 
-        from raftstorm.checkers.columns import Operations
         from raftstorm.checkers.linearizability.many_keys import check_in_batches
+        from raftstorm.checkers.operation_columns import Operations
 
         assert isinstance(operations, Operations)
         names = operations.key_names()

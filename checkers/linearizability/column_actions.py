@@ -11,12 +11,22 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
-from raftstorm.checkers.canonical import canonical
-from raftstorm.checkers.columns import FAIL, INFO, NONE, OK, Column, Interner, Mask, NonIntegerValue, Operations
+from raftstorm.checkers.canonical_json import canonical
+from raftstorm.checkers.event_columns import ABSENT, SCALAR
 from raftstorm.checkers.history import PENDING, READS
 from raftstorm.checkers.linearizability.actions import CAS, IMPOSSIBLE, READ, WRITE, Value
 from raftstorm.checkers.linearizability.integer_codes import IntegerCodes
-from raftstorm.checkers.lines import ABSENT, SCALAR
+from raftstorm.checkers.operation_columns import (
+    FAIL,
+    INFO,
+    NONE,
+    OK,
+    Column,
+    Interner,
+    Mask,
+    NonIntegerValue,
+    Operations,
+)
 
 WRITES: Final = ("write", "put")
 _PLAIN: Final = frozenset((int, str, type(None)))

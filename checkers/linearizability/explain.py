@@ -24,7 +24,7 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Any
 
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.counterexample import MAX_DESCRIBED, Case, Description, at_most, join_and, join_limited
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation

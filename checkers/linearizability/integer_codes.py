@@ -1,6 +1,6 @@
 """Assigns dense codes to integer and null values, without creating Python objects.
 
-`Names` (checkers/lines.py) numbers values of all kinds, and is the reference for this in the tests.
+`Names` (checkers/event_columns.py) numbers values of all kinds, and is the reference for this in the tests.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from typing import Final
 
 import numpy as np
 
-from raftstorm.checkers.columns import NONE, Column
-from raftstorm.checkers.lines import NULL
+from raftstorm.checkers.event_columns import NULL
+from raftstorm.checkers.operation_columns import NONE, Column
 
 _RESERVED: Final = 2
 """The number of reserved codes: 0 is the initial value, and 1 is null unless null is the initial value."""

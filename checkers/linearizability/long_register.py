@@ -13,9 +13,8 @@ from typing import Any, overload
 
 import numpy as np
 
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.columns import FAIL, Column, Operations
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability import column_zones, zones
 from raftstorm.checkers.linearizability.actions import Value, actions, required_values
@@ -25,6 +24,7 @@ from raftstorm.checkers.linearizability.explain import explain
 from raftstorm.checkers.linearizability.outcome import Violation
 from raftstorm.checkers.linearizability.shortest_prefix import prefix_until, shortest_invalid_prefix
 from raftstorm.checkers.linearizability.shrink import ViolationTest, shrink
+from raftstorm.checkers.operation_columns import FAIL, Column, Operations
 from raftstorm.checkers.verdict import Anomaly
 
 

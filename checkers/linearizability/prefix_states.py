@@ -15,10 +15,10 @@ from typing import NamedTuple
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.linearizability.actions import APPEND, READ, Action, Value, drop_unobserved, required_values
-from raftstorm.checkers.linearizability.frontier import WIDTH
+from raftstorm.checkers.linearizability.frontier_search import WIDTH
+from raftstorm.checkers.linearizability.frontier_sweep import NO_LIMIT, Configuration, Sweep
 from raftstorm.checkers.linearizability.live_values import UNOBSERVED
 from raftstorm.checkers.linearizability.open_actions import events, slots
-from raftstorm.checkers.linearizability.sweep import NO_LIMIT, Configuration, Sweep
 
 
 class PossibleState(NamedTuple):

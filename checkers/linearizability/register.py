@@ -8,18 +8,18 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.linearizability import frontier, zones
+from raftstorm.checkers.linearizability import frontier_search, zones
 from raftstorm.checkers.linearizability.actions import Action, Value, actions
-from raftstorm.checkers.linearizability.clusters import Ambiguous
 from raftstorm.checkers.linearizability.explain import explain
 from raftstorm.checkers.linearizability.outcome import Linearizable, Outcome
 from raftstorm.checkers.linearizability.shortest_prefix import first_violation
 from raftstorm.checkers.linearizability.shrink import ViolationTest, shrink
 from raftstorm.checkers.linearizability.shrink_budget import CheckCounter, ShrinkBudget
 from raftstorm.checkers.linearizability.shrink_suffix import shrink_prefix
+from raftstorm.checkers.linearizability.write_clusters import Ambiguous
 from raftstorm.checkers.per_key import KeyResult
 from raftstorm.checkers.verdict import Verdict
 
@@ -44,8 +44,8 @@ def check_register(operations: Sequence[Operation], initial: Any = None, budget:
 
 def check_long(operations: Sequence[Operation], initial: Any, budget: Budget) -> KeyResult | None:
     """Checks with the vectorised algorithm, or returns None if it does not apply."""
-    from raftstorm.checkers.columns import Operations  # imports numpy, which short histories avoid
     from raftstorm.checkers.linearizability.long_register import decide_long
+    from raftstorm.checkers.operation_columns import Operations  # imports numpy, which short histories avoid
 
     shrink_budget = ShrinkBudget.after(CheckCounter(budget), len(operations), budget)
     try:
@@ -86,7 +86,7 @@ def decide(found: Sequence[Action], initial: Value, budget: Budget) -> tuple[Out
     try:
         return zones.decide(found, initial), ZONES, ONE_WRITER
     except Ambiguous as ambiguous:
-        return frontier.search(found, initial, budget), SEARCH, str(ambiguous)
+        return frontier_search.search(found, initial, budget), SEARCH, str(ambiguous)
 
 
 def _violation_test(initial: Value, shrink_budget: ShrinkBudget) -> ViolationTest:

@@ -20,7 +20,7 @@ from typing import Final
 
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.linearizability.actions import APPEND, READ, Action, Value, required_values
-from raftstorm.checkers.linearizability.frontier import search_from
+from raftstorm.checkers.linearizability.frontier_search import search_from
 from raftstorm.checkers.linearizability.live_values import UNOBSERVED
 from raftstorm.checkers.linearizability.outcome import Violation
 from raftstorm.checkers.linearizability.prefix_states import states_before_failure

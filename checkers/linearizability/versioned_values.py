@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import READS, Operation
 from raftstorm.checkers.linearizability.actions import NotARegister
@@ -51,7 +51,7 @@ def _first_informative(operations: Sequence[Operation]) -> Operation | None:
     if isinstance(operations, Table):
         import numpy as np  # already loaded for a Table
 
-        from raftstorm.checkers.columns import FAIL, Operations
+        from raftstorm.checkers.operation_columns import FAIL, Operations
 
         assert isinstance(operations, Operations)
         rows = np.flatnonzero(operations.with_f(*_CHANGES) & (operations.outcome != FAIL))
@@ -65,7 +65,7 @@ def _clearly_unversioned(operations: Table) -> bool:
     """Rules out versions in a long history without creating its Operation objects, where that is possible."""
     import numpy as np  # already loaded for a Table
 
-    from raftstorm.checkers.columns import OK, Operations
+    from raftstorm.checkers.operation_columns import OK, Operations
 
     assert isinstance(operations, Operations)
     completed = operations.outcome == OK

@@ -42,8 +42,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from raftstorm.checkers.linearizability.actions import Action, Value
-from raftstorm.checkers.linearizability.clusters import Cluster, Clusters
 from raftstorm.checkers.linearizability.outcome import Linearizable, Outcome, Violation
+from raftstorm.checkers.linearizability.write_clusters import Cluster, Clusters
 
 BEFORE_ALL: Final = -1
 """The event index at which the initial value was written."""

@@ -21,7 +21,7 @@ from collections import Counter
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, cast
 
-from raftstorm.checkers.canonical import is_integer
+from raftstorm.checkers.canonical_json import is_integer
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models.model import (

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.custom_model import Op
 
 

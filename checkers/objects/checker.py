@@ -11,7 +11,7 @@ from raftstorm.checkers.checker import Budget, OutOfTime, Recording
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models import MODELS, Model
 from raftstorm.checkers.models.model import initial_actions, read_actions
-from raftstorm.checkers.objects.decide import decide
+from raftstorm.checkers.objects.algorithm_selection import decide
 from raftstorm.checkers.objects.explain import explain
 from raftstorm.checkers.objects.outcome import Violation
 from raftstorm.checkers.objects.shrink import ShrinkBudget, shrink

@@ -20,7 +20,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from raftstorm.checkers.models import Action
-from raftstorm.checkers.objects.lifetimes import NEVER, EmptyObservation, Lifetime, Lifetimes
+from raftstorm.checkers.objects.element_lifetimes import NEVER, EmptyObservation, Lifetime, Lifetimes
 from raftstorm.checkers.objects.outcome import Violation, deduplicate
 from raftstorm.checkers.objects.segment_tree import SegmentTree
 

@@ -24,14 +24,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import cast
 
-from raftstorm.checkers.canonical import canonical, from_canonical
+from raftstorm.checkers.canonical_json import canonical, from_canonical
 from raftstorm.checkers.counterexample import MAX_DESCRIBED, Case, Description, at_most, join_and, join_limited
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.models import Action, Model
-from raftstorm.checkers.models.containers import ADDS, Container, found_empty, known_elements, observes_absence
 from raftstorm.checkers.models.model import Value
+from raftstorm.checkers.models.queues_and_stacks import ADDS, Container, found_empty, known_elements, observes_absence
 from raftstorm.checkers.models.sets import duplicate_element
 from raftstorm.checkers.objects import operation_text as fmt
 from raftstorm.checkers.objects.initial_value_hint import hint

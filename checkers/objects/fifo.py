@@ -3,7 +3,7 @@
 Henzinger, Sezgin and Vafeiadis ("Aspect-Oriented Linearizability Proofs", CONCUR 2013) classify the
 violations of a queue; Lee and Mathur (arXiv 2410.04581) and Abdulla et al. (arXiv 2509.17795) check it in
 O(n log n), for histories without indeterminate dequeues. The proof below covers those too. It uses the terms of
-lifetimes.py.
+element_lifetimes.py.
 
 1. Order. Without empty dequeues, a linearization is an order of the elements in which a comes before b wherever
    a.added_by <= b.added_from (then a was added before b: a -> b) or a.taken_by <= b.taken_from (then a was taken before
@@ -47,6 +47,7 @@ from itertools import accumulate
 from typing import Final
 
 from raftstorm.checkers.models import Action
+from raftstorm.checkers.objects.element_lifetimes import NEVER, Lifetime, Lifetimes
 from raftstorm.checkers.objects.empty_intervals import (
     Deadline,
     Deadlines,
@@ -54,7 +55,6 @@ from raftstorm.checkers.objects.empty_intervals import (
     never_empty,
     schedule_empties,
 )
-from raftstorm.checkers.objects.lifetimes import NEVER, Lifetime, Lifetimes
 from raftstorm.checkers.objects.outcome import Linearizable, Outcome, Violation, deduplicate
 
 NAME: Final = "order of elements, log-linear (after Henzinger, Sezgin and Vafeiadis; Lee and Mathur)"

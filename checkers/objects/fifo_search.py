@@ -27,8 +27,8 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.models import UNKNOWN, Action
-from raftstorm.checkers.models.containers import ADDS, DRAIN, known_elements, observes_absence
-from raftstorm.checkers.objects.lifetimes import NEVER
+from raftstorm.checkers.models.queues_and_stacks import ADDS, DRAIN, known_elements, observes_absence
+from raftstorm.checkers.objects.element_lifetimes import NEVER
 from raftstorm.checkers.objects.outcome import Linearizable, Outcome, Violation
 
 NAME: Final = "pairing of additions and removals"

@@ -18,8 +18,8 @@ from operator import attrgetter
 from typing import Final
 
 from raftstorm.checkers.models import Action
-from raftstorm.checkers.models.containers import ADDS, DRAIN, known_elements
-from raftstorm.checkers.objects.lifetimes import NEVER
+from raftstorm.checkers.models.queues_and_stacks import ADDS, DRAIN, known_elements
+from raftstorm.checkers.objects.element_lifetimes import NEVER
 from raftstorm.checkers.objects.outcome import Linearizable
 
 NAME: Final = "greedy linearization"

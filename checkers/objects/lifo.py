@@ -2,8 +2,8 @@
 
 Lee and Mathur (arXiv 2410.04581) repeatedly remove elements that can be at the bottom, in O(n log n);
 Abdulla et al. (arXiv 2509.17795) do it in O(n^2) and show errors in earlier algorithms. A full proof follows, in the
-terms of lifetimes.py. Elements that are never popped stay to the end, which is as if they were popped after everything
-else, in some order.
+terms of element_lifetimes.py. Elements that are never popped stay to the end, which is as if they were popped after
+everything else, in some order.
 
 1. Loose elements. If a.taken_from < a.added_by there is a moment at which a can be pushed and popped at once. This is
    unobservable: a can be left out, and put back into any linearization of the rest.
@@ -42,8 +42,8 @@ from itertools import accumulate, islice
 from typing import Final
 
 from raftstorm.checkers.models import Action
+from raftstorm.checkers.objects.element_lifetimes import NEVER, Lifetime, Lifetimes
 from raftstorm.checkers.objects.empty_intervals import bound_moments, cover, schedule_empties, uncovered
-from raftstorm.checkers.objects.lifetimes import NEVER, Lifetime, Lifetimes
 from raftstorm.checkers.objects.outcome import Linearizable, NotApplicable, Outcome, Violation
 from raftstorm.checkers.objects.segment_tree import NONE, SegmentTree
 

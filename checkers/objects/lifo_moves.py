@@ -16,8 +16,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from raftstorm.checkers.models import UNKNOWN, Action
-from raftstorm.checkers.models.containers import ADDS, found_empty
-from raftstorm.checkers.objects.lifetimes import NEVER
+from raftstorm.checkers.models.queues_and_stacks import ADDS, found_empty
+from raftstorm.checkers.objects.element_lifetimes import NEVER
 from raftstorm.checkers.objects.outcome import NotApplicable
 
 ANY: Final = -1

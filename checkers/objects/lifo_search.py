@@ -19,7 +19,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.models import Action
-from raftstorm.checkers.objects.lifetimes import NEVER
+from raftstorm.checkers.objects.element_lifetimes import NEVER
 from raftstorm.checkers.objects.lifo_moves import EMPTY, MoveGenerator, Progress
 from raftstorm.checkers.objects.outcome import Linearizable, Outcome, Violation
 

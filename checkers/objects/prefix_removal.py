@@ -19,8 +19,8 @@ import msgspec
 
 from raftstorm.checkers.history import PENDING
 from raftstorm.checkers.models import Action, Model, State
-from raftstorm.checkers.models.containers import ADDS, Container, known_elements
 from raftstorm.checkers.models.model import Value
+from raftstorm.checkers.models.queues_and_stacks import ADDS, Container, known_elements
 from raftstorm.checkers.models.sets import Set
 
 MAX_UNCUT: Final = 6

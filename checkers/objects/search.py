@@ -1,6 +1,6 @@
 """The general linearizability search, which is exact for every model whose operations are atomic.
 
-This is the frontier search of ../linearizability/frontier.py, with its pruning rules expressed through the Model
+This is the frontier search of ../linearizability/frontier_search.py, with its pruning rules expressed through the Model
 protocol:
 
 - Observations: an open read-only action is linearized as soon as the state allows it.

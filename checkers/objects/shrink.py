@@ -24,9 +24,9 @@ import msgspec
 
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.models import UNKNOWN, Action, Model
-from raftstorm.checkers.models.containers import ADDS, DRAIN, REMOVALS, known_elements
 from raftstorm.checkers.models.model import Value
-from raftstorm.checkers.objects.decide import decide
+from raftstorm.checkers.models.queues_and_stacks import ADDS, DRAIN, REMOVALS, known_elements
+from raftstorm.checkers.objects.algorithm_selection import decide
 from raftstorm.checkers.objects.outcome import Violation
 from raftstorm.checkers.objects.prefix_removal import can_be_cut, start_states, suffix_from, weaken
 

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple, TypeAlias, cast
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.models import UNKNOWN, Action
-from raftstorm.checkers.models.containers import ADDS, DRAIN, known_elements, observes_absence
+from raftstorm.checkers.models.queues_and_stacks import ADDS, DRAIN, known_elements, observes_absence
 from raftstorm.checkers.objects.outcome import Linearizable, Outcome, Violation
 from raftstorm.checkers.objects.search import Path, unfold
 

@@ -6,7 +6,7 @@ The checks use only the records that each node writes about itself (docs/referen
     leaders.py          a leader's log never shrinks, and covers what earlier terms committed
     durability.py       durable entries are kept, unless a fault damaged the disk (damaged_disks.py)
     revived_entries.py  terms never decrease along a log, so truncated entries do not reappear
-    states.py           nodes at the same applied index have applied the same entries, and have equal snapshots
+    state_hashes.py     nodes at the same applied index have applied the same entries, and have equal snapshots
     membership.py       nodes with the same log use the same configuration
 
 A false alarm would be worse than a miss, so each rule explains why only a bug can violate it.
@@ -24,7 +24,7 @@ from raftstorm.checkers.traces.leaders import incomplete_leaders, shortened_logs
 from raftstorm.checkers.traces.membership import different_members
 from raftstorm.checkers.traces.records import Traces
 from raftstorm.checkers.traces.revived_entries import revived_entries
-from raftstorm.checkers.traces.states import (
+from raftstorm.checkers.traces.state_hashes import (
     checkpoints,
     count_compared,
     different_snapshots,

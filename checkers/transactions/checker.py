@@ -29,10 +29,10 @@ from raftstorm.checkers.transactions.isolation_levels import (
     ruled_out,
     weakest,
 )
-from raftstorm.checkers.transactions.lists import Lists
-from raftstorm.checkers.transactions.proof import prove
-from raftstorm.checkers.transactions.registers import Registers
-from raftstorm.checkers.transactions.table import FAIL, INFO, OK, Table, Writers, tabulate
+from raftstorm.checkers.transactions.isolation_proof import prove
+from raftstorm.checkers.transactions.list_version_order import Lists
+from raftstorm.checkers.transactions.register_version_order import Registers
+from raftstorm.checkers.transactions.transaction_table import FAIL, INFO, OK, Table, Writers, tabulate
 from raftstorm.checkers.verdict import NOT_PROVEN, Result, Verdict
 
 Versions: TypeAlias = Lists | Registers

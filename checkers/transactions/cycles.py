@@ -8,8 +8,8 @@
 | G-nonadjacent | ww, wr and several rw, no two of them adjacent |
 | G2-item | ww, wr and several rw |
 
-A register's version order is often known only because the opposite order would be a G-single (registers.py). A level
-that allows G-single therefore allows any cycle through such a ww edge.
+A register's version order is often known only because the opposite order would be a G-single
+(register_version_order.py). A level that allows G-single therefore allows any cycle through such a ww edge.
 
 Each kind also has a -process and a -realtime variant. Kinds are searched from most to least severe, in the strongly
 connected components of the edges that the kind allows. A component is skipped if it already contains a special case of
@@ -31,7 +31,7 @@ from typing import Final
 import numpy as np
 
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.transactions import loops
+from raftstorm.checkers.transactions import scalar_loops
 from raftstorm.checkers.transactions.findings import MAX_DESCRIBED
 from raftstorm.checkers.transactions.graph import (
     ANY_RW,
@@ -56,7 +56,7 @@ from raftstorm.checkers.transactions.graph import (
     in_cycles,
 )
 from raftstorm.checkers.transactions.isolation_levels import FORMS, PROCESS, REALTIME, implied
-from raftstorm.checkers.transactions.table import Bools, Integers, Table
+from raftstorm.checkers.transactions.transaction_table import Bools, Integers, Table
 
 KINDS: Final = ("G0", "G1c", "G-single", "G-nonadjacent", "G2-item")
 ORDERS: Final = {"": 0, PROCESS: PROCESS_ORDER, REALTIME: REALTIME_ORDER}
@@ -113,7 +113,7 @@ def find(edges: Edges, table: Table, happened: Bools, budget: Budget) -> Cycles:
 
 def _cyclic_subgraph(
     nodes: int,
-    edges: tuple[Integers, Integers, loops.Relations],
+    edges: tuple[Integers, Integers, scalar_loops.Relations],
     labels: Integers,
     table: Table,
     members: Integers,
@@ -240,11 +240,11 @@ class _Search:
         self, starts: Integers, mask: int, labels: Integers, level: Integers, alternate: bool, edge_budget: int
     ) -> tuple[int, int, int, int]:
         graph = self._graph
-        nearest = loops.nearest
+        nearest = scalar_loops.nearest
         if len(graph.relations) > LONG:
-            from raftstorm.checkers.transactions import kernels
+            from raftstorm.checkers.transactions import compiled_loops
 
-            nearest = kernels.nearest
+            nearest = compiled_loops.nearest
         result = nearest(
             graph.offsets,
             graph.targets,
@@ -306,11 +306,11 @@ def _levels(graph: Graph, mask: int, labels: Integers) -> Integers:
     order = np.argsort(sources, kind="stable")
     count = int(labels.max()) + 1
     offsets = np.searchsorted(sources[order], np.arange(count + 1))
-    levels = loops.levels
+    levels = scalar_loops.levels
     if len(sources) > LONG:
-        from raftstorm.checkers.transactions import kernels
+        from raftstorm.checkers.transactions import compiled_loops
 
-        levels = kernels.levels
+        levels = compiled_loops.levels
     return levels(offsets, targets[order], np.bincount(targets, minlength=count).astype(np.int64))[labels]
 
 

@@ -11,7 +11,7 @@ from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.cycles import Cycle, classify
 from raftstorm.checkers.transactions.findings import nodes
 from raftstorm.checkers.transactions.graph import NAMES, PROCESS_ORDER, REALTIME_ORDER
-from raftstorm.checkers.transactions.table import Table
+from raftstorm.checkers.transactions.transaction_table import Table
 from raftstorm.checkers.transactions.transaction_text import A, B
 from raftstorm.checkers.verdict import Anomaly
 

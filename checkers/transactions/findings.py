@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.transactions import transaction_text as fmt
-from raftstorm.checkers.transactions.table import Table
+from raftstorm.checkers.transactions.transaction_table import Table
 from raftstorm.checkers.verdict import Anomaly
 
 MAX_DESCRIBED: Final = 8

@@ -8,9 +8,9 @@
 | process | a transaction | a later one of the same process |
 | realtime | a transaction | one invoked after it returned |
 
-ww and rw edges that depend on an inferred version order (registers.py) have separate relations, so that they count only
-at levels that justify the inference. So does a ww edge from an indeterminate transaction: its commit is known only from
-a read, which proves nothing at a level that allows aborted reads.
+ww and rw edges that depend on an inferred version order (register_version_order.py) have separate relations, so that
+they count only at levels that justify the inference. So does a ww edge from an indeterminate transaction: its commit is
+known only from a read, which proves nothing at a level that allows aborted reads.
 
 Many-to-many relations such as real-time order would need a quadratic number of edges, so they pass through auxiliary
 nodes. For real time there is one wherever an invocation follows a return. Entering an auxiliary node counts as a step
@@ -27,8 +27,8 @@ import numpy as np
 import numpy.typing as npt
 
 from raftstorm.checkers.history import PENDING
-from raftstorm.checkers.transactions.loops import Relations
-from raftstorm.checkers.transactions.table import Bools, Integers, Table
+from raftstorm.checkers.transactions.scalar_loops import Relations
+from raftstorm.checkers.transactions.transaction_table import Bools, Integers, Table
 
 WW: Final = 1
 WR: Final = 2

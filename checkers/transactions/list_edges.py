@@ -1,7 +1,7 @@
 """Derives and explains the dependencies between list-append transactions.
 
 The edges are Adya's ww, wr and rw ("Weak Consistency", section 3.1). Appends that no read contains follow the key's
-longest read (lists.py).
+longest read (list_version_order.py).
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ import numpy as np
 from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.explain import Reason
 from raftstorm.checkers.transactions.graph import RW, WR, WW, WW_OF_UNKNOWN, Edges
-from raftstorm.checkers.transactions.lists import Lists
-from raftstorm.checkers.transactions.table import INFO, NOWHERE, Integers
+from raftstorm.checkers.transactions.list_version_order import Lists
+from raftstorm.checkers.transactions.transaction_table import INFO, NOWHERE, Integers
 from raftstorm.checkers.transactions.transaction_text import A, B, C
 
 

@@ -24,8 +24,8 @@ import numpy as np
 from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.findings import Finding, build_anomaly, finding
 from raftstorm.checkers.transactions.internal_consistency import future_read, internal_of_lists
-from raftstorm.checkers.transactions.lists import Lists
-from raftstorm.checkers.transactions.table import FAIL, INFO, NOWHERE, OK, Bools, Integers
+from raftstorm.checkers.transactions.list_version_order import Lists
+from raftstorm.checkers.transactions.transaction_table import FAIL, INFO, NOWHERE, OK, Bools, Integers
 from raftstorm.checkers.verdict import Anomaly
 
 

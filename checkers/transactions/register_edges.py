@@ -20,8 +20,8 @@ from raftstorm.checkers.transactions.graph import (
     WW_BY_REALTIME,
     Edges,
 )
-from raftstorm.checkers.transactions.registers import Registers
-from raftstorm.checkers.transactions.table import Integers
+from raftstorm.checkers.transactions.register_version_order import Registers
+from raftstorm.checkers.transactions.transaction_table import Integers
 from raftstorm.checkers.transactions.transaction_text import A, B, C, D
 
 BY_READS: Final = RW_BY_READS | WW_BY_READS

@@ -21,8 +21,8 @@ import numpy as np
 from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.findings import Finding, build_anomaly, finding
 from raftstorm.checkers.transactions.internal_consistency import future_read, internal_of_registers
-from raftstorm.checkers.transactions.registers import Registers
-from raftstorm.checkers.transactions.table import FAIL, OK, Bools, Integers
+from raftstorm.checkers.transactions.register_version_order import Registers
+from raftstorm.checkers.transactions.transaction_table import FAIL, OK, Bools, Integers
 from raftstorm.checkers.verdict import Anomaly
 
 

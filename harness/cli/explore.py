@@ -33,7 +33,7 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.results.errors import StoreError
-from raftstorm.results.failure import merge_groups
+from raftstorm.results.failure_signature import merge_groups
 from raftstorm.results.plural import plural
 from raftstorm.results.replay_command import replay_command
 

@@ -23,7 +23,7 @@ from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.interrupts import abort_on_signal, catchable_signals, interruptible
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress, refresh_in_background
-from raftstorm.results.phases import phase_label
+from raftstorm.results.phase_names import phase_label
 from raftstorm.results.sanitize import encodable
 from raftstorm.results.store import RunFolder, create
 

@@ -15,7 +15,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.execution.in_memory_check import CHECKER_LIMIT_S, check_simulated, traces_of
 from raftstorm.harness.run.checking.stored_run import simulation_result, workload_results
 from raftstorm.harness.run.checking.time_budgets import budgets
-from raftstorm.results.failure import Failure, failure
+from raftstorm.results.failure_signature import Failure, failure
 
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated

@@ -30,7 +30,7 @@ from raftstorm.harness.nemesis.trigger import restrict_steps, simpler_steps
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan, node_names
 from raftstorm.harness.script import Script, ScriptedFault, script_from_history
-from raftstorm.results.failure import Failure
+from raftstorm.results.failure_signature import Failure
 from raftstorm.results.plural import plural
 
 if TYPE_CHECKING:

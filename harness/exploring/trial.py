@@ -27,7 +27,7 @@ from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.script import Script
 from raftstorm.results.cause.evidence import Evidence
 from raftstorm.results.cause.verdict_json import with_causes
-from raftstorm.results.failure import (
+from raftstorm.results.failure_signature import (
     Failure,
     FailureGroup,
     ObservedFailure,

@@ -11,8 +11,8 @@ import msgspec
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.rerun_command import run_command
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.results.availability import CHECKER as AVAILABILITY
-from raftstorm.results.failure import Failure, ObservedFailure, failure_groups, flatten_groups
+from raftstorm.results.availability_text import CHECKER as AVAILABILITY
+from raftstorm.results.failure_signature import Failure, ObservedFailure, failure_groups, flatten_groups
 from raftstorm.results.metrics import extract_metrics
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome
 

@@ -17,7 +17,7 @@ from rich.text import Text
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness.run.checking.time_budgets import KEY_PROGRESS
-from raftstorm.results.phases import phase_label
+from raftstorm.results.phase_names import phase_label
 from raftstorm.results.sanitize import for_terminal, printable
 
 REFRESH_S = 0.25

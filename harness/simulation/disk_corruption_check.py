@@ -12,8 +12,8 @@ from fnmatch import filter as matching
 from random import Random
 from typing import Final
 
+from raftstorm.checkers.exception_text import describe_exception
 from raftstorm.checkers.raft_invariants import CONVENTIONS
-from raftstorm.checkers.tracebacks import describe_exception
 from raftstorm.harness.node.capabilities import Corruption, FileKind
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.disk import Disk

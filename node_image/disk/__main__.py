@@ -8,9 +8,9 @@ from pathlib import Path
 import pyfuse3
 import trio
 
+from .backing_store import FolderStore
 from .control import Control
 from .filesystem import FileSystem
-from .store import FolderStore
 from .volume import Volume
 
 

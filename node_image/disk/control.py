@@ -24,7 +24,7 @@ from typing import Any, Final
 
 import trio
 
-from .damage import VolumeDamage, damage, repair
+from .corruption import VolumeDamage, damage, repair
 from .filesystem import Faults, FileSystem, PowerCutTrigger, SyncStats
 
 _MAX_REPORTED: Final = 20

@@ -15,7 +15,9 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Final, NamedTuple
 
-from .changes import (
+from .backing_store import Store
+from .namespace import Inode, Namespace, Step
+from .unsynced_changes import (
     Change,
     Resize,
     Write,
@@ -27,8 +29,6 @@ from .changes import (
     torn,
     written_bytes,
 )
-from .namespace import Inode, Namespace, Step
-from .store import Store
 
 ROOT: Final[Inode] = 1
 

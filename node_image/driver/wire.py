@@ -19,8 +19,8 @@ from ..raft import messages as raft
 from ..raft.configurations import decode_configuration
 from ..raft.messages import Message
 from ..replica import messages as replica
+from ..replica.kv_state import Query
 from ..replica.messages import ReplicaMessage
-from ..replica.state import Query
 
 PeerMessage = Message | ReplicaMessage
 

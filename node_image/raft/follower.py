@@ -13,7 +13,7 @@ from .messages import (
     InstallSnapshot,
     InstallSnapshotResponse,
 )
-from .snapshots import SnapshotAssembly
+from .snapshot_receiver import SnapshotAssembly
 from .state import State
 from .types import EntryKind, NodeId, Snapshot
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from ..variants import variant
+from .leadership_transfer import Transfer
 from .lease import Rounds
 from .membership import ChangeRefused, Membership
 from .messages import (
@@ -24,7 +25,6 @@ from .reads import LeaderReads
 from .ready import Notice
 from .replication import Replication
 from .state import State
-from .transfer import Transfer
 from .types import Configuration, Entry, EntryKind, NodeId
 
 

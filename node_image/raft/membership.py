@@ -16,8 +16,8 @@ appends it.
 
 from __future__ import annotations
 
-from .catch_up import CatchUp
 from .configurations import encode_configuration
+from .learner_promotion import CatchUp
 from .ready import Notice
 from .replication import Replication
 from .state import State

@@ -10,9 +10,9 @@ import json
 from hashlib import blake2b
 from typing import Any, Final
 
-from .objects import Set
+from .data_types import Set
+from .kv_state import State
 from .session import Sessions
-from .state import State
 
 _DIGEST_BYTES: Final = 8
 _encode: Final = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode

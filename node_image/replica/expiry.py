@@ -17,7 +17,7 @@ from math import inf
 from typing import Final
 
 from .command import Command, Operation, encode
-from .state import Lease
+from .kv_state import Lease
 
 RETRY_S: Final = 1.0
 """The delay before repeating an EXPIRE proposal that has not been applied."""

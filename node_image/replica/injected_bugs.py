@@ -13,16 +13,16 @@ from ..driver.effects import Clocks
 from ..raft import Entry, Role
 from ..variants import inject
 from .command import Command, Operation, decode, encode, same
+from .command_handlers import perform
+from .data_types import Set
 from .expiry import Timers
+from .kv_state import Lease, Refused
 from .machine import FORMAT, StateMachine
-from .objects import Set
-from .operations import perform
-from .pending import Client, Origin
+from .pending_proposals import Client, Origin
 from .replica import Replica, _WaitingRead
 from .requests import Read
 from .responses import Response, command_response, error_response, read_response
 from .session import Result, Session, Sessions
-from .state import Lease, Refused
 
 # Commands
 

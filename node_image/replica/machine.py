@@ -16,10 +16,10 @@ import msgpack
 
 from ..raft.types import Entry, EntryKind
 from .command import Command, decode
+from .command_handlers import perform
 from .digests import digests
-from .operations import perform
+from .kv_state import Lease, Query, State
 from .session import Result, Sessions
-from .state import Lease, Query, State
 
 FORMAT: Final = 2
 """The version of the snapshot data format."""

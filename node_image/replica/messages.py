@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from .state import Query
+from .kv_state import Query
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,14 +22,15 @@ from typing import Any, Final, NamedTuple
 from ..driver.effects import Clocks, Reply, Send
 from ..raft import ChangeRefused, Entry, EntryKind, Notice, NotLeader, Raft, ReadState, Role, Snapshot
 from ..variants import variant
-from .administration import Administration, members
+from .admin_requests import Administration, members
 from .command import decode, encode
 from .config import ReplicaConfig
 from .deadline_map import DeadlineMap
 from .expiry import Timers
+from .kv_state import Query, Refused
 from .machine import StateMachine
 from .messages import ForwardAnswers, ForwardReads, ForwardWrites, ReplicaMessage
-from .pending import Client, Follower, Origin, Pending, Proposal
+from .pending_proposals import Client, Follower, Origin, Pending, Proposal
 from .requests import (
     COMMANDS,
     BadRequest,
@@ -41,7 +42,6 @@ from .requests import (
     parse_transfer,
 )
 from .responses import Response, command_response, error_response, read_response, state_response
-from .state import Query, Refused
 
 VERSION: Final = 1
 """The client protocol version."""

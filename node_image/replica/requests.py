@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from ..raft import Configuration
 from .command import Command, Operation
-from .state import Query
+from .kv_state import Query
 from .transaction import STEPS
 
 MAX_NAME_LENGTH: Final = 1024

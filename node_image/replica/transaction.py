@@ -18,8 +18,8 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from .command import same
-from .objects import Counter, List
-from .state import Refused, State
+from .data_types import Counter, List
+from .kv_state import Refused, State
 
 Undo = list[Callable[[], None]]
 Step = Callable[[State, str, Any, Undo], Any]

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Final
 
 from .config import BadConfig, read_config
-from .log import set_up_log
 from .server import EXIT_CONFIG, EXIT_DISK, FatalError, serve
+from .stderr_log import set_up_log
 
 SWITCH_INTERVAL_S: Final = 4e9
 """A thread switch interval that disables forced GIL handoffs, which are unnecessary because every thread makes frequent

@@ -11,7 +11,7 @@ from typing import Any, Final, NoReturn, cast
 
 from ..driver.wire import WireError, decode
 from .frames import FrameError, FrameReader, parse_greeting
-from .transports import write
+from .safe_write import write
 
 MAX_LINE_BYTES: Final = 1 << 20
 KEEPALIVE_IDLE_S: Final = 5

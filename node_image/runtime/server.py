@@ -18,13 +18,13 @@ from typing import Any, Final
 
 from ..driver.node import Node
 from ..storage import Corrupt
-from .clocks import read_clocks
 from .config import Address, ProcessConfig
+from .event_loop import Process
 from .files import Files
-from .links import PeerLink
 from .listeners import PeerConnection
-from .process import Process
-from .trace import TraceFile
+from .outbound_connections import PeerLink
+from .system_clocks import read_clocks
+from .trace_writer import TraceFile
 
 EXIT_CORRUPT: Final = 65
 EXIT_INTERNAL_ERROR: Final = 70

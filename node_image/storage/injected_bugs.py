@@ -9,8 +9,8 @@ from .. import bugs
 from ..driver.effects import Truncate, Write
 from ..raft.types import Entry
 from ..variants import inject
-from . import payloads, records
-from .payloads import Malformed, RecordType
+from . import record_payloads, records
+from .record_payloads import Malformed, RecordType
 from .records import frame, gap_before_record
 from .recovery import Recovered, recover
 from .segment import read_segment
@@ -46,7 +46,7 @@ def _torn_entries(files: Mapping[str, bytes], recovered: Recovered) -> tuple[byt
     if payload is None:
         return None
     try:
-        run = payloads.read_entries(payload)
+        run = record_payloads.read_entries(payload)
     except Malformed:
         return None
     floor = recovered.snapshot.index if recovered.snapshot else 0
@@ -76,7 +76,7 @@ def recover_truncated_entries(files: Mapping[str, bytes]) -> Recovered:
         segment = read_segment(info.sequence, files[info.file], last=info is recovered.segments[-1])
         for record in segment.records:
             if record.type == RecordType.ENTRIES:
-                run = [entry for entry in payloads.read_entries(record.payload) if entry.index > floor]
+                run = [entry for entry in record_payloads.read_entries(record.payload) if entry.index > floor]
                 if run and run[0].index <= floor + 1 + len(entries):
                     entries[run[0].index - floor - 1 :] = run
     return replace(recovered, entries=entries)

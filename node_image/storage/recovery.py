@@ -17,9 +17,9 @@ from dataclasses import dataclass, field
 
 from ..driver.effects import Truncate, Write
 from ..raft.types import Entry, HardState, Snapshot
-from . import payloads
+from . import record_payloads
 from .errors import Corrupt
-from .payloads import Malformed, RecordType
+from .record_payloads import Malformed, RecordType
 from .records import Record
 from .segment import Segment, read_segment, segment_name, segment_sequence
 from .snapshot_file import SNAPSHOT_FILE, decode_snapshot
@@ -124,11 +124,11 @@ class _Replay:
             case RecordType.BATCH:
                 pass
             case RecordType.HARD_STATE:
-                self.hard_state = payloads.read_hard_state(record.payload)
+                self.hard_state = record_payloads.read_hard_state(record.payload)
             case RecordType.ENTRIES:
-                return self._append(payloads.read_entries(record.payload))
+                return self._append(record_payloads.read_entries(record.payload))
             case RecordType.SNAPSHOT:
-                self._mark(*payloads.read_snapshot(record.payload))
+                self._mark(*record_payloads.read_snapshot(record.payload))
             case _:
                 raise Malformed(f"unknown record type {record.type}")
         return 0

@@ -31,9 +31,9 @@ import zlib
 from dataclasses import dataclass
 from typing import Final
 
-from . import payloads
+from . import record_payloads
 from .errors import Corrupt
-from .payloads import Malformed, RecordType
+from .record_payloads import Malformed, RecordType
 from .records import SECTOR_BYTES, Record, find_record, gap_before_record, read_record
 
 MAGIC: Final = b"RAFTSWAL"
@@ -110,7 +110,7 @@ def _durable_claim(file: str, record: Record) -> int:
     if record.type != RecordType.BATCH:
         return 0
     try:
-        return payloads.read_batch(record.payload)
+        return record_payloads.read_batch(record.payload)
     except Malformed as error:
         raise Corrupt(file, record.offset, str(error)) from error
 

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from ..raft.types import Configuration, Snapshot
 from .errors import Corrupt
-from .payloads import Malformed, pack, require_natural, unpack
+from .record_payloads import Malformed, pack, require_natural, unpack
 
 SNAPSHOT_FILE: Final = "snapshot"
 MAGIC: Final = b"RAFTSNAP"

@@ -18,8 +18,8 @@ from typing import Final
 
 from ..driver.effects import Remove, Write
 from ..raft.types import Entry, HardState
-from . import payloads
-from .payloads import RecordType
+from . import record_payloads
+from .record_payloads import RecordType
 from .records import frame, gap_before_record
 from .recovery import Recovered, SegmentInfo
 from .segment import segment_header
@@ -49,7 +49,7 @@ class Storage:
     def _begin(self, recovered: Recovered) -> None:
         """Buffers the first batch: the hard state, so that there is a file to sync, and the marker of a snapshot that
         became durable just before the crash and may have voided the log."""
-        self._buffer(RecordType.HARD_STATE, payloads.hard_state(self._hard_state))
+        self._buffer(RecordType.HARD_STATE, record_payloads.hard_state(self._hard_state))
         if recovered.snapshot is not None and recovered.snapshot.index > recovered.marked_index:
             self.mark_snapshot(recovered.snapshot.index, recovered.snapshot.term)
 
@@ -70,10 +70,10 @@ class Storage:
         """Buffers records for the next batch. The entries are consecutive and replace stored ones from the first on."""
         if hard_state is not None:
             self._hard_state = hard_state
-            self._buffer(RecordType.HARD_STATE, payloads.hard_state(hard_state))
+            self._buffer(RecordType.HARD_STATE, record_payloads.hard_state(hard_state))
         if entries:
             self._last_index = max(self._last_index, entries[-1].index)
-            self._buffer(RecordType.ENTRIES, payloads.entries(entries))
+            self._buffer(RecordType.ENTRIES, record_payloads.entries(entries))
 
     def mark_snapshot(self, index: int, term: int) -> None:
         """Buffers the marker of a durable snapshot, whose entries must all have been appended or never will be.
@@ -83,7 +83,7 @@ class Storage:
         if index <= self._snapshot_index:
             return
         self._snapshot_index = index
-        self._buffer(RecordType.SNAPSHOT, payloads.snapshot(index, term))
+        self._buffer(RecordType.SNAPSHOT, record_payloads.snapshot(index, term))
 
     def _buffer(self, record_type: RecordType, payload: bytes) -> None:
         self.stored_bytes += len(payload)
@@ -95,7 +95,7 @@ class Storage:
         segment = self._segments[-1]
         if segment.size >= self._segment_bytes and not self.unsynced:
             segment = self._rotate()
-        records = [(RecordType.BATCH, payloads.batch(self._durable)), *self._records]
+        records = [(RecordType.BATCH, record_payloads.batch(self._durable)), *self._records]
         data = self._encode(segment, records)
         segment.size += len(data)
         segment.last_index = max(segment.last_index, self._last_index)
@@ -107,7 +107,7 @@ class Storage:
         segment = SegmentInfo(self._segments[-1].sequence + 1, 0)
         self._segments.append(segment)
         self._durable = 0
-        self._records.insert(0, (RecordType.HARD_STATE, payloads.hard_state(self._written_hard_state)))
+        self._records.insert(0, (RecordType.HARD_STATE, record_payloads.hard_state(self._written_hard_state)))
         return segment
 
     def _encode(self, segment: SegmentInfo, records: Sequence[tuple[RecordType, bytes]]) -> bytes:

@@ -9,24 +9,24 @@ import msgspec
 
 from raftstorm.checkers.history import Operation
 from raftstorm.results.cause.claims import UNKNOWN, Cause
-from raftstorm.results.cause.commands import (
-    compared_too_early,
-    conflicting_retry_responses,
-    executed_twice,
-    response_of_another_command,
-)
 from raftstorm.results.cause.direct_violations import CRASH, PROPERTIES, from_node_checkers, from_simulator
 from raftstorm.results.cause.elections import Elections
 from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.lost_entries import Losses
-from raftstorm.results.cause.reads import HOLDS_ALL, deposed_leader, new_leader
-from raftstorm.results.cause.responses import (
+from raftstorm.results.cause.incorrect_responses import (
     ANSWERED,
     APPLIED,
     acknowledged_before_commit,
     read_behind_client,
     read_index_ahead_of_state,
 )
+from raftstorm.results.cause.lost_entries import Losses
+from raftstorm.results.cause.misapplied_commands import (
+    compared_too_early,
+    conflicting_retry_responses,
+    executed_twice,
+    response_of_another_command,
+)
+from raftstorm.results.cause.stale_reads import HOLDS_ALL, deposed_leader, new_leader
 from raftstorm.results.cause.unexplained import unknown
 from raftstorm.results.report.untrusted_values import listing, mappings
 

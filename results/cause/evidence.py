@@ -17,7 +17,7 @@ from raftstorm.results.cause.node_timelines import (
     timelines_from_statuses,
     timelines_from_traces,
 )
-from raftstorm.results.report.faults import Fault, pair
+from raftstorm.results.report.fault_intervals import Fault, pair
 from raftstorm.results.report.untrusted_values import mapping, mappings, whole
 
 OBSERVING: Final = frozenset({"read", "get", "contains", "watch", "catch-up"})

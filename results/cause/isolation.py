@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from raftstorm.results.report.faults import Fault
+from raftstorm.results.report.fault_intervals import Fault
 from raftstorm.results.report.untrusted_values import listing, mapping
 
 

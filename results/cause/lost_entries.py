@@ -15,7 +15,7 @@ from raftstorm.results.cause.claims import Cause, Claim, cause
 from raftstorm.results.cause.evidence import OBSERVING, Evidence, end_of, index_of, span_of
 from raftstorm.results.cause.formatting import describe_operation, format_time, operation_claim, pluralize, trace_claim
 from raftstorm.results.cause.node_timelines import NodeTimeline, TraceState
-from raftstorm.results.report.faults import Fault
+from raftstorm.results.report.fault_intervals import Fault
 from raftstorm.results.report.untrusted_values import listing, mapping
 
 KEPT: Final = "entries-are-kept"

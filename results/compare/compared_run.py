@@ -10,7 +10,7 @@ import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event
 from raftstorm.results.errors import StoreError
-from raftstorm.results.report.faults import Fault, pair
+from raftstorm.results.report.fault_intervals import Fault, pair
 from raftstorm.results.report.untrusted_values import mapping, plain
 from raftstorm.results.store import RunFolder
 

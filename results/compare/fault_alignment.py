@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from difflib import SequenceMatcher
 
-from raftstorm.results.report.faults import Fault
+from raftstorm.results.report.fault_intervals import Fault
 
 Pair = tuple[Fault | None, Fault | None]
 

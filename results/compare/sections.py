@@ -7,13 +7,19 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from raftstorm.results.availability import FAILOVER_DEFINITION, RECOVERY, RECOVERY_DEFINITION, availability, time_text
+from raftstorm.results.availability_text import (
+    FAILOVER_DEFINITION,
+    RECOVERY,
+    RECOVERY_DEFINITION,
+    availability,
+    time_text,
+)
 from raftstorm.results.compare.compared_run import ComparedRun
 from raftstorm.results.compare.fault_alignment import align_faults
 from raftstorm.results.compare.rows import NOTHING, Row, Tone, metric_row, text_row
-from raftstorm.results.failure import failure_groups
+from raftstorm.results.failure_signature import failure_groups
 from raftstorm.results.metrics import THROUGHPUT, extract_metrics
-from raftstorm.results.report.faults import Fault
+from raftstorm.results.report.fault_intervals import Fault
 from raftstorm.results.report.formatting import outcome
 from raftstorm.results.report.untrusted_values import mapping, mappings, number, option, plain
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 from raftstorm.checkers.events import NEMESIS, EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.results.report import leadership
-from raftstorm.results.report.faults import kinds, pair
+from raftstorm.results.report.fault_intervals import kinds, pair
 from raftstorm.results.report.history_columns import fault_rows
 from raftstorm.results.report.run_data import load_run
 from raftstorm.results.report.untrusted_values import microseconds

@@ -13,7 +13,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.cause.verdict_json import stored
 from raftstorm.results.comments import read_comments
 from raftstorm.results.errors import StoreError
-from raftstorm.results.failure import (
+from raftstorm.results.failure_signature import (
     Failure,
     FailureGroup,
     ObservedFailure,

@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.failure import Failure
+from raftstorm.results.failure_signature import Failure
 from raftstorm.results.index.database import supports_trigrams
 from raftstorm.results.index.entry import Entry
 from raftstorm.results.sanitize import printable

@@ -9,7 +9,7 @@ from enum import StrEnum
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.failure import Failure, FailureGroup, ObservedFailure, merge_groups
+from raftstorm.results.failure_signature import Failure, FailureGroup, ObservedFailure, merge_groups
 from raftstorm.results.nightly.expected_failures import expected_groups
 from raftstorm.results.nightly.fix_detection import distinct_runs, measure_absence
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, Revision

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from raftstorm.results.failure import Failure, FailureGroup
+from raftstorm.results.failure_signature import Failure, FailureGroup
 
 _WORD: Final = re.compile(r"[^\W_]+")
 

@@ -7,7 +7,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from math import exp, lgamma
 from typing import Final, NamedTuple
 
-from raftstorm.results.failure import FailureGroup
+from raftstorm.results.failure_signature import FailureGroup
 from raftstorm.results.nightly.journal_entry import JournalEntry
 from raftstorm.results.nightly.versions import version_key, version_keys
 

@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.results.failure import Failure, FailureGroup, ObservedFailure, restore_groups
+from raftstorm.results.failure_signature import Failure, FailureGroup, ObservedFailure, restore_groups
 from raftstorm.results.plural import plural
 
 BUILD: Final = "build"

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Final
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
-from raftstorm.results.failure import FailureGroup
+from raftstorm.results.failure_signature import FailureGroup
 from raftstorm.results.junit import clean
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, groups_in

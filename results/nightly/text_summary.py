@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Final, NamedTuple
 
-from raftstorm.results.failure import Failure, failure_title
+from raftstorm.results.failure_signature import Failure, failure_title
 from raftstorm.results.metrics import THROUGHPUT, metric_label
 from raftstorm.results.nightly.comparison import AbsentFailure, Comparison, CurrentFailure, Status
 from raftstorm.results.nightly.journal_entry import BUILD, Bisection, format_counts

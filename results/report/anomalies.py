@@ -17,7 +17,7 @@ from raftstorm.results.cause.verdict_json import find_causes, stored
 from raftstorm.results.headline import anomaly_title
 from raftstorm.results.report.anomaly_diagram import Drawing, Scene, draw, faults_within, leaders_within, window
 from raftstorm.results.report.cycle_diagram import CycleDiagram, draw_cycle
-from raftstorm.results.report.faults import Fault
+from raftstorm.results.report.fault_intervals import Fault
 from raftstorm.results.report.leadership import Span
 from raftstorm.results.report.run_data import RunData
 from raftstorm.results.report.untrusted_values import is_flat, listing, mapping, mappings, plain, whole

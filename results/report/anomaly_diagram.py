@@ -16,7 +16,7 @@ from typing import Final
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.results.plural import plural
-from raftstorm.results.report.faults import Fault, colour
+from raftstorm.results.report.fault_intervals import Fault, colour
 from raftstorm.results.report.formatting import duration_text, label, outcome_text, seconds_text
 from raftstorm.results.report.leadership import Span
 from raftstorm.results.report.time_scale import Scale, fit

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.results.report.faults import Fault, colour
+from raftstorm.results.report.fault_intervals import Fault, colour
 from raftstorm.results.report.formatting import value_text
 from raftstorm.results.report.untrusted_values import LARGEST_INTEGER, microseconds, plain
 

@@ -16,7 +16,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.results.report.anomaly_diagram import Scene
-from raftstorm.results.report.faults import colour
+from raftstorm.results.report.fault_intervals import colour
 from raftstorm.results.report.history_columns import StringTable, delta_encode, fault_rows
 from raftstorm.results.report.untrusted_values import microseconds, plain, whole
 

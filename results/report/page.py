@@ -21,7 +21,7 @@ from markupsafe import Markup
 
 from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, EventType
 from raftstorm.checkers.history import History
-from raftstorm.results import availability
+from raftstorm.results import availability_text
 from raftstorm.results.headline import headline
 from raftstorm.results.plural import plural
 from raftstorm.results.report import formatting, leadership, timeline_tracks
@@ -37,10 +37,10 @@ from raftstorm.results.report.anomalies import (
 from raftstorm.results.report.anomaly_diagram import MAX_OPERATIONS, Scene, response_ns, window
 from raftstorm.results.report.cause_links import links
 from raftstorm.results.report.failure_probability import probability_track
-from raftstorm.results.report.faults import Fault, colour, kinds, note_text, pair
+from raftstorm.results.report.fault_intervals import Fault, colour, kinds, note_text, pair
 from raftstorm.results.report.history_columns import OUTCOME_NAMES, columns, fault_rows
 from raftstorm.results.report.messages import MessageDiagram, fault_bars, message_columns, read_messages
-from raftstorm.results.report.reads import modes
+from raftstorm.results.report.read_consistency import modes
 from raftstorm.results.report.run_data import RunData, from_history, load_run
 from raftstorm.results.report.untrusted_values import (
     inline,
@@ -214,19 +214,19 @@ def _results(verdict: Mapping[str, Any]) -> list[dict[str, Any]]:
 def _availability(
     verdict: Mapping[str, Any], faults: Sequence[Fault], fault_kinds: Sequence[str], end_ns: int
 ) -> dict[str, Any]:
-    details = availability.availability(verdict)
-    bucket_s = availability.bucket_seconds(details)
+    details = availability_text.availability(verdict)
+    bucket_s = availability_text.bucket_seconds(details)
     return {
         "bucket_s": bucket_s,
-        "strips": availability.strips(details),
-        "fault_spans": availability.spans(faults, fault_kinds, end_ns, bucket_s),
+        "strips": availability_text.strips(details),
+        "fault_spans": availability_text.spans(faults, fault_kinds, end_ns, bucket_s),
         "normal_rate": details.get("normal_per_s"),
-        "recovered": availability.by_fault(details),
-        "failover": availability.failover_text(details),
-        "failovers": availability.failover_rows(details),
-        "recovery": availability.recovery_text(details),
-        "recovery_kinds": availability.by_kind(details),
-        "recovery_titles": [title for _, title in availability.RECOVERY],
+        "recovered": availability_text.by_fault(details),
+        "failover": availability_text.failover_text(details),
+        "failovers": availability_text.failover_rows(details),
+        "recovery": availability_text.recovery_text(details),
+        "recovery_kinds": availability_text.by_kind(details),
+        "recovery_titles": [title for _, title in availability_text.RECOVERY],
     }
 
 

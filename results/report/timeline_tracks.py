@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from raftstorm.results.phases import phase_label
+from raftstorm.results.phase_names import phase_label
 from raftstorm.results.report.leadership import Sample, by_node, spans
 from raftstorm.results.report.untrusted_values import mappings, microseconds, plain, whole
 

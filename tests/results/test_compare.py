@@ -11,7 +11,7 @@ import pytest
 from raftstorm.results.compare import ComparedRun, Section, compare, load_compared_run
 from raftstorm.results.compare.fault_alignment import align_faults
 from raftstorm.results.compare.rows import Tone, metric_row
-from raftstorm.results.report.faults import Fault
+from raftstorm.results.report.fault_intervals import Fault
 from raftstorm.results.store import RunFolder
 from tests.command import command
 from tests.results.fake_runs import make, write_hostile

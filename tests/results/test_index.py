@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from raftstorm.results.errors import StoreError
-from raftstorm.results.failure import Failure
+from raftstorm.results.failure_signature import Failure
 from raftstorm.results.index import Filters, Index, database
 from raftstorm.results.index.database import FORMAT
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.conditions import without_conditions
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.transaction_conditions import without_conditions
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import generator as gen
 from raftstorm.harness.client import Completion

@@ -10,7 +10,7 @@ from raftstorm.checkers.transactions.exact.decide import Violation
 from raftstorm.checkers.transactions.exact.precedence import INTERNAL, Edge
 from raftstorm.checkers.transactions.exact.problem import INITIAL, LEVELS, Isolation, Read
 from raftstorm.checkers.transactions.findings import nodes
-from raftstorm.checkers.transactions.table import Table
+from raftstorm.checkers.transactions.transaction_table import Table
 from raftstorm.checkers.verdict import Anomaly
 
 MAX_LISTED: Final = 16

@@ -12,8 +12,8 @@ import numpy as np
 
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.transactions.isolation_levels import PROCESS, REALTIME
-from raftstorm.checkers.transactions.lists import Lists
-from raftstorm.checkers.transactions.registers import Registers
+from raftstorm.checkers.transactions.list_version_order import Lists
+from raftstorm.checkers.transactions.register_version_order import Registers
 
 INITIAL: Final = -1
 """The writer of every key's initial state."""

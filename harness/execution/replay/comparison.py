@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.failure import failure_groups
+from raftstorm.results.failure_signature import failure_groups
 from raftstorm.results.report.untrusted_values import mapping, mappings, plain
 from raftstorm.results.store import RunFolder
 

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.replay import archive
 from raftstorm.results.errors import StoreError
-from raftstorm.results.failure import failure_groups
+from raftstorm.results.failure_signature import failure_groups
 from raftstorm.results.store import LATEST, RunFolder, find, is_run
 
 MAX_DIRECTORIES: Final = 20_000

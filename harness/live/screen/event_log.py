@@ -12,7 +12,7 @@ from rich.text import Text
 from textual.events import Resize
 from textual.widgets import RichLog
 
-from raftstorm.results.phases import phase_label
+from raftstorm.results.phase_names import phase_label
 from raftstorm.results.sanitize import for_terminal
 
 TIME_WIDTH: Final = 9

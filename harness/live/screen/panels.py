@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from rich.text import Text
 
-from raftstorm.results.phases import phase_label
+from raftstorm.results.phase_names import phase_label
 from raftstorm.results.sanitize import printable
 
 Status = Mapping[str, Any]

@@ -25,7 +25,7 @@ from raftstorm.harness.run.steering.client_stats import ClientStats
 from raftstorm.harness.run.steering.event_text import describe_event
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
 from raftstorm.harness.world import Future, World
-from raftstorm.results.report.faults import load_text
+from raftstorm.results.report.fault_intervals import load_text
 
 POLL_S: Final = 0.05
 FAST_POLL_PERIOD_S: Final = 5.0

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from raftstorm.checkers.events import FINAL_RESTART, LOAD, NOTE, Event, EventType
-from raftstorm.results.report.faults import load_text
+from raftstorm.results.report.fault_intervals import load_text
 from raftstorm.results.sanitize import printable
 
 

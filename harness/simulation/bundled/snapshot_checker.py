@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgpack
 
-from raftstorm.checkers.conditions import is_condition
+from raftstorm.checkers.transaction_conditions import is_condition
 from raftstorm.harness.simulation.interface import Report
 from raftstorm.node_image.raft import Snapshot
 from raftstorm.node_image.replica.command import Operation, decode

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from traceback import walk_tb
 from typing import Any, Final
 
-from raftstorm.checkers.tracebacks import describe_exception, package_of
+from raftstorm.checkers.exception_text import describe_exception, package_of
 from raftstorm.harness.node import Node
 from raftstorm.harness.request_guard import NO_HELLO, TIMEOUT
 from raftstorm.harness.system import Definite, Indefinite, Response

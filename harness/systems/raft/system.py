@@ -11,7 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.checker import Checker
-from raftstorm.checkers.fault_evidence import DiskFaultResponse
+from raftstorm.checkers.disk_fault_handling import DiskFaultResponse
 from raftstorm.checkers.node_logs import NodeLogs
 from raftstorm.checkers.traces import ElectionSafety, LeaderSafety, StateMachineSafety
 from raftstorm.harness.client import READ_MODES
@@ -59,7 +59,7 @@ class RaftSystem:
     bears_drift: Final = True
     simulated: Final = True
     gives_up_s: Final = 1.5
-    """The value that node_image/runtime/links.py sets."""
+    """The value that node_image/runtime/outbound_connections.py sets."""
     files: Final[Mapping[FileKind, str]] = {FileKind.LOG: "wal-*", FileKind.SNAPSHOT: "snapshot"}
 
     @property

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 from typing import Any
 
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.consistency.levels import SESSION_GUARANTEES, Level
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, History, Operation

@@ -11,10 +11,15 @@ import pytest
 from hypothesis import given, settings
 
 from raftstorm.checkers.checker import Budget
+from raftstorm.checkers.consistency.causal_violations import (
+    collect_constraints,
+    cycle_across_keys,
+    cycle_within_key,
+    find_cycle,
+)
 from raftstorm.checkers.consistency.grade import grade
 from raftstorm.checkers.consistency.levels import SESSION_GUARANTEES, WEAKER, Level
 from raftstorm.checkers.consistency.reads_from import ReadsFrom, resolve_reads
-from raftstorm.checkers.consistency.refute import collect_constraints, cycle_across_keys, cycle_within_key, find_cycle
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.sequential.steps import INITIAL, steps

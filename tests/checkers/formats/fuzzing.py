@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from typing import Final
 
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.formats import AUTO, READERS, read
 from raftstorm.checkers.formats.export import jepsen_edn
 from raftstorm.checkers.history import History, HistoryError, decode, encode

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.checkers.formats import edn_lines, read
+from raftstorm.checkers.formats import edn_records, read
 from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.library import check_bytes
 from raftstorm.checkers.timestamp_order import Interval, interleave
@@ -89,7 +89,7 @@ ODD_EDN = (
 
 def test_transcoded_edn_equals_parsed_edn(monkeypatch: pytest.MonkeyPatch) -> None:
     def events(data: bytes, threshold: int) -> str:
-        monkeypatch.setattr(edn_lines, "MIN_TRANSCODED_BYTES", threshold)
+        monkeypatch.setattr(edn_records, "MIN_TRANSCODED_BYTES", threshold)
         try:
             history, _ = read(data, "jepsen-edn")
         except HistoryError as error:
@@ -104,5 +104,5 @@ def test_transcoded_edn_equals_parsed_edn(monkeypatch: pytest.MonkeyPatch) -> No
         text = "\n".join(f"{{:index {at}, {line[1:]}" for at, line in enumerate(lines))
         data = rng.choice([text, f"{text}\r\n", f"[{text}]\n"]).encode()
         assert events(data, 1 << 30) == events(data, 0), data
-        transcoded += edn_lines.transcode_large(data) is not None
+        transcoded += edn_records.transcode_large(data) is not None
     assert transcoded > 300

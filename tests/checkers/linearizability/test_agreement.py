@@ -10,12 +10,11 @@ import msgspec
 import pytest
 from hypothesis import given, settings
 
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.columns import NONE, Operations
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.linearizability import check_register, frontier, zones
+from raftstorm.checkers.linearizability import check_register, frontier_search, zones
 from raftstorm.checkers.linearizability.actions import (
     APPEND,
     Action,
@@ -25,12 +24,13 @@ from raftstorm.checkers.linearizability.actions import (
     drop_unobserved,
     required_values,
 )
-from raftstorm.checkers.linearizability.clusters import Ambiguous
 from raftstorm.checkers.linearizability.column_actions import ActionColumns, action_columns
 from raftstorm.checkers.linearizability.outcome import Linearizable, Outcome
 from raftstorm.checkers.linearizability.register import SEARCH, check_long, check_short
 from raftstorm.checkers.linearizability.shrink import with_context
 from raftstorm.checkers.linearizability.shrink_suffix import suffix_from
+from raftstorm.checkers.linearizability.write_clusters import Ambiguous
+from raftstorm.checkers.operation_columns import NONE, Operations
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.linearizability.brute_force import linearizable
 from tests.checkers.linearizability.histories import Shape, Simulation
@@ -73,8 +73,8 @@ def compare(rng: random.Random, shape: Shape) -> None:
     found, initial = actions(operations), shape.initial
     truth = linearizable(found, initial)
     assert truth or shape.wrong
-    agrees(frontier.search(found, initial, Budget()), truth, operations, initial)
-    agrees(frontier.search_long(drop_unobserved(found), (initial,), Budget()), truth, operations, initial)
+    agrees(frontier_search.search(found, initial, Budget()), truth, operations, initial)
+    agrees(frontier_search.search_long(drop_unobserved(found), (initial,), Budget()), truth, operations, initial)
     try:
         agrees(zones.decide(found, initial), truth, operations, initial)
     except Ambiguous:

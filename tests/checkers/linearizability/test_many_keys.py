@@ -11,12 +11,12 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.columns import Operations
+from raftstorm.checkers.event_columns import LazyEvents
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import History, Operation, encode, pair
 from raftstorm.checkers.linearizability import Linearizability, many_keys
 from raftstorm.checkers.linearizability.register import check_short
-from raftstorm.checkers.lines import LazyEvents
+from raftstorm.checkers.operation_columns import Operations
 from raftstorm.checkers.per_key import by_key, merge_key_results
 from tests.checkers.linearizability.histories import Shape, Simulation
 from tests.checkers.linearizability.validate_witness import flaw

@@ -9,11 +9,11 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.linearizability import frontier
+from raftstorm.checkers.linearizability import frontier_search
 from raftstorm.checkers.linearizability.actions import READ, Action, Value, action, actions
 from raftstorm.checkers.linearizability.explain import explain
 from raftstorm.checkers.linearizability.live_values import UNOBSERVED
@@ -52,7 +52,7 @@ def check_counterexamples(shape: Shape, seeds: int) -> int:
     for seed in range(seeds):
         ops = Simulation(random.Random(seed), shape).run().operations
         found, start = actions(ops), canonical(shape.initial)
-        outcome = frontier.search(found, start, Budget())
+        outcome = frontier_search.search(found, start, Budget())
         if isinstance(outcome, Violation):
             anomaly = from_one_moment(ops, found, outcome, shape.initial)
             known = anomaly.details["known"]
@@ -66,7 +66,7 @@ def from_one_moment(ops: Sequence[Operation], found: Sequence[Action], outcome: 
     tries = ShrinkBudget.after(CheckCounter(Budget()), len(found), Budget())
 
     def wrong(some: Sequence[Action], budget: Budget) -> bool:
-        return not isinstance(frontier.search(some, canonical(initial), budget), Linearizable)
+        return not isinstance(frontier_search.search(some, canonical(initial), budget), Linearizable)
 
     shrunk = shrink_from_states(found, outcome.actions, lambda some: tries.run(wrong, some), tries)
     assert shrunk is not None

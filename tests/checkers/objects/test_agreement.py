@@ -15,7 +15,7 @@ from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models import MODELS
 from raftstorm.checkers.models.model import read_actions
 from raftstorm.checkers.objects import check_object, greedy, prefix_removal
-from raftstorm.checkers.objects.decide import FAST, SEARCHES
+from raftstorm.checkers.objects.algorithm_selection import FAST, SEARCHES
 from raftstorm.checkers.objects.outcome import Linearizable, NotApplicable, Outcome
 from raftstorm.checkers.objects.search import search
 from raftstorm.checkers.verdict import Verdict

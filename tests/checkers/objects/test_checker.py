@@ -20,7 +20,7 @@ from raftstorm.checkers.library import MODELS as ROWS
 from raftstorm.checkers.library import BadInitial, check
 from raftstorm.checkers.models import MODELS, UNKNOWN, Call, Model, State
 from raftstorm.checkers.objects import ObjectLinearizability, check_object, greedy
-from raftstorm.checkers.objects.decide import FAST, SEARCHES
+from raftstorm.checkers.objects.algorithm_selection import FAST, SEARCHES
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.objects import validate
 from tests.checkers.objects.histories import Row, Shape, Simulation, history, operations

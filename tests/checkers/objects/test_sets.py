@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.checkers.canonical import canonical, from_canonical
+from raftstorm.checkers.canonical_json import canonical, from_canonical
 from raftstorm.checkers.objects import check_object
 from tests.checkers.objects.histories import Row, operations
 

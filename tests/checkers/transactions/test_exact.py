@@ -15,8 +15,8 @@ from raftstorm.checkers.transactions import RwRegister
 from raftstorm.checkers.transactions.exact import decide
 from raftstorm.checkers.transactions.exact.problem import LEVELS, StepLimit, build_problem
 from raftstorm.checkers.transactions.exact.search import Search
-from raftstorm.checkers.transactions.registers import Registers
-from raftstorm.checkers.transactions.table import tabulate
+from raftstorm.checkers.transactions.register_version_order import Registers
+from raftstorm.checkers.transactions.transaction_table import tabulate
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.transactions.adya_oracle import possible
 from tests.checkers.transactions.execution_oracle import satisfies

@@ -13,10 +13,17 @@ from hypothesis import given, settings
 from raftstorm.checkers.checker import Budget, NotOfModel, OutOfTime, Recording
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.checkers.transactions import ListAppend, RwRegister, cycles, list_findings, lists, registers
+from raftstorm.checkers.transactions import (
+    ListAppend,
+    RwRegister,
+    cycles,
+    list_findings,
+    list_version_order,
+    register_version_order,
+)
 from raftstorm.checkers.transactions.graph import Edges, Graph, add_process_order, add_realtime_order
 from raftstorm.checkers.transactions.internal_consistency import future_read, internal_of_lists
-from raftstorm.checkers.transactions.table import OK, tabulate
+from raftstorm.checkers.transactions.transaction_table import OK, tabulate
 from raftstorm.checkers.verdict import Result, Verdict
 from tests.checkers.transactions.histories import check_lists, check_registers, history, parse
 from tests.checkers.transactions.simulated_databases import LEVELS, Shape, simulate
@@ -40,7 +47,7 @@ def summary(result: Result) -> tuple[Any, ...]:
 def test_compiled_and_interpreted_loops_agree(write: str, monkeypatch: pytest.MonkeyPatch) -> None:
     recorded = [random_history(random.Random(seed), write, txns=30) for seed in range(25)]
     written = [summary(check(each, write)) for each in recorded]
-    for module in (cycles, lists, registers):
+    for module in (cycles, list_version_order, register_version_order):
         monkeypatch.setattr(module, "LONG", -1)
     assert [summary(check(each, write)) for each in recorded] == written
 
@@ -49,7 +56,7 @@ def test_compiled_and_interpreted_loops_agree(write: str, monkeypatch: pytest.Mo
 @settings(max_examples=25)
 def test_prefilter_misses_no_internal_anomaly(rng: random.Random) -> None:
     table = tabulate(random_history(rng, "append", wrong=0.4).operations, "append")
-    found = set(list_findings.suspects(lists.Lists(table)).tolist())
+    found = set(list_findings.suspects(list_version_order.Lists(table)).tolist())
     guilty = {
         txn
         for txn, operation in enumerate(table.operations)

@@ -126,7 +126,7 @@ def _last_json(capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
 
 
 def test_copy_may_take_two_election_timeouts_to_abandon_a_transfer() -> None:
-    copied("mine", ("raft/transfer.py", r"\.election_timeout_s", ".election_timeout_s * 2"))
+    copied("mine", ("raft/leadership_transfer.py", r"\.election_timeout_s", ".election_timeout_s * 2"))
     faults = ("--nemesis", "membership,pause", "--nemesis-interval", "1", "--time-limit", "20", "--rate", "10")
     assert command("run", *QUICK, *faults, "--node-source", "mine") in (0, 2)
 
@@ -139,7 +139,7 @@ def test_copy_can_opt_out_of_conventions() -> None:
 
 
 def test_recovered_entries_are_checked_without_private_attributes(capsys: pytest.CaptureFixture[str]) -> None:
-    corrupt = ("storage/payloads.py", r"EntryKind\(kind\), data", "EntryKind(kind), data * 2")
+    corrupt = ("storage/record_payloads.py", r"EntryKind\(kind\), data", "EntryKind(kind), data * 2")
     copied("mine", ("raft/**/*.py", r"\b_state\b", "_core"), ("raft/raft.py", "last_entries", "tail"), corrupt)
     assert (
         command("run", *QUICK, "--nemesis", "kill", "--nemesis-interval", "1", "--node-source", "mine", "--json") == 1

@@ -22,7 +22,7 @@ from raftstorm.node_image.raft import Raft
 from raftstorm.node_image.raft.leader import Leadership
 from raftstorm.node_image.raft.messages import AppendEntries
 from raftstorm.node_image.raft.progress import Progress
-from raftstorm.node_image.replica import Replica, operations
+from raftstorm.node_image.replica import Replica, command_handlers
 from raftstorm.node_image.replica.command import Operation
 from raftstorm.node_image.replica.command import decode as decode_command
 from raftstorm.node_image.replica.expiry import Timers
@@ -97,7 +97,7 @@ def skip_snapshot_checksum(patch: Patch) -> None:
 
 
 def drain_one_element(patch: Patch) -> None:
-    patch.setitem(operations._OPERATIONS, Operation.DRAIN, operations._OPERATIONS[Operation.DEQUEUE])
+    patch.setitem(command_handlers._OPERATIONS, Operation.DRAIN, command_handlers._OPERATIONS[Operation.DEQUEUE])
 
 
 def execute_retries(patch: Patch) -> None:

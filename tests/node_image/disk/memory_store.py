@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from raftstorm.node_image.disk.changes import Change, Resize
 from raftstorm.node_image.disk.namespace import Inode
+from raftstorm.node_image.disk.unsynced_changes import Change, Resize
 
 
 @dataclass

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule, run_state_machine_as_test
 
-from raftstorm.node_image.disk.damage import damage, repair
+from raftstorm.node_image.disk.corruption import damage, repair
 from raftstorm.node_image.disk.namespace import Inode
 from raftstorm.node_image.disk.volume import ROOT, Node, Volume
 from tests.node_image.disk.memory_store import MemoryStore

@@ -20,8 +20,8 @@ from raftstorm.node_image.raft import (
     Role,
     Snapshot,
 )
-from raftstorm.node_image.raft.catch_up import MAX_ROUNDS, STALL_TIMEOUTS, CatchUp
 from raftstorm.node_image.raft.configurations import Configurations, decode_configuration, encode_configuration
+from raftstorm.node_image.raft.learner_promotion import MAX_ROUNDS, STALL_TIMEOUTS, CatchUp
 from raftstorm.node_image.raft.messages import (
     AppendAccepted,
     AppendEntries,

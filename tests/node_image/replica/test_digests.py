@@ -9,8 +9,8 @@ import pytest
 from raftstorm.node_image.replica import StateMachine
 from raftstorm.node_image.replica.command import Command, Operation
 from raftstorm.node_image.replica.digests import digests
+from raftstorm.node_image.replica.kv_state import State
 from raftstorm.node_image.replica.session import Sessions
-from raftstorm.node_image.replica.state import State
 from tests.node_image.replica.test_machine import NOOP, TTL, applied, write
 
 VALUES = {"a": {"x": 1, "y": [True, None]}, "b": "ü", "l": 1.5}

@@ -8,7 +8,7 @@ import pytest
 
 from raftstorm.node_image.replica.command import decode
 from raftstorm.node_image.replica.expiry import MAX_BATCH, RETRY_S, Timers
-from raftstorm.node_image.replica.state import Lease
+from raftstorm.node_image.replica.kv_state import Lease
 
 
 def ended(timers: Timers, leases: dict[str, Lease], now: float) -> list[tuple[str, int]]:

@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.checkers.history import History
 from raftstorm.checkers.raft_invariants import INVARIANTS
-from raftstorm.results.cause import commands, elections, lost_entries, reads, responses
+from raftstorm.results.cause import elections, incorrect_responses, lost_entries, misapplied_commands, stale_reads
 from raftstorm.results.cause.direct_violations import PROPERTIES
 from raftstorm.results.cause.evidence import Evidence
 from raftstorm.results.cause.evidence_links import address
@@ -17,7 +17,7 @@ from raftstorm.results.cause.verdict_json import find_causes, stored, with_cause
 from raftstorm.results.summary import summary
 from tests.paths import manual_page
 from tests.results.cause.story import done, isolated, story, was
-from tests.results.cause.test_reads import NEW, OLD, READ, WRITE
+from tests.results.cause.test_stale_reads import NEW, OLD, READ, WRITE
 
 STALE = {"kind": "stale-read", "text": "process 2 read 6", "operations": [0, 2], "key": "r1", "checker": "c"}
 BEHIND = STALE | {"kind": "index-behind"}
@@ -76,7 +76,7 @@ def test_each_claim_leads_to_its_evidence(evidence: Evidence) -> None:
 def test_every_rule_is_stated_and_in_the_manual() -> None:
     named = {
         value
-        for module in (responses, commands, elections, lost_entries, reads)
+        for module in (incorrect_responses, misapplied_commands, elections, lost_entries, stale_reads)
         for name, value in vars(module).items()
         if name.isupper() and isinstance(value, str) and "-" in value
     }

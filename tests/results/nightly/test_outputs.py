@@ -12,7 +12,7 @@ import msgspec
 import pytest
 
 from raftstorm.results.errors import StoreError
-from raftstorm.results.failure import ObservedFailure
+from raftstorm.results.failure_signature import ObservedFailure
 from raftstorm.results.nightly import artifacts
 from raftstorm.results.nightly.comparison import AbsentFailure, CurrentFailure
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome

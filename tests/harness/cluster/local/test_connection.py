@@ -13,7 +13,7 @@ import pytest
 from raftstorm.harness.cluster.local.relay.connection import Connection, SendTimeout, Side
 from raftstorm.harness.cluster.local.relay.link_state import Path
 from raftstorm.harness.systems.raft import SYSTEM
-from raftstorm.node_image.runtime.links import USER_TIMEOUT_S
+from raftstorm.node_image.runtime.outbound_connections import USER_TIMEOUT_S
 
 HOST = "127.0.0.1"
 SOON_S = 10.0

@@ -30,7 +30,7 @@ linux = pytest.mark.skipif(LIBRARY is None, reason="the libfaketime package supp
 NAMES = ["n1", "n2", "n3", "n4", "n5"]
 CLOCKS = """
 import json, os, sys, threading, time
-from raftstorm.node_image.runtime.clocks import true_monotonic_ns
+from raftstorm.node_image.runtime.system_clocks import true_monotonic_ns
 sys.setswitchinterval(4e9)  # as the node does
 
 def sync():
@@ -61,7 +61,7 @@ the true one) between two looks, while threads wait for a disk."""
 
 LOOKS = """
 import sys, time
-from raftstorm.node_image.runtime.clocks import true_monotonic_ns
+from raftstorm.node_image.runtime.system_clocks import true_monotonic_ns
 for _ in sys.stdin:
     print(true_monotonic_ns(), time.monotonic_ns(), flush=True)
 """

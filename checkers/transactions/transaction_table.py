@@ -1,0 +1,220 @@
+"""Stores transactions as columns, with one row per transaction and one per step.
+
+A step is `["append", key, element]`, `["w", key, value]` or `["r", key, result]`. Keys and values are numbered so that
+the checks can use arrays. Conditions (transaction_conditions.py) are dropped. The outcomes mean:
+
+- ok: committed, and its reads are known.
+- fail: aborted, so its writes must never be visible.
+- info: indeterminate. Its reads are unknown; if any of its writes was read, it committed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import chain
+from typing import Any, Final, TypeAlias
+
+import numpy as np
+import numpy.typing as npt
+
+from raftstorm.checkers.canonical_json import canonical
+from raftstorm.checkers.checker import NotOfModel
+from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operation_columns import FAIL, INFO, OK, Operations
+from raftstorm.checkers.transaction_conditions import without_conditions
+
+Integers: TypeAlias = npt.NDArray[np.int64]
+Bools: TypeAlias = npt.NDArray[np.bool_]
+
+__all__ = ["FAIL", "INFO", "NOWHERE", "OK", "Bools", "Integers", "Table", "Writers", "number_values", "tabulate"]
+
+NOWHERE: Final = -1
+"""The sentinel for a missing index."""
+
+
+@dataclass(frozen=True)
+class Table:
+    """Transactions sorted by invocation, and their steps in program order."""
+
+    operations: Operations
+    outcome: Integers
+    """OK, INFO or FAIL."""
+    process: Integers
+    invoked: Integers
+    returned: Integers
+    first: Integers
+    """The index of each transaction's first step, followed by the total number of steps."""
+    txn: Integers
+    """The transaction of each step."""
+    writes: Bools
+    """Marks the steps that write or append."""
+    key: Integers
+    keys: Sequence[Any]
+    """The original key for each key number."""
+    steps: Sequence[Sequence[Any]]
+    """The original [function, key, value] triples."""
+    conditional: int = 0
+    """The number of successful transactions whose conditions were dropped."""
+
+    @property
+    def size(self) -> int:
+        return len(self.operations)
+
+    @cached_property
+    def ok_reads(self) -> Integers:
+        """The read steps of successful transactions."""
+        return np.flatnonzero(~self.writes & (self.outcome[self.txn] == OK))
+
+    @cached_property
+    def write_steps(self) -> Integers:
+        return np.flatnonzero(self.writes)
+
+    @cached_property
+    def by_key(self) -> Integers:
+        """All steps, sorted by transaction and key; otherwise in their original order."""
+        return np.argsort(self.place, kind="stable")
+
+    @cached_property
+    def place(self) -> Integers:
+        """An identifier of each step's (transaction, key) pair."""
+        return self.txn * max(len(self.keys), 1) + self.key
+
+    @cached_property
+    def final(self) -> Bools:
+        """Marks each transaction's last write to each key."""
+        ordered = self.by_key[self.writes[self.by_key]]
+        last = np.ones(len(ordered), bool)
+        last[:-1] = self.place[ordered[1:]] != self.place[ordered[:-1]]
+        final = np.zeros(len(self.txn), bool)
+        final[ordered[last]] = True
+        return final
+
+
+def tabulate(operations: Sequence[Operation], write: str) -> Table:
+    """Builds the table. `write` is the name of the write steps, "append" or "w". Raises NotOfModel."""
+    columns = Operations.of(operations)
+    rows = np.arange(len(columns))
+    if not columns.with_f("txn").all():
+        unsupported = columns[int(np.argmin(columns.with_f("txn")))]
+        raise NotOfModel(unsupported.invoked, f"{unsupported.f!r} is not a transaction")
+    values = columns.values(rows)
+    steps = _steps(values, write)
+    conditional = 0
+    if steps is None:
+        original, values = values, [_strip_conditions(value) for value in values]
+        conditional = sum(values[row] is not original[row] for row in np.flatnonzero(columns.outcome == OK).tolist())
+        steps = _steps(values, write)
+    if steps is None:
+        raise _malformed_step_error(columns, write)
+    keys, key = _numbered([step[1] for step in steps])
+    first = np.zeros(len(values) + 1, np.int64)
+    np.cumsum(np.fromiter(map(len, values), np.int64, len(values)), out=first[1:])
+    return Table(
+        operations=columns,
+        outcome=columns.outcome,
+        process=np.fromiter(columns.processes(rows), np.int64, len(values)),
+        invoked=columns.invoked,
+        returned=columns.returned,
+        first=first,
+        txn=np.repeat(rows, np.diff(first)),
+        writes=np.fromiter(map(write.__eq__, [step[0] for step in steps]), bool, len(steps)),
+        key=key,
+        keys=keys,
+        steps=steps,
+        conditional=conditional,
+    )
+
+
+def _strip_conditions(value: Any) -> Any:
+    return without_conditions(value) if isinstance(value, list | tuple) else value
+
+
+def _steps(values: Sequence[Any], write: str) -> list[Any] | None:
+    """Flattens the transactions into steps, or returns None if any is malformed."""
+    if not set(map(type, values)) <= {list, tuple}:
+        return None
+    steps: list[Any] = list(chain.from_iterable(values))
+    if not set(map(type, steps)) <= {list, tuple} or not set(map(len, steps)) <= {3}:
+        return None
+    kinds = [step[0] for step in steps]
+    return steps if set(map(type, kinds)) <= {str} and set(kinds) <= {"r", write} else None
+
+
+def _malformed_step_error(operations: Sequence[Operation], write: str) -> NotOfModel:
+    for operation in operations:
+        if not isinstance(operation.value, list | tuple):
+            return NotOfModel(operation.invoked, "the value of a transaction must be a list of steps")
+        for step in without_conditions(operation.value):
+            if not (isinstance(step, list | tuple) and len(step) == 3 and step[0] in ("r", write)):
+                form = f'["{write}", key, value] or ["r", key, null]'
+                return NotOfModel(operation.invoked, f"a transaction step must be {form}, not {step!r}")
+    raise AssertionError("no step is malformed")
+
+
+def _numbered(values: Sequence[Any]) -> tuple[list[Any], Integers]:
+    """Returns the distinct values in order of appearance, and each value's number among them."""
+    kinds = set(map(type, values))
+    names: Sequence[Hashable] = values if kinds <= {int} or kinds <= {str} else [*map(canonical, values)]
+    first = dict(zip(reversed(names), reversed(values), strict=True))
+    numbers = {name: number for number, name in enumerate(dict.fromkeys(names))}
+    return [first[name] for name in numbers], np.fromiter(map(numbers.__getitem__, names), np.int64, len(names))
+
+
+def number_values(*batches: Sequence[Any]) -> list[Integers]:
+    """Maps values to integers, preserving equality. Values that are all integers are used unchanged."""
+    if set().union(*(set(map(type, batch)) for batch in batches)) <= {int}:
+        try:
+            return [np.fromiter(batch, np.int64, len(batch)) for batch in batches]
+        except OverflowError:
+            pass
+    numbers: dict[Hashable, int] = {}
+    return [
+        np.fromiter((numbers.setdefault(canonical(value), len(numbers)) for value in batch), np.int64, len(batch))
+        for batch in batches
+    ]
+
+
+class Reads:
+    """The reads of successful transactions."""
+
+    def __init__(self, table: Table) -> None:
+        self.table = table
+        self.reads = table.ok_reads
+        """The step index of each read."""
+
+    @cached_property
+    def key(self) -> Integers:
+        return self.table.key[self.reads]
+
+    @cached_property
+    def txn(self) -> Integers:
+        return self.table.txn[self.reads]
+
+
+class Writers:
+    """An index from (key, value number) to the write step. `twice` is a pair of duplicate writes, if there is one."""
+
+    def __init__(self, table: Table, named: Integers) -> None:
+        """Builds the index. `named` has the value number of each step in table.write_steps."""
+        self._steps = table.write_steps
+        self._values = np.unique(named)
+        codes = self._code(table.key[self._steps], np.searchsorted(self._values, named))
+        order = np.argsort(codes, kind="stable")
+        self._codes, self._steps = codes[order], self._steps[order]
+        same = np.flatnonzero(self._codes[1:] == self._codes[:-1])
+        self.twice = (int(self._steps[same[0]]), int(self._steps[same[0] + 1])) if len(same) else None
+
+    def _code(self, key: Integers, dense: Integers) -> Integers:
+        return key * max(len(self._values), 1) + dense
+
+    def find(self, key: Integers, named: Integers) -> Integers:
+        """Returns the write step for each (key, value), or NOWHERE if it was never written."""
+        if not len(self._codes) or not len(key):
+            return np.full(len(key), NOWHERE)
+        dense = np.minimum(np.searchsorted(self._values, named), len(self._values) - 1)
+        codes = self._code(key, dense)
+        at = np.minimum(np.searchsorted(self._codes, codes), len(self._codes) - 1)
+        found = (self._codes[at] == codes) & (self._values[dense] == named)
+        return np.where(found, self._steps[at], NOWHERE)

@@ -1,0 +1,65 @@
+"""Failover time on a three-node cluster led by n1. Times are in seconds."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from raftstorm.checkers.invariants.failover_time import measure_failovers, summarize_failovers
+from raftstorm.checkers.invariants.recovery_time import Window
+from tests.checkers.invariants.test_availability import timed
+
+STATUSES = [
+    {"time": 10**9, "node": node, "term": 1, "role": "leader" if node == "n1" else "follower"}
+    for node in ("n1", "n2", "n3")
+]
+OPERATIONS = [
+    (1.99, 2.01, "write", "ok"),  # invoked before the fault
+    (2.02, 2.03, "write", "ok"),  # invoked before the fault was confirmed
+    (2.20, 2.21, "read", "ok"),
+    (2.20, 2.25, "write", "fail:no-leader"),
+    (2.30, 2.90, "write", "ok"),
+    (2.40, 2.44, "write", "ok"),
+]
+
+
+def fault(kind: str, at_s: float = 2.0, **details: Any) -> Window:
+    return Window(f"{kind}@{at_s}", kind, round(at_s * 1e9), confirmed_ns=round((at_s + 0.1) * 1e9), details=details)
+
+
+KILL_LEADER = fault("kill", targets=["n1"])
+
+
+@pytest.mark.parametrize(
+    ("faults", "times_ms"),
+    [
+        ([KILL_LEADER], [440]),
+        ([fault("pause", targets=["n1"])], [440]),
+        ([fault("power", targets=["n1"], torn=True)], [340]),
+        ([fault("partition", cut=["n1->n2", "n3->n1"])], [440]),
+        ([fault("partition", 1.5, cut=["n1->n2"]), fault("partition", cut=["n1->n3"])], [440]),
+        ([fault("partition", cut=["n1->n2", "n2->n1"])], []),
+        ([fault("kill", targets=["n2"])], []),
+        ([fault("kill", targets=["n1", "n2"])], []),
+        ([fault("clock", targets=["n1"])], []),
+        ([fault("pause", 1.5, targets=["n2"]), KILL_LEADER], []),
+        ([fault("membership", 1.5, targets=["n2"]), KILL_LEADER], []),
+    ],
+)
+def test_only_faults_that_remove_the_leader_and_leave_a_quorum_count(faults: list[Window], times_ms: list[int]) -> None:
+    assert [row["failover_ms"] for row in measure_failovers(timed(OPERATIONS).operations, faults, STATUSES)] == times_ms
+
+
+def test_disturbed_and_unfinished_failovers_are_listed_but_not_summarized() -> None:
+    [disturbed] = measure_failovers(
+        timed(OPERATIONS).operations, [KILL_LEADER, fault("kill", 2.2, targets=["n2"])], STATUSES
+    )
+    [unfinished] = measure_failovers(timed(OPERATIONS[:4]).operations, [KILL_LEADER], STATUSES)
+    assert (disturbed["meanwhile"], unfinished["failover_ms"]) == (["kill@2.2"], None)
+    assert summarize_failovers([disturbed, unfinished]) is None
+
+
+def test_nothing_is_measured_without_a_known_leader_or_writes() -> None:
+    assert measure_failovers(timed(OPERATIONS).operations, [KILL_LEADER], [{"node": []}, *STATUSES[1:]]) == []
+    assert measure_failovers(timed(OPERATIONS[:3]).operations, [KILL_LEADER], STATUSES) == []

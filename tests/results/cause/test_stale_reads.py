@@ -1,0 +1,109 @@
+"""Causes of stale linearizable and lease reads."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from raftstorm.results.cause.evidence import Evidence
+from raftstorm.results.cause.stale_reads import deposed_leader, new_leader
+from tests.results.cause.story import done, isolated, story, was
+
+WRITE = done(100, 120, "write", 7, node="n2", index=12, process=1)
+READ = done(200, 210, "read", 6, node="n1", index=9, process=2)
+OLD = [was(0, "leader", 4, 9), was(300, "leader", 4, 9)]
+NEW = [was(0, "follower", 4, 9, leader="n1"), was(80, "leader", 5, 11), was(300, "leader", 5, 12, event="interval")]
+
+
+def output(rule: Any, evidence: Evidence) -> tuple[str, str] | None:
+    found = [rule(operation, evidence) for operation in evidence.all_operations]
+    reported = [cause for cause in found if cause is not None]
+    assert len(reported) < 2, "only the read can be told of"
+    return (reported[0].rule, reported[0].text) if reported else None
+
+
+def test_deposed_leader_cause_names_both_terms() -> None:
+    evidence = story([WRITE, READ, isolated("n1", 40, None)], {"n1": OLD, "n2": NEW})
+    text = "n1, cut off since 0.0 s, still answered as the leader of term 4 while n2 led term 5"
+    assert output(deposed_leader, evidence) == ("reads-are-confirmed", text)
+
+
+def test_healed_partition_is_not_mentioned() -> None:
+    evidence = story([WRITE, READ, isolated("n1", 40, 150)], {"n1": OLD, "n2": NEW})
+    reported = output(deposed_leader, evidence)
+    assert reported is not None
+    assert reported[1].startswith("n1 still answered as")
+
+
+def test_follower_read_is_attributed_to_its_leader() -> None:
+    asked = done(200, 210, "read", 6, node="n3", index=9, process=2)
+    evidence = story([WRITE, asked], {"n1": OLD, "n2": NEW, "n3": [was(0, "follower", 4, 9, leader="n1")]})
+    text = "n1 still let n3 answer a read as the leader of term 4 while n2 led term 5"
+    assert output(deposed_leader, evidence) == ("reads-are-confirmed", text)
+
+
+def test_lease_read_violates_the_lease_invariant() -> None:
+    evidence = story([WRITE, done(200, 210, "read", 6, index=9, read="lease")], {"n1": OLD, "n2": NEW})
+    text = "n1 still answered by its lease as the leader of term 4 while n2 led term 5"
+    assert output(deposed_leader, evidence) == ("leases-end-in-time", text)
+
+
+ELECTED = [was(0, "follower", 4, 9, 12, leader="n2"), was(150, "leader", 5, 9, 12), was(230, "leader", 5, 13)]
+BEFORE = [was(0, "leader", 4, 9), was(110, "leader", 4, 12), was(130, "leader", 4, 12)]
+
+
+@pytest.mark.parametrize(
+    ("last", "rule", "how"),
+    [(12, "reads-wait-for-a-commit", "before it knew"), (9, "leaders-are-complete", "without")],
+)
+def test_a_new_leader_may_not_know_what_is_committed(last: int, rule: str, how: str) -> None:
+    elected = [ELECTED[0] | {"last_index": last}, ELECTED[1] | {"last_index": last}, ELECTED[2]]
+    evidence = story([WRITE, READ], {"n1": elected, "n2": BEFORE})
+    assert output(deposed_leader, evidence) is None
+    text = f"n1 answered a read 60 ms after it was elected, {how} 3 entries that were committed"
+    assert output(new_leader, evidence) == (rule, text)
+
+
+@pytest.mark.parametrize("unasked", [0, 3])
+def test_trace_shows_unconfirmed_reads(unasked: int) -> None:
+    elected = [*ELECTED[:2], ELECTED[2] | {"reads": {"nothing": unasked}}]
+    reported = output(new_leader, story([WRITE, READ], {"n1": elected, "n2": BEFORE}))
+    text = "n1 answered a read 60 ms after it was elected, without asking anybody and before it knew 3 entries that"
+    assert reported is not None
+    assert (reported[0] == "reads-are-confirmed", reported[1].startswith(text)) == (unasked > 0, unasked > 0)
+
+
+@pytest.mark.parametrize(
+    "traces",
+    [
+        {},
+        {"n2": BEFORE},
+        {"n1": [*ELECTED[:2], was(190, "leader", 5, 13), ELECTED[2]], "n2": BEFORE},
+        {"n1": [was(0, "follower", 4, 9, leader="n2"), was(205, "leader", 5, 9)], "n2": BEFORE},
+    ],
+    ids=["no traces", "not of the node that answered", "it knew by then", "two leaders can have vouched for it"],
+)
+def test_no_cause_without_conclusive_traces(traces: dict[str, Any]) -> None:
+    evidence = story([WRITE, READ], traces)
+    assert (output(deposed_leader, evidence), output(new_leader, evidence)) == (None, None)
+
+
+def test_fresh_read_has_no_cause() -> None:
+    evidence = story([WRITE, done(90, 210, "read", 6, index=9, process=2)], {"n1": OLD, "n2": NEW})
+    assert output(deposed_leader, evidence) is None
+
+
+def poll(time: int, node: str, role: str, term: int, leader: str | None) -> dict[str, Any]:
+    return {"time": time * 1_000_000, "node": node, "role": role, "term": term, "leader": leader, "commit": 12}
+
+
+@pytest.mark.parametrize("term", [4, 5])
+def test_polled_statuses_can_prove_leadership(term: int) -> None:
+    """As of etcd, which writes no traces."""
+    old = [poll(50, "n1", "leader", 4, "n1"), poll(400, "n1", "leader" if term == 4 else "follower", term, None)]
+    new = [poll(150, "n2", "leader", 5, "n2"), poll(450, "n2", "leader", 5, "n2")]
+    evidence = replace(story([WRITE, READ]), statuses=[*old, *new])
+    text = "n1 still answered as the leader of term 4 while n2 led term 5"
+    assert output(deposed_leader, evidence) == (("reads-are-confirmed", text) if term == 4 else None)

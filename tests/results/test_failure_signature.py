@@ -1,0 +1,46 @@
+"""Failure signatures."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from raftstorm.results.failure_signature import Failure, failure, texts_by_failure
+
+
+def vote(node: str, term: int, *, rule: str | None = "votes-are-kept") -> dict[str, Any]:
+    text = f"at {term}.500 s: election safety: {node} has forgotten its vote for n4 in term {term}"
+    details = {} if rule is None else {"rule": rule, "node": node}
+    return {"checker": "simulation", "kind": "safety", "text": text, "details": details}
+
+
+@pytest.mark.parametrize("rule", ["votes-are-kept", None])
+def test_signature_ignores_node_term_and_time(rule: str | None) -> None:
+    one, other = (failure("raft", "simulation", vote(*who, rule=rule)) for who in (("n1", 3), ("n5", 12)))
+    assert one == other
+    assert one.rule == (rule or "election safety"), "version 0.1.0 has named none"
+
+
+def test_different_invariants_differ() -> None:
+    assert failure("raft", "simulation", vote("n1", 3)) != failure("raft", "simulation", vote("n1", 3, rule="other"))
+
+
+def test_each_symptom_is_listed_once() -> None:
+    stale = {"checker": "register: linearizable", "kind": "stale-read", "text": "first", "key": "r1"}
+    verdict = {"anomalies": [stale, {**stale, "text": "second", "key": "r2"}, vote("n1", 3), "damaged"]}
+    assert [(one, texts[0]) for one, texts in texts_by_failure({"options": {"system": "etcd"}}, verdict).items()] == [
+        (Failure("etcd", "register", "linearizable", "stale-read"), "first"),
+        (Failure("etcd", "", "simulation", "safety", "votes-are-kept"), vote("n1", 3)["text"]),
+    ]
+    assert str(Failure("etcd", "register", "linearizable", "stale-read")) == "stale-read, register"
+
+
+def test_clearest_anomaly_comes_first() -> None:
+    stale = {"checker": "register: linearizable", "kind": "stale-read"}
+    anomalies = [{**stale, "text": text, "key": text} for text in ("early", "clear", "other")]
+    cause = {"rule": "reads-are-confirmed", "text": "n5 still answered", "claims": [], "anomalies": [1, 0]}
+    found = [
+        (one.rule, texts[0]) for one, texts in texts_by_failure({}, {"cause": cause, "anomalies": anomalies}).items()
+    ]
+    assert found == [("reads-are-confirmed", "clear"), ("", "other")]
