@@ -11,7 +11,10 @@ from typing import Any
 
 
 def canonical(value: Any) -> Hashable:
-    """Returns a hashable form; strings, integers and null stay as they are. Raises TypeError for non-JSON values."""
+    """Returns a hashable form of a JSON value.
+
+    Strings, integers and null are unchanged. Raises TypeError for non-JSON values.
+    """
     kind = type(value)
     if kind is int or kind is str or value is None:
         return value  # type: ignore[no-any-return]

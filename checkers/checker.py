@@ -40,7 +40,7 @@ def serial_map(function: Callable[[A], B], items: Iterable[A]) -> Iterator[B]:
 
 @dataclass(frozen=True)
 class Budget:
-    """A checker's time limit and its means of running in parallel."""
+    """A checker's time limit, together with the map function that it uses to run work in parallel."""
 
     seconds_left: Callable[[], float] = lambda: float("inf")
     map: Callable[[Callable[[Any], Any], Iterable[Any]], Iterator[Any]] = serial_map
@@ -50,7 +50,7 @@ class Budget:
     """Progress callback for work done without `map`. It receives the number of finished parts and their total."""
 
     def spend(self) -> None:
-        """Raises OutOfTime when no time is left. Call it every few thousand steps."""
+        """Raises OutOfTime if the time limit has been reached. Checkers should call this every few thousand steps."""
         if self.seconds_left() <= 0:
             raise OutOfTime
 
@@ -75,4 +75,7 @@ class Checker(Protocol):
     def name(self) -> str: ...
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        """May raise OutOfTime; the caller turns that into unknown."""
+        """Checks the recording and returns the result.
+
+        May raise OutOfTime, which the caller reports as an unknown verdict.
+        """

@@ -49,7 +49,7 @@ class Case(Generic[Action]):
 
 
 def join_limited(descriptions: Sequence[str]) -> str:
-    """Joins the first descriptions and counts the rest."""
+    """Joins the first few descriptions into a list, followed by the number omitted."""
     more = len(descriptions) - MAX_DESCRIBED
     return "; ".join(descriptions[:MAX_DESCRIBED]) + (f"; and {more} more" if more > 0 else "")
 

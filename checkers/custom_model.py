@@ -88,7 +88,10 @@ def describe_exception(error: BaseException) -> str:
 
 @dataclass(frozen=True)
 class StepLinearizability:
-    """Checks each partition against the model, in this process, because a user's model may not be picklable."""
+    """A checker that runs a user's model on each partition of the history.
+
+    It runs in the current process, because the model may not be picklable.
+    """
 
     model: StepModel
     initial: Any = msgspec.UNSET
@@ -96,7 +99,7 @@ class StepLinearizability:
     name: str = "linearizable"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        """Raises NotOfModel if the model raises an exception."""
+        """Checks the recording against the model. Raises NotOfModel if the model raises an exception."""
         partitions = self._partitions([op for op in recording.history.operations if op.outcome is not EventType.FAIL])
         as_text = str if len({*map(str, partitions)}) == len(partitions) else repr
         results: dict[str | None, KeyResult | None] = {}
@@ -162,7 +165,10 @@ class _Snapshot:
 
 
 def _freeze(state: Any) -> Any:
-    """Returns a hashable equivalent: the state itself if it is immutable. Dict order counts, as models may use it."""
+    """Returns a hashable equivalent of a model state.
+
+    Dictionary order is significant, because models may depend on it.
+    """
     if state is None or isinstance(state, int | float | str | bytes | frozenset):
         return state
     if isinstance(state, set):
@@ -179,7 +185,7 @@ def _freeze(state: Any) -> Any:
 
 
 class _Adapter(Model):
-    """Presents a step function to the search. A call refers to its operation by event index."""
+    """An adapter that lets the linearizability search use a step function. Calls refer to operations by event index."""
 
     name: Final = "custom"
     functions: Final = ()

@@ -7,7 +7,7 @@ from difflib import get_close_matches
 
 
 class HistoryError(ValueError):
-    """The input is not a valid history. `line` counts from 1; `why` is always a single printable line."""
+    """The input is not a valid history. `line` is the 1-based line number, and `why` is a single-line reason."""
 
     def __init__(self, line: int, why: str) -> None:
         why = why if why.isprintable() else "".join(each if each.isprintable() else repr(each)[1:-1] for each in why)
@@ -21,6 +21,6 @@ class BadOption(ValueError):
 
 
 def suggest(name: str, choices: Collection[str]) -> str:
-    """Returns the end of an error message for an unknown name: the closest choice, or all of them."""
+    """Returns a suggestion for an unknown name: the closest valid choice, or else the list of all choices."""
     closest = get_close_matches(name, choices, n=1)
     return f"did you mean {closest[0]!r}?" if closest else f"choose from {', '.join(choices)}."

@@ -31,7 +31,7 @@ NULL, SCALAR, ABSENT, OTHER = range(-(2**63), -(2**63) + 4)
 
 
 class _StrictEvent(Event, forbid_unknown_fields=True, frozen=True, gc=False):
-    """Decoding into this type shows at no extra cost that a chunk has no unknown fields."""
+    """An event type that rejects unknown fields, so that decoding detects them at no extra cost."""
 
 
 _decoder = msgspec.json.Decoder(Event)
@@ -45,7 +45,7 @@ def _column(numbers: Sequence[int]) -> Column:
 
 
 class Interner:
-    """Numbers values from 0, in order of first occurrence."""
+    """A table that assigns consecutive ids to values, from 0 in order of first occurrence."""
 
     def __init__(self, *first: Hashable) -> None:
         self._numbers: defaultdict[Hashable, int] = defaultdict(count().__next__)
@@ -58,7 +58,7 @@ class Interner:
         return len(self._numbers)
 
     def known(self, values: Iterable[Hashable]) -> list[int]:
-        """Returns the numbers of the values that are already interned."""
+        """Returns the ids of the given values, skipping values that have not been interned."""
         return [self._numbers[value] for value in values if value in self._numbers]
 
     def all(self) -> list[Hashable]:
@@ -79,7 +79,10 @@ def _scalars(values: Iterable[Any]) -> Column:
 
 
 class Values:
-    """A column of JSON values. Null, non-negative integers and pairs of these live in two arrays, others in a dict."""
+    """A column of JSON values.
+
+    Nulls, non-negative integers and pairs of them are stored in two arrays; all other values are stored in a dict.
+    """
 
     def __init__(self, length: int) -> None:
         self.first, self.second = np.full(length, ABSENT), np.full(length, SCALAR)
@@ -151,7 +154,10 @@ class EventColumns:
         return columns
 
     def put(self, start: int, events: Sequence[Event]) -> None:
-        """Fills consecutive rows. Comprehensions read struct fields faster than `attrgetter` does."""
+        """Stores events in consecutive rows.
+
+        It uses comprehensions, which read struct fields faster than `attrgetter`.
+        """
         rows = slice(start, start + len(events))
         self.index[rows] = _column([event.index for event in events])
         self.time[rows] = _column([event.time for event in events])
@@ -179,7 +185,7 @@ class LazyEvents(Sequence[Event]):
     """A list of events that decodes each one from its JSON line on access."""
 
     def __init__(self, data: bytes, starts: Column, columns: EventColumns) -> None:
-        """`starts` holds the offset of each line, followed by the end of the last one."""
+        """Wraps the raw lines. `starts` holds the offset of each line, followed by the end of the last one."""
         self._data = data
         self._starts = starts
         self._cache: list[Event] | None = None
@@ -188,7 +194,10 @@ class LazyEvents(Sequence[Event]):
 
     @classmethod
     def decoded(cls, data: bytes, end: int) -> LazyEvents | None:
-        """Reads the lines before `end`. Returns None if one is blank or out of sequence; raises if one is malformed."""
+        """Decodes the lines before offset `end`.
+
+        Returns None if a line is blank or out of sequence, and raises if one is malformed.
+        """
         chunks = [(begin, memoryview(data)[begin:stop]) for begin, stop in _chunks(data, end)]
         ends = [
             np.append(np.flatnonzero(np.frombuffer(chunk, np.uint8)[:-1] == ord("\n")) + 1, len(chunk)) + begin
@@ -235,7 +244,7 @@ class LazyEvents(Sequence[Event]):
         return iter(self._cache) if self._cache is not None else self._iterate()
 
     def _iterate(self) -> Iterator[Event]:
-        """Decodes the first events individually, since many callers stop early."""
+        """Yields the events, decoding the first few individually because many callers stop early."""
         yield from map(self._event, range(min(len(self), 100)))
         yield from self.whole()[100:]
 

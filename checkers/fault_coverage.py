@@ -48,7 +48,10 @@ def _missing(row: Mapping[str, Any]) -> str | None:
 
 
 def _bypass(nemesis: Sequence[Event]) -> str | None:
-    """Describes the first bypass. A single one casts doubt on every partition of the run."""
+    """Describes the first time that traffic bypassed a partition.
+
+    A single bypass casts doubt on every partition of the run.
+    """
     for event in nemesis:
         if isinstance(event.evidence, dict):
             for details in (event.evidence, event.evidence.get("begin")):

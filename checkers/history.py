@@ -51,7 +51,7 @@ class History:
     """The recorded timestamp of each event, if they contradict the order of the events (see timestamp_order.py)."""
 
     def annotated(self, **fields: Any) -> History:
-        """Returns a copy with other metadata. Unlike `replace`, it keeps the operations that are already paired."""
+        """Returns a copy of the history with different metadata, reusing the operations that are already paired."""
         copy = replace(self, **fields)
         vars(copy).update(vars(self) | fields)
         return copy
@@ -154,7 +154,7 @@ def _decode_bulk(data: bytes, end: int) -> Sequence[Event] | None:
 
 
 def complete_lines(data: bytes) -> tuple[int, bool]:
-    """Returns the end of the last complete line, and whether a truncated one follows."""
+    """Returns the offset at which the last complete line ends, and whether a truncated line follows."""
     end = _strip_end(data, len(data))
     last = data.rfind(b"\n", 0, end) + 1
     if end == last or b"\n" in data[end:]:
@@ -217,7 +217,9 @@ def _decode_event(number: int, line: bytes) -> Event:
 
 
 def reject_null_padding(events: Sequence[Event], lines: Sequence[int]) -> None:
-    """Rejects a file that pads `actual` with null, as data frames do: every cas would seem to have seen null."""
+    """Rejects a file that fills unused `actual` fields with null, because every compare-and-set would appear to have
+    seen null.
+    """
     if all(event.actual is msgspec.UNSET or event.type is EventType.OK for event in islice(events, 100)):
         return
     for event in events:

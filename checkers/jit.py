@@ -22,7 +22,7 @@ R = TypeVar("R")
 
 
 def compiled(function: Callable[P, R]) -> Callable[P, R]:
-    """Compiles a function. It runs without holding the GIL."""
+    """Compiles a function with numba. The compiled function runs without holding the GIL."""
     fast: Callable[P, R] = numba.njit(nogil=True)(function)
     _enable_cache(fast)
     return fast

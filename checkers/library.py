@@ -57,7 +57,7 @@ STRONG_READS: Final = frozenset(("linearizable", "lease"))
 
 
 class BadInitial(BadOption):
-    """The model cannot start with the given value."""
+    """The given initial value is not valid for the model."""
 
 
 class UnknownLevel(BadOption):

@@ -232,7 +232,7 @@ MAELSTROM_WORKLOADS: Final[Mapping[str, str]] = {
 
 
 def model_named(name: str) -> Model:
-    """Looks up a model by its name or by a Maelstrom workload's. Raises UnknownModel."""
+    """Looks up a model by its own name or by the name of a Maelstrom workload. Raises UnknownModel."""
     if name == "kafka":
         raise UnknownModel("Maelstrom's kafka workload has no built-in model: pass a custom one with --model FILE.py.")
     if name not in MODELS and name not in MAELSTROM_WORKLOADS:

@@ -21,7 +21,7 @@ NOT_RECORDED: Final = "read-of-nil: the result was not recorded"
 
 
 def apply_nil_meaning(history: History, ignore_nil: bool | None) -> History:
-    """Applies --nil-reads. With None, the history is marked as ambiguous."""
+    """Applies the --nil-reads option to a history. If the option is None, nil reads are marked as ambiguous."""
     if ignore_nil is None:
         return history.annotated(ambiguous_nil=True)
     return _without(history, _nil_reads(history)) if ignore_nil else history
@@ -91,7 +91,7 @@ def _without(history: History, reads: Sequence[Operation]) -> History:
 
 
 def _before_first_write(history: History, reads: Sequence[Operation]) -> list[Event]:
-    """Returns the completions of the reads that may have found a register before it was created."""
+    """Returns the completions of the reads that may have happened before their register was first written."""
     created: dict[str | None, int] = {}
     for op in history.operations:
         if op.f not in READS and op.outcome is EventType.OK and op.matched:

@@ -59,9 +59,10 @@ def operation(invoke: Event, completion: Event | None) -> Operation:
 
 
 def is_irregular(op: Operation) -> bool:
-    """Returns True for a successful operation other than a simple read or a simply acknowledged update.
+    """Returns True for a successful operation whose response is not a plain read result or acknowledgement.
 
-    Only these can need the attention of response_validation.py and nil_reads.py."""
+    Only such operations need response validation or nil-read handling.
+    """
     if op.outcome is not EventType.OK or op.completion is None:
         return False
     argument, response = op.invoke.value, op.completion.value

@@ -77,10 +77,11 @@ class NonIntegerValue(Exception):
 
 
 class Operations(Table):
-    """Operations in order of invocation, each created on demand.
+    """A columnar table of operations in invocation order, whose Operation objects are created on demand.
 
-    `f` and `key` hold numbers into `fs` and `keys`, `outcome` OK, FAIL or INFO, `invoked` and `returned` event indexes
-    as in Operation."""
+    `f` and `key` are indexes into `fs` and `keys`; `outcome` is OK, FAIL or INFO; `invoked` and `returned` are event
+    indexes.
+    """
 
     def __init__(
         self, source: _Source, rows: Column | None, columns: Sequence[Column], fs: Interner, keys: Interner
@@ -93,7 +94,7 @@ class Operations(Table):
 
     @classmethod
     def paired(cls, events: Sequence[Event]) -> Operations:
-        """Pairs invocations with completions. Raises Unpaired."""
+        """Pairs invocations with completions. Raises PairingError if they do not match."""
         columns = events.columns if isinstance(events, LazyEvents) else EventColumns.of(events)
         invoke, completion = _pairs(columns)
         f, key, has = columns.f, columns.key, completion != NONE
@@ -307,7 +308,7 @@ def _integers(values: Values, rows: Column) -> tuple[Column, Column]:
 
 
 class _Objects:
-    """Operations that already exist."""
+    """A table backed by existing Operation objects."""
 
     def __init__(self, operations: Sequence[Operation]) -> None:
         self._operations = operations

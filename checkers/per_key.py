@@ -57,7 +57,10 @@ class KeyResult:
 
 
 class Certified(Result, kw_only=True, dict=True):
-    """A result with a linearization for each valid key, which tests verify. These are neither stored nor pickled."""
+    """A result that includes a linearization of each valid key for tests to verify.
+
+    The linearizations are neither stored nor pickled.
+    """
 
     @property
     def witnesses(self) -> Mapping[str | None, Sequence[int]]:
@@ -108,7 +111,7 @@ def _timeout_reason(timed_out: Sequence[str | None], keys: int) -> str:
 
 
 def _algorithms(decided: dict[str | None, KeyOutcome]) -> str:
-    """Formats '<algorithm>: <keys> (<why>); ...'."""
+    """Summarizes which algorithm checked how many keys, as '<algorithm>: <keys> (<reason>); ...'."""
     count = Counter(key_result.algorithm for key_result in decided.values())
     why = {key_result.algorithm: key_result.why for key_result in reversed(decided.values())}
     return "; ".join(f"{name}: {n} key{'s' * (n != 1)} ({why[name]})" for name, n in count.items())

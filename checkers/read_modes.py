@@ -33,7 +33,10 @@ class ReadSplit:
 
 
 def split_by_read_mode(history: History, model: str) -> ReadSplit:
-    """Raises HistoryError for an unknown mode, and for weaker reads of an object without grades."""
+    """Splits a history into linearizable operations and weaker reads.
+
+    Raises HistoryError for an unknown read mode, or if the model cannot check weaker reads.
+    """
     for mode in history.read_modes:
         if mode not in GUARANTEES:
             line = _first_line(history, {mode})
@@ -50,7 +53,7 @@ def split_by_read_mode(history: History, model: str) -> ReadSplit:
 
 
 def _split(history: History, weaker: Collection[str]) -> ReadSplit:
-    """Splits by operation, because some recorders put the mode only on the invocation."""
+    """Splits the history by whole operations, because some recorders put the read mode only on the invocation."""
     reads = [operation for operation in history.operations if operation.invoke.read in weaker]
     keys = {read.key for read in reads}
     weak = {read.invoked for read in reads} | {read.completion.index for read in reads if read.completion is not None}

@@ -26,14 +26,17 @@ ACKNOWLEDGEMENTS: Final = ("ok", "OK", "success")
 
 
 def has_false_response(history: History, functions: Collection[str]) -> bool:
-    """Returns True if one of these updates returned false, so that its boolean responses are more than an ack."""
+    """Returns True if any of the updates returned false, which shows that its boolean response is more than an
+    acknowledgement.
+    """
     return any(op.f in functions and op.value is False is not op.invoke.value for op in history.irregular_operations)
 
 
 def normalize_responses(history: History, *, empty: Any, booleans: Collection[str], keep_booleans: bool) -> History:
-    """Returns the history with responses in the standard form. Raises HistoryError for one that has none.
+    """Returns the history with responses in the standard form. Raises HistoryError if a response cannot be converted.
 
-    A read of nil becomes a read of `empty`. The updates named in `booleans` may report whether they had an effect."""
+    A read of nil becomes a read of `empty`. The updates named in `booleans` may report whether they had an effect.
+    """
     operations = history.irregular_operations
     _reject_query_arguments(history, operations)
     if keep_booleans:
@@ -59,7 +62,7 @@ def validate_transactions(history: History) -> None:
 
 
 def unused_input_remarks(history: History) -> list[str]:
-    """Describes input that has a valid reading, but probably not the one that its author meant."""
+    """Returns notes on input that is valid but was probably not meant the way it is interpreted."""
     remarks, operations = [], history.operations
     keys = operations.distinct_keys() if isinstance(operations, Table) else {op.key for op in operations}
     if None in keys and len(keys) > 1 and any(op.key is None and op.outcome is EventType.OK for op in operations):
@@ -134,7 +137,10 @@ def _unsupported(history: History, op: Operation) -> HistoryError:
 
 
 def _reject_ambiguous_true(history: History, operations: Sequence[Operation]) -> None:
-    """For a set, true means either "done" or "changed". The two agree only for the sole add of an element."""
+    """Rejects set updates whose response `true` could mean either "acknowledged" or "changed the set".
+
+    The meanings agree only for an element's sole add.
+    """
     acknowledged = [op for op in operations if op.f in UPDATES and op.value is True is not op.invoke.value]
     if acknowledged:
         adds = Counter((op.key, canonical(op.invoke.value)) for op in history.operations if op.f == "add")
@@ -148,7 +154,10 @@ def _reject_ambiguous_true(history: History, operations: Sequence[Operation]) ->
 
 
 def _reject_query_arguments(history: History, operations: Sequence[Operation]) -> None:
-    """A query's argument probably selects an object. A constant placeholder or a copy of the result is harmless."""
+    """Rejects queries with an argument, which is probably a misplaced key.
+
+    A constant placeholder or a copy of the result is allowed.
+    """
     placeholders: dict[str | None, Any] = {}
     for op in operations:
         argument = op.invoke.value

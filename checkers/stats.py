@@ -23,7 +23,7 @@ _OUTCOME = attrgetter("outcome")
 
 @dataclass(frozen=True)
 class Statistics:
-    """Requires at least `minimum[f]` successful operations of each name."""
+    """Counts operations, and requires at least `minimum[f]` successful operations of each type `f`."""
 
     minimum: Mapping[str, int] = field(default_factory=dict)
     name: str = "statistics"

@@ -16,7 +16,7 @@ _MARKS: Final = (
 
 
 class NotText(ValueError):
-    """The bytes cannot be decoded. `line` counts from 1."""
+    """The bytes cannot be decoded as text. `line` is the 1-based line number of the error."""
 
     def __init__(self, line: int, why: str) -> None:
         super().__init__(f"line {line}: {why}")

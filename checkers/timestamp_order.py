@@ -98,7 +98,7 @@ def _first_backward_line(history: History, times: Sequence[int]) -> int | None:
 
 
 def apply_order(history: History, order: str | None) -> History:
-    """Applies --order. Raises HistoryError if the history has no timestamps to sort by."""
+    """Reorders the history as the --order option requests. Raises HistoryError if it has no timestamps to sort by."""
     if order == "time":
         if not history.timed:
             raise HistoryError(1, "--order time needs a timestamp on every event")

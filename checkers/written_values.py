@@ -42,7 +42,7 @@ def _slot(key: str | None, value: Any) -> tuple[str | None, Hashable]:
 
 
 def _first_writes(operations: Iterable[Operation]) -> dict[object, int]:
-    """(key, value) -> the earliest invocation of a write that may have written it."""
+    """Maps each (key, value) to the earliest invocation of a write that may have written it."""
     first: dict[object, int] = {}
     for op in operations:
         if op.outcome is EventType.FAIL or op.f not in ("write", "cas"):

@@ -32,7 +32,7 @@ EXIT_UNREACHABLE: Final = 3
 
 
 class Unreachable(Exception):
-    """No node greeted the client, so the request was not sent."""
+    """The client could not connect to a node, so the request was not sent."""
 
 
 class NoResponse(Exception):

@@ -24,7 +24,10 @@ _VARIANTS: Final[dict[tuple[Any, str], Any]] = {}
 
 
 def inject(bug: Bug, *, replaces: T) -> Callable[[T], T]:
-    """Registers a subclass or function as the variant for `bug`. One bug may need several variants."""
+    """Returns a decorator that registers a subclass or function as the buggy variant for `bug`.
+
+    One bug may need several variants.
+    """
 
     def register(buggy: T) -> T:
         assert (replaces, bug.name) not in _VARIANTS
@@ -35,7 +38,9 @@ def inject(bug: Bug, *, replaces: T) -> Callable[[T], T]:
 
 
 def variant(correct: T, bugs: frozenset[str]) -> T:
-    """Returns the variant of `correct` that is registered for one of `bugs`, or else `correct` itself."""
+    """Returns the buggy variant of the class or function `correct` that is registered for one of `bugs`, or `correct`
+    itself if there is none.
+    """
     if not bugs:
         return correct
     module: str = correct.__module__

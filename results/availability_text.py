@@ -72,7 +72,7 @@ def recovery_text(details: Mapping[str, Any]) -> str:
 
 
 def _distribution(times_ms: Sequence[float | None], missing_label: str) -> str:
-    """None stands for a fault after which no write succeeded."""
+    """Summarizes a list of recovery times, in which None stands for a fault after which no write succeeded."""
     measured = [time for time in times_ms if time is not None]
     parts = [time_text(time) for time in measured]
     if len(measured) > 1:

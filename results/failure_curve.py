@@ -20,7 +20,10 @@ BAR: Final = 30
 
 
 class Point(msgspec.Struct, frozen=True):
-    """The failure occurred in `came` of `tries` forks at time `at_s`. The field names are a stored format."""
+    """One measurement: the failure occurred in `came` out of `tries` simulations forked at time `at_s`.
+
+    The field names are part of pinpoint.json.
+    """
 
     at_s: float
     came: int
@@ -65,7 +68,7 @@ def save_curve(run: Path, curve: Curve) -> None:
 
 
 def read_curve(run: Path) -> Curve | None:
-    """Return the stored curve, or None if `pinpoint` has not been run. Raises StoreError."""
+    """Returns the stored curve, or None if `pinpoint` has not been run. Raises StoreError."""
     path = run / FILE
     if not path.exists():
         return None
@@ -81,7 +84,7 @@ def read_curve(run: Path) -> Curve | None:
 
 
 def render_curve(curve: Curve, width: int = 80) -> str:
-    """Render the curve as a bar chart for the terminal, followed by the conclusion."""
+    """Renders the curve as a bar chart for the terminal, followed by the conclusion."""
     rows = [_row(point, curve.step) for point in curve.points]
     head = f"{curve.failure}: detected at {curve.showed_s:.3f} s"
     below = [curve.answer, *_events(curve.step)]

@@ -30,13 +30,13 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     """The id of the violated invariant, if the root cause is known."""
 
     def may_be(self, other: Failure) -> bool:
-        """Compare two signatures, treating an unknown root cause as compatible with any other."""
+        """Compares two signatures, treating an unknown root cause as compatible with any other."""
         same_symptom = msgspec.structs.astuple(self)[:4] == msgspec.structs.astuple(other)[:4]
         return same_symptom and (self.rule == other.rule or not self.rule or not other.rule)
 
     @property
     def group_key(self) -> tuple[str, ...]:
-        """Identifies a bug by its root cause, or else by its kind of anomaly, whichever checker reported it."""
+        """The key that identifies a bug: its root cause, or else its kind of anomaly, regardless of the checker."""
         return (self.system, self.rule) if self.rule else (self.system, self.workload, self.kind)
 
     def __str__(self) -> str:
@@ -57,7 +57,7 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
 
 @dataclass(frozen=True)
 class FailureGroup:
-    """The symptoms of one bug. The first is the clearest, and names the group."""
+    """The symptoms of one bug. The clearest symptom comes first and gives the group its name."""
 
     evidence: tuple[ObservedFailure, ...]
 
@@ -82,7 +82,7 @@ class FailureGroup:
         return failure_title(self.primary)
 
     def matches(self, other: FailureGroup) -> bool:
-        """Return True if two groups, usually from different runs, can be the same bug."""
+        """Returns True if two groups, usually from different runs, can be the same bug."""
         return (
             self.primary.group_key == other.primary.group_key
             or self.includes(other.primary)
@@ -94,13 +94,13 @@ class FailureGroup:
 
 
 def failure_title(signature: Failure) -> str:
-    """Return a short name such as `stale read` or `"votes are kept" violated`."""
+    """Returns a short name such as `stale read` or `"votes are kept" violated`."""
     name = plain(signature.rule or signature.kind, 60).replace("-", " ")
     return f'"{name}" violated' if signature.rule else name
 
 
 def failure(system: str, checker: str, anomaly: Mapping[str, Any], rule: str = "") -> Failure:
-    """Return the signature of an anomaly from verdict.json, where checkers are named "workload: checker"."""
+    """Returns the signature of an anomaly from verdict.json, where checkers are named "workload: checker"."""
     workload, _, name = checker.rpartition(": ")
     rule = plain(mapping(anomaly.get("details")).get("rule") or rule, 80)
     if not rule and checker == SIMULATION:
@@ -109,7 +109,7 @@ def failure(system: str, checker: str, anomaly: Mapping[str, Any], rule: str = "
 
 
 def failure_groups(run: Mapping[str, Any], verdict: Mapping[str, Any]) -> list[FailureGroup]:
-    """Group the anomalies of one run by root cause, or by shared operations if the cause is unknown."""
+    """Groups the anomalies of one run by root cause, or by shared operations if the cause is unknown."""
     explained, unexplained = [], []
     for observed, operations in _anomalies(run, verdict):
         if observed.failure.rule:
@@ -123,7 +123,7 @@ def failure_groups(run: Mapping[str, Any], verdict: Mapping[str, Any]) -> list[F
 
 
 def _connected(counterexamples: Sequence[Sequence[int]]) -> Iterator[list[int]]:
-    """Yield the indexes of counterexamples that overlap, directly or through others.
+    """Yields the indexes of counterexamples that overlap, directly or through others.
 
     Two overlap if one contains the other's last operation, which is the one that went wrong. The earlier operations are
     only witnesses: one acknowledged write can be the witness for two unrelated bugs.
@@ -146,7 +146,7 @@ def _connected(counterexamples: Sequence[Sequence[int]]) -> Iterator[list[int]]:
 
 
 def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
-    """Merge the groups that describe the same bug, in order of first appearance.
+    """Merges the groups that describe the same bug, in order of first appearance.
 
     An unexplained group is dropped if another group has all its symptoms. Groups that merely share a symptom stay
     separate: stale reads and lost writes both make log indexes go back.
@@ -164,7 +164,7 @@ def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
 
 
 def flatten_groups(groups: Iterable[FailureGroup]) -> tuple[ObservedFailure, ...]:
-    """Convert the groups of one run to the list of symptoms that journals store."""
+    """Converts the groups of one run to the list of symptoms that journals store."""
     return tuple(
         msgspec.structs.replace(observed, group=number, cause="" if position else observed.cause)
         for number, group in enumerate(groups, start=1)
@@ -173,7 +173,7 @@ def flatten_groups(groups: Iterable[FailureGroup]) -> tuple[ObservedFailure, ...
 
 
 def restore_groups(symptoms: Iterable[ObservedFailure]) -> list[FailureGroup]:
-    """Undo `flatten_groups`. Symptoms that were stored without a group number are grouped by signature."""
+    """Undoes `flatten_groups`. Symptoms that were stored without a group number are grouped by signature."""
     groups: dict[object, list[ObservedFailure]] = {}
     for observed in symptoms:
         groups.setdefault(observed.group or observed.failure.group_key, []).append(observed)
@@ -181,7 +181,7 @@ def restore_groups(symptoms: Iterable[ObservedFailure]) -> list[FailureGroup]:
 
 
 def texts_by_failure(run: Mapping[str, Any], verdict: Mapping[str, Any]) -> dict[Failure, list[str]]:
-    """Map each symptom of a stored run to the texts of all its anomalies, clearest first."""
+    """Maps each symptom of a stored run to the texts of all its anomalies, clearest first."""
     texts: dict[Failure, list[str]] = {}
     for observed, _ in _anomalies(run, verdict):
         texts.setdefault(observed.failure, []).append(observed.text)
@@ -189,7 +189,7 @@ def texts_by_failure(run: Mapping[str, Any], verdict: Mapping[str, Any]) -> dict
 
 
 def _anomalies(run: Mapping[str, Any], verdict: Mapping[str, Any]) -> Iterator[tuple[ObservedFailure, list[int]]]:
-    """Yield every anomaly with its operations, starting with the clearest example of each cause."""
+    """Yields every anomaly with its operations, starting with the clearest example of each cause."""
     system = plain(mapping(run.get("options")).get("system") or "raft", 80)
     causes = stored(verdict) or ()
     explanations = {cause.rule: plain(cause.text, 1200) for cause in causes if cause.rule}
@@ -203,7 +203,7 @@ def _anomalies(run: Mapping[str, Any], verdict: Mapping[str, Any]) -> Iterator[t
 
 
 def with_rules(verdict: Mapping[str, Any]) -> Iterator[tuple[dict[str, Any], str]]:
-    """Yield each anomaly of a verdict with the invariant that its root cause names, or an empty string."""
+    """Yields each anomaly of a verdict with the invariant that its root cause names, or an empty string."""
     rules = {index: cause.rule for cause in stored(verdict) or () for index in cause.anomalies}
     for index, anomaly in enumerate(mappings(verdict.get("anomalies"))):
         yield anomaly, rules.get(index, "")

@@ -22,7 +22,7 @@ _CLIENT_PHASES: Final = ("main", "healing", "final reads", "reads after restart"
 
 
 def extract_metrics(verdict: Mapping[str, Any]) -> dict[str, float]:
-    """Extract the available metrics from the content of a verdict.json."""
+    """Extracts the available metrics from the content of a verdict.json."""
     found = {
         THROUGHPUT: _throughput(verdict),
         FAILOVER: _seconds(mapping(availability(verdict).get("failover_ms")).get("p50")),
@@ -36,7 +36,7 @@ def extract_metrics(verdict: Mapping[str, Any]) -> dict[str, float]:
 
 
 def metric_label(name: str) -> str:
-    """Return the display name of a metric. The names themselves are stored in journals and cannot change."""
+    """Returns the display name of a metric. The names themselves are stored in journals and cannot change."""
     if name.startswith(RECOVERY):
         return f"recovery time after {name.removeprefix(RECOVERY)}"
     return {FAILOVER: "failover time", "p50 ms": "p50 latency", "p99 ms": "p99 latency"}.get(name, name)

@@ -43,9 +43,9 @@ def replay_command(directory: Path, run: Mapping[str, Any] | None = None) -> str
 
 
 def explicit_options(options: Mapping[str, Any]) -> dict[str, str]:
-    """Returns the recorded options that the user must repeat on the command line, with their values.
+    """Returns the recorded options that the user must pass again to replay a run, with their values.
 
-    Every text option counts unless it is known to be plain data, so a newly added option is safe by default.
+    For safety, this includes every string option that is not known to be plain data.
     """
     explicit = {}
     for name, value in options.items():

@@ -90,7 +90,7 @@ class RunFolder:
         return _read_object(path) if path.exists() else None
 
     def history(self) -> History:
-        """Raises StoreError if the history is missing, and HistoryError if it is malformed."""
+        """Reads the run's history. Raises StoreError if it is missing, and HistoryError if it is malformed."""
         try:
             data = self.history_path.read_bytes()
         except OSError as error:
@@ -103,7 +103,7 @@ class RunFolder:
         return list(_read_lines(self.status_path))
 
     def traces(self) -> dict[str, list[dict[str, Any]]]:
-        """Each node's trace records in the order written, without incomplete lines."""
+        """Returns each node's trace records in the order written, without incomplete lines."""
         files = sorted(self.path.glob("nodes/*/trace.jsonl"))
         return {file.parent.name: list(_read_lines(file)) for file in files}
 
@@ -119,12 +119,12 @@ class RunFolder:
         self._save("verdict.json", verdict)
 
     def discard_if_empty(self) -> None:
-        """Removes the directory if nothing was recorded, which frees the run's name."""
+        """Deletes the run directory if nothing was recorded, so that the run's name can be reused."""
         if not self.history_path.exists() and not any((self.path / "nodes").iterdir()):
             self.discard()
 
     def discard(self) -> None:
-        """Removes the directory."""
+        """Deletes the run directory."""
         shutil.rmtree(self.path, ignore_errors=True)
         latest = self.path.parent / LATEST
         if latest.is_symlink() and os.readlink(latest) == self.name:
@@ -228,7 +228,10 @@ def find(root: Path, run: str) -> RunFolder:
 
 
 def _readable(path: Path) -> RunFolder:
-    """Checks the format version early, since some commands never read run.json. Other errors surface on use."""
+    """Validates the run's format version up front, because some commands never read run.json.
+
+    Other errors are raised on use.
+    """
     folder = RunFolder(path.resolve())
     try:
         folder.run()

@@ -66,7 +66,9 @@ def _status(verdict: Mapping[str, Any]) -> str:
 
 
 def _findings(verdict: Mapping[str, Any]) -> Iterator[Field]:
-    """Yields the failures, or else the reasons why the run is inconclusive or its pass is not proven."""
+    """Yields the summary lines for the failures, or else for the reasons why the run is inconclusive or its pass is
+    unproven.
+    """
     failures = headlines(verdict)
     for failure in failures[:MAX_FAILURES]:
         yield "Anomaly", failure.sentence
@@ -136,7 +138,9 @@ def _faults(rows: Sequence[Mapping[str, Any]]) -> str:
 
 
 def _reads(mode: Mode) -> str:
-    """Returns, for example, "stale mode is sequential, expected linearizable (392 of 1,793 stale, max 3.73 s)"."""
+    """Summarizes a read mode, such as "stale mode is sequential, expected linearizable (392 of 1,793 stale, max 3.73
+    s)".
+    """
     text = f"{mode.name.rpartition(': ')[2]} mode: {mode.reached[0] if mode.reached else 'no level reached'}"
     if mode.verdict != Verdict.VALID and mode.promised:
         text += f", {'expected' if mode.verdict == Verdict.INVALID else 'undecided whether'} {mode.promised[0]}"

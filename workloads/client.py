@@ -45,7 +45,10 @@ async def registers(session: Registers, invocation: Invocation, min_index: int) 
 def client_factory(
     system: System, nodes: Sequence[Node], call: Call = registers, *, timeout_s: float, spread_reads: bool = False
 ) -> ClientFactory:
-    """Process p uses node p mod n. With `spread_reads` its reads go to all nodes in turn, beginning with that one."""
+    """Returns a factory that connects process p to node p mod n.
+
+    With `spread_reads`, each process's reads rotate over all nodes.
+    """
 
     def open_client(world: World, process: int) -> Client:
         rotated = [nodes[(process + offset) % len(nodes)] for offset in range(len(nodes))]
@@ -55,7 +58,7 @@ def client_factory(
 
 
 class SessionClient:
-    """One process's client. The first of `nodes` is its own node. Sessions are opened on first use."""
+    """The client of one process. Its default node is the first in `nodes`, and sessions are opened on first use."""
 
     def __init__(
         self,

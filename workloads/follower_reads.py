@@ -49,7 +49,7 @@ class FollowerReadsWorkload:
         )
 
     def final_generator(self, options: WorkloadOptions, processes: int, keys: Sequence[str]) -> Generator | None:
-        """Each process reads the newest keys, from all nodes in turn."""
+        """Generates the final reads, in which each process reads the newest keys from every node in turn."""
         return final_reads(PREFIX, _mode(options), keys, in_use=options.keys)
 
     def owns(self, operation: Operation) -> bool:

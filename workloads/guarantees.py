@@ -82,5 +82,5 @@ class WithoutReads:
 
 
 def without_reads(history: History) -> History:
-    """The history without its reads. Event indexes do not change."""
+    """Returns the history without its reads. Event indexes do not change."""
     return replace(history, events=[event for event in history.events if event.f != "read"])

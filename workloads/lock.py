@@ -100,7 +100,7 @@ class LockGenerator(msgspec.Struct, frozen=True):
         return sum(1 << thread for thread in busy)
 
     def _busy_now(self, holder: int, context: Context) -> Mapping[int, int]:
-        """Adds a new holder to `busy` and drops the expired entries."""
+        """Adds a new lock holder to the `busy` threads, and drops those whose critical section has ended."""
         if not self.busy_s:
             return self.busy
         still = {other: until for other, until in self.busy.items() if until > context.time}

@@ -26,7 +26,6 @@ from raftstorm.workloads.register_generator import PROCESSES_PER_KEY, is_key, ke
 
 
 def no_final_operations(options: WorkloadOptions, keys: Sequence[str]) -> Source:
-    """Generates no final operations."""
     return None
 
 
@@ -77,10 +76,10 @@ def mode_of(options: WorkloadOptions) -> str:
 
 
 def half_read(updates: Source, options: WorkloadOptions, processes: int) -> Source:
-    """Lets half of the processes update and the others only read.
+    """Assigns half of the processes to updates and the other half to reads only.
 
-    An update to an isolated leader blocks its process. Dedicated readers are needed to catch that leader serving stale
-    data.
+    An update sent to an isolated leader blocks its process, so dedicated readers are needed to catch that leader
+    serving stale data.
     """
     reads = gen.repeat(Invocation(f="read", read=mode_of(options)))
     return gen.reserve((processes // 2, updates), reads) if processes > 1 else gen.mix([updates, reads])

@@ -48,7 +48,7 @@ class RegisterWorkload:
         )
 
     def final_generator(self, options: WorkloadOptions, processes: int, keys: Sequence[str]) -> Generator | None:
-        """Each process reads the newest keys, through its own node."""
+        """Generates the final reads, in which each process reads the newest keys through its own node."""
         return final_reads(PREFIX, _mode(options), keys, in_use=options.keys)
 
     def owns(self, operation: Operation) -> bool:

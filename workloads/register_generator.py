@@ -29,14 +29,14 @@ RECENT_CAS_SHARE: Final = 0.15
 
 
 class Shares(msgspec.Struct, frozen=True):
-    """The shares of writes and compare-and-sets; the other operations are reads."""
+    """The fractions of operations that are writes and compare-and-sets. All other operations are reads."""
 
     write: float
     cas: float = 0.0
 
 
 class RegisterGenerator(msgspec.Struct, frozen=True):
-    """Generatess the operations on one key. `recent` holds its latest possible values, newest last."""
+    """Generates the operations on one key. `recent` holds its latest possible values, newest last."""
 
     key: str
     mode: str
@@ -66,7 +66,7 @@ class RegisterGenerator(msgspec.Struct, frozen=True):
         return fill(Invocation(f=f, key=self.key, value=value), context), after
 
     def _expected(self, context: Context) -> int:
-        """Usually the newest value, sometimes an older one, or any value ever used."""
+        """Picks the expected value for a compare-and-set: usually the newest value, and sometimes an older one."""
         roll = context.dice.random()
         if roll < ARBITRARY_CAS_SHARE:
             return 1 + context.dice.below(self.next_value)
@@ -87,7 +87,7 @@ def _writers(threads: int) -> int:
 
 
 def _observed_value(event: Event) -> int | None:
-    """Returns the value that an event shows the key to have had, or possibly to have."""
+    """Returns the value that the key had, or may have, according to an event."""
     if event.type in (EventType.INVOKE, EventType.FAIL):
         return None
     value = event.value if event.actual is msgspec.UNSET else event.actual
@@ -118,7 +118,7 @@ def is_key(prefix: str, key: str | None) -> bool:
 
 
 def final_reads(prefix: str, mode: str, keys: Sequence[str], *, in_use: int) -> Generator:
-    """Every process reads the keys in use, and as many before them."""
+    """Generates final reads, by every process, of the keys in use and an equal number of preceding keys."""
     own = [key for key in keys if is_key(prefix, key)]
     reads = [Invocation(f="read", key=key, read=mode) for key in own[-2 * in_use :]]
     return gen.each_process(reads)

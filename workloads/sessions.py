@@ -41,7 +41,7 @@ STALE: Final = "stale-sequence"
 
 
 class RetryGenerator(msgspec.Struct, frozen=True):
-    """Generatess new and repeated requests for one key."""
+    """Generates new and repeated requests for one key."""
 
     number: int = 0
     indeterminate: tuple[int, ...] = ()
@@ -105,7 +105,7 @@ class SessionsWorkload(Objects):
 
 
 def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
-    """Checks the list as a set, in which a repeated add has no effect."""
+    """Creates checkers that treat the list as a set, in which a repeated add has no effect."""
     linearizable, full = ObjectLinearizability("set"), SetFull()
     return (StrongReads(linearizable), StrongReads(full), StrongReads(ExactlyOnce(request="add")))
 

@@ -28,7 +28,10 @@ PROCESSES_PER_READER: Final = 4
 
 
 def sends(number: int, context: Context) -> Invocation:
-    """Generates a send. Even values have a deduplication id and may be resent while still in flight."""
+    """Generates a send operation.
+
+    Even-numbered values carry a deduplication id and may be resent while still in flight.
+    """
     if number > 1 and context.dice.random() < RESEND_SHARE:
         return Invocation(f="send", value=2 * (max(number // 2 - context.dice.below(RECENT_MESSAGES), 0)))
     return Invocation(f="send", value=number)

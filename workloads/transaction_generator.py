@@ -43,7 +43,7 @@ MIN_TRANSACTIONS: Final = 40
 
 
 class Key(msgspec.Struct, frozen=True):
-    """A key in use: its number, how many values were sent to it, and how many of them may have been written."""
+    """An active key, with its number, its count of attempted writes, and how many of those may have succeeded."""
 
     number: int
     sent: int = 0
@@ -51,7 +51,7 @@ class Key(msgspec.Struct, frozen=True):
 
 
 class TransactionGenerator(msgspec.Struct, frozen=True):
-    """Generatess transactions over a few keys. `fresh` is the number of the next unused key."""
+    """Generates transactions over a few keys. `fresh` is the number of the next unused key."""
 
     prefix: str
     write: str
@@ -83,7 +83,10 @@ class TransactionGenerator(msgspec.Struct, frozen=True):
         return [self.write, name, key.sent + 1], self._with(slot, Key(key.number, key.sent + 1, key.written))
 
     def update(self, context: Context, event: Event) -> Generator:
-        """Counts writes that may have happened. Counting failed ones would retire keys unread during an outage."""
+        """Counts the writes that may have succeeded.
+
+        Failed writes are ignored, so that an outage does not retire keys before they are read.
+        """
         if event.f != "txn" or event.type not in (EventType.OK, EventType.INFO):
             return self
         counts = Counter(name for kind, name, _ in event.value if kind == self.write)
@@ -94,7 +97,7 @@ class TransactionGenerator(msgspec.Struct, frozen=True):
         return after
 
     def _with(self, slot: int, key: Key) -> TransactionGenerator:
-        """Updates the key in a slot, or replaces it if it is used up."""
+        """Updates the key in a slot, or replaces it with a new key once it has reached its write limit."""
         used_up = key.written >= WRITES_PER_KEY
         now = Key(self.fresh) if used_up else key
         keys = (*self.keys[:slot], now, *self.keys[slot + 1 :])

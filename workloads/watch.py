@@ -30,7 +30,7 @@ WATCH_S: Final = 0.5
 
 
 class WatchGenerator(msgspec.Struct, frozen=True):
-    """Generatess watch calls. `last` maps each thread to the last index it received."""
+    """Generates watch calls. `last` maps each thread to the last index it received."""
 
     last: Mapping[int, int] = {}
 

@@ -50,7 +50,9 @@ def cycle_within_key(reads_from: ReadsFrom, constraints: Constraints, budget: Bu
 
 
 def cycle_across_keys(reads_from: ReadsFrom, constraints: Constraints, budget: Budget) -> Cycle | None:
-    """Finds a cycle across keys for causal consistency. It ignores compare-and-set adjacency."""
+    """Finds a causal-consistency cycle that spans several keys, ignoring the adjacency that
+    compare-and-sets require.
+    """
     impossible = next((each for each in constraints.values() if each.then == INITIAL), None)
     if impossible is not None:
         return Cycle([impossible.first], [impossible])

@@ -24,7 +24,7 @@ _ANSWERS: Final = {True: "yes", False: "no", None: "unknown"}
 
 @dataclass(frozen=True)
 class ModeResult:
-    """The grades of one read mode."""
+    """The consistency levels that one read mode achieved or violated."""
 
     name: str | None
     guaranteed: Sequence[Level]
@@ -74,7 +74,7 @@ class ModeResult:
         ]
 
     def summary(self) -> str:
-        """Returns text such as 'stale: monotonic reads, eventual'."""
+        """Returns a one-line summary of the levels achieved, such as 'stale: monotonic reads, eventual'."""
         return f"{self.name or 'reads'}: {', '.join(level.value for level in self.reached) or 'none'}"
 
     def row(self) -> dict[str, Any]:

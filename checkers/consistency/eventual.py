@@ -28,7 +28,7 @@ from raftstorm.checkers.verdict import Anomaly
 
 @dataclass(frozen=True)
 class Convergence:
-    """The number of final reads examined, and their anomalies. Zero reads prove nothing."""
+    """The result of the convergence check: the number of final reads examined, and the anomalies among them."""
 
     final_reads: int
     anomalies: Sequence[Anomaly]
@@ -36,7 +36,7 @@ class Convergence:
 
 @dataclass(frozen=True)
 class QuietPeriod:
-    """After the event `after` there are no writes and no faults."""
+    """The final part of a history, following event `after`, in which there are no writes or faults."""
 
     after: int
     settled: bool

@@ -93,7 +93,7 @@ def _causes(reads_from: ReadsFrom, number: int) -> Iterator[int]:
 
 
 def _from_same_server(reads_from: ReadsFrom, read: int) -> list[int]:
-    """Returns the session's reads up to this one that the same server served, the latest first."""
+    """Returns the session's reads from the same server, up to and including the given read, latest first."""
     server = server_of(reads_from, read)
     own = [read, *reversed(reads_from.before(read))]
     return [n for n in own if _is_read(reads_from, n) and n in reads_from.source and server_of(reads_from, n) == server]

@@ -69,7 +69,7 @@ def filter_reads(history: History, mode: str | None) -> History:
 
 
 def _normalize_initial(all_steps: Sequence[Step], initial: bytes) -> Sequence[Step]:
-    """Rewrites the steps so that the initial value is null."""
+    """Returns the steps with the initial value replaced by null."""
     if initial == INITIAL:
         return all_steps
     new = {initial: INITIAL, INITIAL: _NULL}
@@ -171,7 +171,7 @@ def _result_for_cycle(
 
 
 def _refuted(findings: LevelResults, weaker: Sequence[Level]) -> LevelResult | None:
-    """Returns a failing result if one of the weaker levels is violated."""
+    """Returns a failing result if a weaker consistency level is already known to be violated."""
     violated = next((level for level in weaker if findings[level].holds is False), None)
     return None if violated is None else LevelResult(False, f"not {violated.value}", findings[violated].anomalies)
 

@@ -10,7 +10,10 @@ from raftstorm.checkers.verdict import Anomaly
 
 @dataclass(frozen=True)
 class LevelResult:
-    """A level's result. `holds` is None if undecided; `how` gives the method, or the reason for no decision."""
+    """The result for one consistency level.
+
+    `holds` is None if undecided. `how` names the method used, or explains why there was no decision.
+    """
 
     holds: bool | None
     how: str

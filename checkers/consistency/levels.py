@@ -66,7 +66,7 @@ WEAKER: Final[Mapping[Level, Collection[Level]]] = {
 
 
 def stronger(level: Level) -> list[Level]:
-    """Returns the levels that imply this one."""
+    """Returns the consistency levels that imply the given level."""
     return [other for other in Level if level in WEAKER[other]]
 
 

@@ -18,7 +18,7 @@ def past_tense(operation: Operation, *, node: bool = False) -> str:
 
 
 def past_perfect(operation: Operation) -> str:
-    """Returns text such as 'process 3 had written at 12.020 s'."""
+    """Describes a write in the past perfect, such as 'process 3 had written at 12.020 s'."""
     verb = "had written" if operation.outcome is EventType.OK else "had sent"
     return f"process {operation.process} {verb} {_when(operation)}"
 

@@ -42,7 +42,10 @@ class ReadsFrom:
             own.append(number)
 
     def part(self, numbers: Collection[int]) -> ReadsFrom:
-        """Restricts the record to these steps. A read whose source is dropped no longer constrains anything."""
+        """Returns the relation restricted to the given steps.
+
+        A read whose source is dropped no longer constrains anything.
+        """
         kept = sorted(numbers)
         new = {number: position for position, number in enumerate(kept)} | {INITIAL: INITIAL}
         source = {new[n]: new[self.source[n]] for n in kept if n in self.source and self.source[n] in new}
@@ -54,7 +57,7 @@ class ReadsFrom:
 
 
 def resolve_reads(steps: Sequence[Step], initial: bytes, restarts: Sequence[int] = ()) -> ReadsFrom:
-    """Builds the record by resolving each read's source."""
+    """Builds the reads-from relation by finding the write that each read returned."""
     writers: dict[KeyedValue, list[int]] = {}
     for number, step in enumerate(steps):
         if step.writes is not None:

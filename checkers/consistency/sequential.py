@@ -36,7 +36,7 @@ MAX_STATES: Final = 20_000
 
 
 def verify_reported_order(steps: Sequence[Step]) -> LevelResult | None:
-    """Returns a positive result if the order of the reported log indexes is a witness."""
+    """Returns a passing result if sorting the steps by reported log index gives a valid sequential order."""
     order = reported_order(steps)
     if respects_real_time(steps, order) and is_witness(steps, order):
         return LevelResult(True, "witness: the order of the reported log indexes, checked by value")
@@ -61,7 +61,7 @@ def respects_real_time(steps: Sequence[Step], order: Sequence[int]) -> bool:
 
 
 def build_order(reads_from: ReadsFrom, constraints: Iterable[Constraint], budget: Budget) -> LevelResult | None:
-    """Returns a positive result if a witness can be built without backtracking."""
+    """Returns a passing result if a valid sequential order can be built without backtracking."""
     found = _builds_witness(reads_from, TotalOrder(reads_from, constraints, INITIAL, strict=every_reader), budget)
     return LevelResult(True, "witness: an order that was built step by step") if found else None
 
@@ -75,7 +75,7 @@ def _builds_witness(reads_from: ReadsFrom, order: TotalOrder, budget: Budget) ->
 
 
 def search_order(reads_from: ReadsFrom, budget: Budget) -> LevelResult:
-    """Decides by saturation and a bounded search."""
+    """Decides sequential consistency by deriving all forced orderings and then running a bounded search."""
     cells = len(reads_from.steps) * len(reads_from.sessions)
     if cells > MAX_CELLS:
         return LevelResult(

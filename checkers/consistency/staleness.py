@@ -55,7 +55,7 @@ class ReportedIndexes:
         return self.highest[at - 1] if at else 0
 
     def first(self, index: int) -> int:
-        """Returns the position of the first response with this index or a higher one."""
+        """Returns the position of the first response whose log index is at least the given one."""
         return bisect_left(self.highest, index)
 
 

@@ -109,7 +109,7 @@ class TotalOrder:
         self._missing[number] += 1
 
     def run(self, budget: Budget) -> bool:
-        """Fills `order`, and returns True if it contains every step."""
+        """Builds the total order in `order`, and returns True if it contains every step."""
         for number, missing in enumerate(self._missing):
             if not missing:
                 self._offer(number)
@@ -147,7 +147,7 @@ class TotalOrder:
                 key.replacement = number
 
     def _await(self, number: int, key: _Key) -> None:
-        """The source of a waiting read is tried before other writes."""
+        """Records that a read is waiting, so that the write it returned is tried before other writes."""
         source = self._reads_from.source.get(number)
         key.waiting.setdefault(source, []).append(number)
         if source is not None and source != INITIAL:
@@ -207,7 +207,10 @@ class TotalOrder:
             self._wake(heapq.heappop(key.writers)[1])
 
     def find_cycle(self) -> Cycle:
-        """Returns the blocking cycle, after `run` has failed without strict readers."""
+        """Returns the cycle that blocked the total order.
+
+        Call this only after `run` has failed without strict readers.
+        """
         before = self._predecessors()
         seen: dict[int, int] = {}
         path: list[int] = []

@@ -36,7 +36,7 @@ _CHECK_INTERVAL = 2048
 
 
 class CausalCycle(Exception):
-    """Session order and reads-from alone form a cycle."""
+    """Raised if session order and the reads-from relation form a cycle by themselves."""
 
 
 class KeyWrites:
@@ -55,7 +55,7 @@ class KeyWrites:
         self._sessions = np.array([sessions[number] for number in ordered], dtype=np.int32)
 
     def inside(self, clock: Clock, begin: int, end: int) -> list[int]:
-        """Returns the writes in [begin, end), and the indeterminate ones, that the clock includes."""
+        """Returns the writes in [begin, end), plus the indeterminate writes, that the vector clock covers."""
         found: list[int] = []
         for part in (slice(begin, end), slice(self._visible_writes, None)):
             if part.start != part.stop and part.start < len(self._numbers):
@@ -93,7 +93,7 @@ class Visibility:
         self._clocks = Level.CAUSAL in levels or self._state_based
 
     def run(self) -> None:
-        """Collects the constraints. Raises Circular if the causal order has a cycle."""
+        """Collects the write-order constraints. Raises CausalCycle if the causal order has a cycle."""
         for count, number in enumerate(causal_order(self._reads_from)):
             if count % _CHECK_INTERVAL == 0:
                 self._budget.spend()
@@ -183,7 +183,7 @@ class Visibility:
 
 
 def server_of(reads_from: ReadsFrom, number: int) -> object:
-    """Identifies the node incarnation that served a read. A read that overlaps a restart gets a unique identity."""
+    """Identifies the server process that served a read. A read that overlaps a restart gets a unique identity."""
     operation = reads_from.steps[number].operation
     incarnation = bisect_left(reads_from.restarts, operation.invoked)
     if bisect_left(reads_from.restarts, operation.returned) != incarnation:

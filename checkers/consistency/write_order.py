@@ -67,7 +67,7 @@ class Block:
 
 
 class KeyOrder:
-    """The blocks of one key, whose writes must be linearizable by themselves."""
+    """The writes of one key, grouped into blocks. The writes must be linearizable by themselves."""
 
     def __init__(self, reads_from: ReadsFrom, numbers: Iterable[int]) -> None:
         """Builds the blocks from the step numbers of one key."""
@@ -138,7 +138,7 @@ class KeyOrder:
     def _cycle_evidence(
         self, pairs: Sequence[tuple[int, int]], between: Mapping[tuple[int, int], Constraint]
     ) -> tuple[list[int], list[Constraint]]:
-        """Returns members and requirements for a cycle of (earlier, later) blocks."""
+        """Returns the writes and constraints that form a cycle, given as (earlier, later) pairs of blocks."""
         used = [between[pair] for pair in pairs if pair in between]
         touched: dict[int, list[int]] = {}
         for earlier, later in pairs:
@@ -160,7 +160,7 @@ class KeyOrder:
 
 
 class _BlockSorter:
-    """Removes blocks, each time one that none of the remaining ones precedes."""
+    """A topological sort of write blocks, which repeatedly removes a block that has no remaining predecessor."""
 
     def __init__(self, blocks: Sequence[Block], between: Mapping[tuple[int, int], Constraint]) -> None:
         self._blocks = blocks
@@ -177,7 +177,7 @@ class _BlockSorter:
         """The position in `_by_return` of the earliest remaining block."""
 
     def run(self) -> set[int]:
-        """Returns the remaining blocks when none can be taken."""
+        """Removes blocks in topological order, and returns the blocks that cannot be removed."""
         while (block := self._next()) is not None:
             self._left.discard(block)
             for then in self._successors[block]:
@@ -215,7 +215,7 @@ class _BlockSorter:
 def _predecessors(
     blocks: Sequence[Block], left: set[int], between: Mapping[tuple[int, int], Constraint]
 ) -> dict[int, int]:
-    """For each remaining block, another one that precedes it."""
+    """Maps each remaining block to another remaining block that precedes it."""
     before = {then: first for first, then in between if first in left and then in left}
     by_return = sorted(left, key=lambda b: blocks[b].earliest)
     for block in left:

@@ -64,7 +64,9 @@ def read(
 ) -> tuple[History, str]:
     """Parses a history and returns it with the name of its format. Raises UnknownFormat, BadOption and HistoryError.
 
-    `order` is "lines" or "time" and decides which counts if the two conflict. By default, both are checked."""
+    `order` ("lines" or "time") selects the event order to use if line order and timestamps conflict. By default, both
+    are checked.
+    """
     data = strip_ci_prefixes(to_utf8(data))
     name = detect_format(data) if format == AUTO else format
     if format == AUTO and name == ELLE_EDN and not options.get("elle_conventions", True):

@@ -47,7 +47,9 @@ def read_csv(data: bytes, **options: Unpack[ReadOptions]) -> History:
 
 
 def _reject_grouped_digits(rows: list[Row]) -> None:
-    """In locales that separate cells with semicolons, 1.200 may mean 1200. Rejects that if it changes the order."""
+    """Rejects timestamps such as 1.200 in semicolon-separated files if reading the dot as a thousands separator would
+    change the event order.
+    """
     names = [name for role, name in roles_of(rows[0][1]).items() if role in ("start", "end")]
     times = [(cells[name], line) for line, cells in rows for name in names if cells[name] is not None]
     if all(re.fullmatch(r"[0-9]{1,3}|[1-9][0-9]{0,2}\.[0-9]{3}", time) for time, _ in times):

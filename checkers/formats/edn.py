@@ -33,19 +33,19 @@ from raftstorm.checkers.history import HistoryError
 
 
 class Keyword(str):
-    """`:name`, without its colon."""
+    """An EDN keyword such as `:name`, stored without its colon."""
 
     __slots__ = ()
 
 
 class Symbol(str):
-    """A bare name."""
+    """An EDN symbol: an unquoted identifier."""
 
     __slots__ = ()
 
 
 class KeyAndValue(list[Any]):
-    """A vector that was tagged as a tuple: Jepsen's way to show which key a value belongs to."""
+    """An EDN vector tagged as a tuple, which Jepsen uses to pair a key with its value."""
 
     __slots__ = ()
 
@@ -152,7 +152,7 @@ def read_all(text: str) -> Iterator[tuple[int, Any]]:
 
 
 def read_elements(text: str) -> Iterator[tuple[int, Any]]:
-    """Like read_all; but if the whole text is a single list or vector, its elements."""
+    """Yields the top-level elements like `read_all`, but unwraps a text that consists of a single list or vector."""
     opening = re.match(r"(?:[\s,]|;[^\n]*+)*+([\[(])", text)
     if opening is None:
         yield from read_all(text)

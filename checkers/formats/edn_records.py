@@ -25,7 +25,7 @@ _FIRST_LINE: Final = re.compile(rb"(\[?)[{#][^\n]*\}\r?\n")
 
 
 def edn_records(data: bytes, json_lines: bytes | None, required: Sequence[str]) -> list[Record]:
-    """Raises HistoryError. `json_lines` is the result of `transcode_large`."""
+    """Converts an EDN history to records. `json_lines` is the result of `transcode_large`. Raises HistoryError."""
     elements = read_elements(decode_utf8(data)) if json_lines is None else parse_objects(json_lines)
     return [to_record(line, element, required) for line, element in elements]
 

@@ -22,7 +22,7 @@ _PLAIN: Final = frozenset({type(None), bool, int, float, str})
 
 
 def as_json(line: int, value: Any) -> Any:
-    """Raises HistoryError for a value without a JSON form."""
+    """Converts an EDN value to a JSON value. Raises HistoryError if it has no JSON equivalent."""
     kind = type(value)
     if kind in _PLAIN:
         return value

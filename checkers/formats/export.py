@@ -66,7 +66,7 @@ def _line(history: History, event: Event, keyed: bool, mismatched: bool) -> byte
 
 
 def _with_bare_nil(value: Any) -> Any:
-    """Undoes the spelling :nil, which would settle a question that the original file left open."""
+    """Writes null as plain nil rather than :nil, so that nil reads stay as ambiguous as in the original file."""
     return [*map(_with_bare_nil, value)] if isinstance(value, list) else None if value is NIL_KEYWORD else value
 
 

@@ -46,7 +46,7 @@ class HistoryBuilder:
         self._extra_fields: set[Any] = set()
 
     def history(self, records: Sequence[Record]) -> History:
-        """Raises HistoryError for an invalid or unpaired event, and if there are no operations."""
+        """Builds the history. Raises HistoryError if an event is invalid or unpaired, or if there are no operations."""
         lines = [record.line for record in records]
         if all(record.process == NEMESIS for record in records):
             raise HistoryError(lines[0] if lines else 1, NO_OPERATIONS)
@@ -126,7 +126,7 @@ class HistoryBuilder:
         return fields
 
     def _reject_missing_values(self, events: Sequence[Event], records: Sequence[Record]) -> None:
-        """If no read or no write has a value, it is probably in a field that was not recognized."""
+        """Raises HistoryError if all reads or all writes lack a value, which suggests an unrecognized field name."""
         for functions, type_ in ((RETURNING, EventType.OK), (("write", "put", "add"), EventType.INVOKE)):
             if self._verbatim or any(event.f in functions and event.value is not None for event in events):
                 continue
@@ -157,7 +157,7 @@ def _response(line: int, extra: dict[Any, Any], argument: Any, completion: Event
 
 
 def _recorded_times(records: Sequence[Record]) -> list[int]:
-    """Returns each record's time in nanoseconds. A record without one gets that of the record before it."""
+    """Returns each record's time in nanoseconds. A record without a time inherits the previous record's."""
     stamped = [record for record in records if record.time is not None]
     times = to_nanoseconds([record.time for record in stamped], [record.line for record in stamped])
     if len(stamped) in (0, len(records)):
@@ -166,7 +166,7 @@ def _recorded_times(records: Sequence[Record]) -> list[int]:
 
 
 def _nemesis_value(line: int, value: Any) -> Any:
-    """A nemesis value is only displayed, so one without a JSON form becomes text."""
+    """Converts a nemesis event's value to JSON, falling back to text because the value is only displayed."""
     try:
         return as_json(line, value)
     except HistoryError:

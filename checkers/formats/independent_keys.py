@@ -49,7 +49,7 @@ def extract_keys(records: Sequence[Record], keyed: bool | None = None) -> Sequen
 
 
 def _keys_in_maps(records: Sequence[Record], keyed: bool | None) -> bool:
-    """Returns True if all arguments have the form {:key k, :value v}, and reads take one too."""
+    """Returns True if every argument, including those of reads, has the form {:key k, :value v}."""
     read = bool(keyed)
     for record in records:
         if record.type == "invoke" and record.process != NEMESIS:
@@ -70,7 +70,7 @@ def _split_map(record: Record) -> Record:
 
 
 def are_keyed(records: Sequence[Record]) -> bool:
-    """Infers whether values are pairs. Raises HistoryError if that is ambiguous."""
+    """Infers whether the values are [key value] pairs. Raises HistoryError if the history is ambiguous."""
     invoked = [record for record in records if record.type == "invoke" and record.process != NEMESIS]
     if not any(_is_pair(record.value) for record in invoked):
         return False
@@ -85,7 +85,10 @@ def are_keyed(records: Sequence[Record]) -> bool:
 
 
 def _infer_from_cas(effective: Sequence[Record]) -> bool:
-    """Infers keys from compare-and-sets when every invocation has an argument. Raises HistoryError if it cannot."""
+    """Infers from the compare-and-sets whether values are [key value] pairs.
+
+    Raises HistoryError if they are inconclusive.
+    """
     changes = [record for record in effective if record.f not in WITHOUT_ARGUMENT]
     if not all(_is_pair(record.value) for record in changes or effective):
         return False
@@ -133,7 +136,10 @@ def _failed(records: Sequence[Record]) -> set[int]:
 
 
 def _split_pairs(records: Sequence[Record], *, only_marked: bool = False) -> Iterator[Record]:
-    """Splits each pair. With `only_marked`, unmarked values have no key."""
+    """Splits each [key value] pair into a key and a value.
+
+    With `only_marked`, only values tagged as tuples are split.
+    """
     keys: dict[int | str, Any] = {}
     unpaired: dict[int | str, Record] = {}
     for record in records:
@@ -158,7 +164,7 @@ def _split_pairs(records: Sequence[Record], *, only_marked: bool = False) -> Ite
 def _split_pair(
     record: Record, keys: dict[int | str, Any], process: int | str, paired: bool, *, only_marked: bool
 ) -> Record:
-    """Splits one record, taking the key from its invocation if necessary."""
+    """Splits one record's value into key and value, taking the key from the invocation if necessary."""
     if process not in keys and not (paired and record.type == "ok"):
         return record
     if paired and (record.type == "ok" or record.value[0] == keys[process]):
@@ -184,7 +190,7 @@ def _is_marked_pair(record: Record) -> bool:
 
 
 def _is_pair(value: Any) -> bool:
-    """A key may be anything except nil: a value that begins with nil has a version that is not known yet."""
+    """Returns True if the value can be a [key value] pair. A leading nil is an unknown version, not a key."""
     return _has_two_items(value) and value[0] is not None
 
 

@@ -20,7 +20,10 @@ def read_jepsen_edn(data: bytes, **options: Unpack[ReadOptions]) -> History:
 
 
 def read_edn_events(data: bytes, required: Sequence[str], **options: Unpack[ReadOptions]) -> History:
-    """Raises HistoryError. A file that spells null as :nil, as export.py does, declares it to be a value."""
+    """Parses a Jepsen EDN history.
+
+    If the file spells null as :nil, nil reads are treated as real values. Raises HistoryError.
+    """
     if options.get("ignore_nil_reads") is None and _EXPLICIT_NIL.search(data):
         options["ignore_nil_reads"] = False
     json_lines = transcode_large(data)

@@ -98,7 +98,9 @@ def reject_deep(line: int, value: list[Any] | dict[str, Any], depth: int = 0) ->
 
 
 def _reject_long(text: str, at: int, line: int, field: str) -> None:
-    """Rejects a huge object before parsing it. Records share their fields, so the next one's must follow soon."""
+    """Rejects an oversized JSON object before parsing it, by checking that the next record's fields appear within the
+    size limit.
+    """
     if len(text) - at > 2 * MAX_EVENT_BYTES:
         own = max(at, text.find(field, at, at + MAX_EVENT_BYTES))
         if text.find(field, own + 1, at + 2 * MAX_EVENT_BYTES) < 0:

@@ -75,7 +75,7 @@ def read_json_rows(data: bytes, **options: Unpack[ReadOptions]) -> History:
 
 
 def history_from_rows(rows: Sequence[Row], **options: Unpack[ReadOptions]) -> History:
-    """Raises HistoryError."""
+    """Builds a history from rows that each describe one operation. Raises HistoryError for an invalid row."""
     if not rows:
         return build_history([])
     roles = _validate_columns(rows)

@@ -28,7 +28,7 @@ SAMPLE_SIZE: Final = 100
 
 
 def read_raftstorm(data: bytes, **options: Unpack[ReadOptions]) -> History:
-    """Raises HistoryError. A truncated last line is dropped and sets `History.cut`."""
+    """Parses a history.jsonl file. A truncated last line is dropped and noted in `History.cut`. Raises HistoryError."""
     options["ignore_nil_reads"] = bool(options.get("ignore_nil_reads"))  # this format defines null
     cut = False
     if is_json_lines(data):
@@ -91,7 +91,7 @@ def _may_need_unpacking(event: Event) -> bool:
 
 
 def _reject_long_lines(data: bytes) -> None:
-    """Checks that every window of MAX_EVENT_BYTES contains a newline, which touches very few bytes."""
+    """Rejects oversized lines cheaply, by checking that every window of MAX_EVENT_BYTES contains a newline."""
     begin = 0
     while len(data) - begin > MAX_EVENT_BYTES:
         end = data.rfind(b"\n", begin, begin + MAX_EVENT_BYTES)

@@ -23,7 +23,7 @@ _RECOGNIZED: Final = INTERPRETED | {*NATIVE_FIELDS, "actual", "final", "evidence
 
 
 class Record(msgspec.Struct, gc=False):
-    """One event of a file. Values may still have EDN types."""
+    """One event as parsed from a file, before validation. Its values may still have EDN types."""
 
     line: int
     process: Any
@@ -61,7 +61,7 @@ def to_record(line: int, element: Any, required: Sequence[str]) -> Record:
 
 
 def sort_by_index(records: Sequence[Record]) -> Sequence[Record]:
-    """Sorts the records by index if each has a distinct one."""
+    """Sorts the records by their index field, provided that every record has a distinct index."""
     indexes = [record.index for record in records]
     if {*map(type, indexes)} != {int} or indexes == sorted(indexes) or len(set(indexes)) != len(indexes):
         return records

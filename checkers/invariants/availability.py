@@ -94,7 +94,10 @@ class Availability:
 
 
 def _check_recovery(findings: Findings, limit_s: float, row: Mapping[str, Any], last_calls_ns: Sequence[int]) -> None:
-    """Reports a slow recovery, unless clients stopped sending (`last_calls_ns`: any, write) before the limit."""
+    """Reports a slow recovery, unless clients stopped sending requests before the limit.
+
+    `last_calls_ns` holds the times of the last request and the last write.
+    """
     named = zip(("first_ok_ms", "first_write_ms"), ("operation", "write"), last_calls_ns, strict=True)
     for name, what, last_ns in named:
         time_ms = row[name]

@@ -62,8 +62,8 @@ def _unknown_reason(tally: Counter[str]) -> str | None:
 
 
 class _ReadStart(NamedTuple):
-    """The state when a read began: the settled sum, the transfers in flight, and the number of successful transfers
-    invoked so far.
+    """The bank's state when a read began: the sum of completed transfers, the transfers in flight, and the number of
+    successful transfers invoked so far.
     """
 
     settled: Balances
@@ -72,7 +72,7 @@ class _ReadStart(NamedTuple):
 
 
 class _BankCheck:
-    """Checks one bank."""
+    """The checker state for a single bank."""
 
     def __init__(self, rules: Bank, key: str | None, findings: Findings, tally: Counter[str]) -> None:
         self._rules = rules

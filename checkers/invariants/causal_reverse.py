@@ -41,7 +41,10 @@ class CausalReverse:
     name: str = "causal-reverse"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        """Raises NotOfModel for a read that does not return a list, and for other transactions."""
+        """Checks the recording.
+
+        Raises NotOfModel for a read that does not return a list, or for an unsupported transaction.
+        """
         findings = Findings()
         live = [op for op in recording.history.operations if op.outcome is not EventType.FAIL]
         checked = _check_groups(transactions_of(live), findings)
@@ -110,7 +113,7 @@ def _check_set(key: str | None, operations: Sequence[Operation], findings: Findi
 
 
 def _numbers(numbers: Mapping[Hashable, int], elements: Sequence[Any]) -> NDArray[np.int64]:
-    """Returns the distinct numbers of the elements that were actually inserted."""
+    """Returns the distinct ids of the elements that were actually inserted."""
     names = elements if set(map(type, elements)) <= {int, str} else list(map(canonical, elements))
     found = np.fromiter(map(numbers.get, names, repeat(NEVER_INSERTED)), np.int64, len(names))
     return np.unique(found[found != NEVER_INSERTED])

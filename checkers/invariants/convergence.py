@@ -28,8 +28,10 @@ COUNTER_GUARANTEE: Final = "Every final read is the sum of all acknowledged adds
 
 @dataclass(frozen=True)
 class ConvergentCounter:
-    """Checks a counter's final reads. Without any, each process's last read can confirm convergence but not refute
-    it."""
+    """Checks that a counter's final reads have converged.
+
+    If there are no final reads, each process's last read can confirm convergence but not refute it.
+    """
 
     initial: int = 0
     grow_only: bool = False

@@ -29,7 +29,7 @@ GUARANTEE: Final = "A read includes every add acknowledged before it began, and 
 
 
 class Bounds(NamedTuple):
-    """The bounds of one read, for a counter that began at `initial`."""
+    """The lowest and highest values that one counter read may return, given the starting value `initial`."""
 
     read: Operation
     initial: int
@@ -118,8 +118,8 @@ def _kind(bound: Bounds) -> str:
 
 
 def _counterexample(bound: Bounds, operations: Sequence[Operation]) -> list[Operation]:
-    """Returns the fewest acknowledged adds that take the counter past the read, plus all adds that may have brought it
-    back. Returns nothing if they are too many to show.
+    """Returns the fewest acknowledged adds that move the counter past the value read, plus all adds that may have moved
+    it back. The result is empty if there are too many to show.
     """
     read, kind = bound.read, _kind(bound)
     if kind == "not-a-number":

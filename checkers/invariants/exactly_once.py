@@ -36,7 +36,10 @@ GUARANTEE: Final = "A request that is sent several times takes effect once, and 
 
 @dataclass(frozen=True)
 class ExactlyOnce:
-    """Checks the operations named `request` against the lists that the operations named `read` return."""
+    """Checks that each request took effect at most once, and each acknowledged request exactly once.
+
+    `request` and `read` are operation names.
+    """
 
     request: str = "send"
     read: str = "read"
@@ -70,7 +73,7 @@ def _unknown_reason(tally: Counter[str]) -> str | None:
 
 
 class _Requests:
-    """The requests of one object, as additions."""
+    """The requests on one object, treated as additions to a set."""
 
     def __init__(self, key: str | None, operations: list[Operation], findings: Findings, tally: Counter[str]) -> None:
         self._key = key

@@ -82,7 +82,7 @@ def _is_well_formed(status: Status) -> bool:
 
 
 def _leader_at(polls: Sequence[Status], time_ns: int) -> str | None:
-    """Returns the node that last reported leading in the highest term, if there is exactly one."""
+    """Returns the node that last reported itself leader in the highest term, if there is exactly one such node."""
     first, last = (
         bisect_left(polls, at, key=lambda poll: poll["time"]) for at in (time_ns - MAX_STATUS_AGE_NS, time_ns + 1)
     )

@@ -34,7 +34,7 @@ LEASE_GUARANTEE: Final = "Fencing tokens increase, and stale ones are rejected. 
 
 
 class Hold(NamedTuple):
-    """An acknowledged acquire, and the event at which the hold ended."""
+    """One period of holding a lock: the acknowledged acquire, and the event at which the hold ended."""
 
     acquire: Operation
     until: int
@@ -44,7 +44,10 @@ class Hold(NamedTuple):
 
 @dataclass(frozen=True)
 class FencedLocks:
-    """Checks locks. With `lease` they expire; with `released_on_crash` they are released when their holder crashes."""
+    """Checks mutual exclusion and fencing tokens.
+
+    With `lease`, locks expire; with `released_on_crash`, a lock is released when its holder crashes.
+    """
 
     lease: bool = False
     released_on_crash: bool = False
@@ -200,25 +203,25 @@ class _Lock:
 
 
 def _crash_indexes(operations: Iterable[Operation]) -> dict[int, int]:
-    """Maps each process to the indeterminate completion that retired it."""
+    """Maps each crashed process to the event index of the indeterminate completion that ended it."""
     ended = ((op.process, op.completion) for op in operations if op.outcome is EventType.INFO)
     return {process: completion.index for process, completion in ended if completion is not None}
 
 
 def _owner(op: Operation) -> object:
-    """Returns what links a release to its acquire: the token, or else the process."""
+    """Returns the identifier that links a release to its acquire: the fencing token, or else the process."""
     return ("token", op.value) if op.value is not None else ("process", op.process)
 
 
 def _hold(acquire: Operation, ends: Sequence[Operation]) -> Hold:
-    """Matches an acquire with the next of the releases, which are in invocation order."""
+    """Matches an acquire with the next release. The releases must be in invocation order."""
     position = bisect_left(ends, acquire.invoked, key=lambda op: op.invoked)
     end = ends[position] if position < len(ends) else None
     return Hold(acquire, PENDING if end is None else end.invoked, end)
 
 
 def _overlap_ns(one: Hold, other: Hold) -> int:
-    """Returns the overlap up to the first release, or 0 if neither hold was released."""
+    """Returns how long two holds overlapped before the first release, or 0 if neither was released."""
     ends = [hold.end.invoke.time for hold in (one, other) if hold.end is not None]
     return max(0, min(ends) - completed_ns(other.acquire)) if ends else 0
 

@@ -48,7 +48,7 @@ class Findings:
         return bool(self.counts)
 
     def add(self, kind: str, describe: Callable[[], Description], *, key: str | None = None, **details: Any) -> None:
-        """Counts a finding. `describe` is called only if it is among the first of its kind."""
+        """Records a finding. `describe` is called only for the first few findings of each kind."""
         self.counts[kind] += 1
         if self.counts[kind] <= MAX_DESCRIBED:
             text, operations = describe()

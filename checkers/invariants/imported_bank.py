@@ -47,7 +47,10 @@ class BankFromFile:
     name: str = "bank"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        """Raises NotOfModel for an invalid transfer, and for a read of anything but integers."""
+        """Checks the recording.
+
+        Raises NotOfModel for an invalid transfer, or for a read that returns non-integer balances.
+        """
         findings, tally = Findings(), Counter[str]()
         for key, operations in by_key(recording.history.operations).items():
             _BankCheck(self, key, findings, tally).check(operations, budget)
@@ -75,7 +78,7 @@ def _unknown_reason(tally: Counter[str]) -> str | None:
 
 
 class _BankCheck:
-    """Checks one bank."""
+    """The checker state for a single bank."""
 
     def __init__(self, rules: BankFromFile, key: str | None, findings: Findings, tally: Counter[str]) -> None:
         self._rules, self._key, self._findings, self._tally = rules, key, findings, tally

@@ -39,7 +39,9 @@ class _Period(NamedTuple):
 
 
 class _Streak(NamedTuple):
-    """Consecutive refusals during one calm period, after `holder` was the last to be granted the lock."""
+    """Consecutive failed acquires during one fault-free period, in which `holder` was the last to be granted
+    the lock.
+    """
 
     holder: Operation
     period: _Period

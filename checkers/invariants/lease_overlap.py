@@ -92,7 +92,7 @@ def _changes(operations: Iterable[Operation]) -> Iterator[_Change]:
 
 
 def _releases(operations: Iterable[Operation]) -> dict[int | None, Sequence[Operation]]:
-    """Groups the releases that may have happened by token. Those without one may have ended any hold."""
+    """Groups the releases that may have taken effect by token. A release without a token may have ended any hold."""
     found: dict[int | None, list[Operation]] = defaultdict(list)
     for op in operations:
         if op.f == "release" and op.outcome is not EventType.FAIL:

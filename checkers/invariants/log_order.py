@@ -27,7 +27,7 @@ GUARANTEE: Final = "All readers see the same messages in the same order, which r
 
 @dataclass
 class _Sent:
-    """The sends of one message, and the events between which it took effect."""
+    """The send attempts of one message, and the range of events within which it was appended."""
 
     first: int = PENDING
     known: int = PENDING
@@ -36,7 +36,10 @@ class _Sent:
 
 @dataclass(frozen=True)
 class LogOrder:
-    """Checks the operations named `request` against the lists that the operations named `read` return."""
+    """Checks that all reads of a log agree on one order that respects real time.
+
+    `request` and `read` are operation names.
+    """
 
     request: str = "send"
     read: str = "read"

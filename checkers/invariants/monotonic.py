@@ -35,7 +35,10 @@ class Monotonic:
     name: str = "monotonic"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        """Raises NotOfModel for transactions other than of reads and writes."""
+        """Checks that values never decrease.
+
+        Raises NotOfModel if a transaction has a step other than a read or write.
+        """
         findings = Findings()
         done = [op for op in recording.history.operations if op.outcome is EventType.OK]
         transactions_of(done)

@@ -27,7 +27,7 @@ NS: Final = 1_000_000_000
 
 
 class Gap(NamedTuple):
-    """An outage, in nanoseconds since the run began."""
+    """An outage, with its start and end in nanoseconds since the start of the run."""
 
     begin: int
     end: int

@@ -25,7 +25,7 @@ TIMES: Final = ("first_ok_ms", "first_write_ms", "normal_ms")
 
 @dataclass
 class Window:
-    """A fault that was active, from its request to the event that confirms its end, if there is one."""
+    """The period in which a fault was active, from its injection request until its removal was confirmed."""
 
     fault: str
     kind: str
@@ -41,7 +41,7 @@ class Window:
 
 
 def windows(nemesis: Sequence[Event]) -> list[Window]:
-    """The faults that took effect, or may have, in the order in which they were begun."""
+    """Returns the active periods of the faults that took effect, or may have, in order of injection."""
     begun: dict[str, int] = {}
     found: dict[str, Window] = {}
     for event in nemesis:

@@ -69,7 +69,7 @@ def _unknown_reason(reads: int, tally: _Tally) -> str | None:
 
 
 class Outcomes:
-    """Classifies the elements of one set, as masks over their numbers."""
+    """The classification of a set's elements, stored as boolean masks indexed by element id."""
 
     def __init__(self, observations: SetObservations) -> None:
         missing, seen = observations.last_missing, observations.last_seen
@@ -83,7 +83,7 @@ class Outcomes:
 
 
 class _Tally:
-    """Counts and times of all sets together."""
+    """Element counts and latencies, aggregated over all sets."""
 
     def __init__(self) -> None:
         names = ("elements", "stable", "stale", "lost", "never_read", "unexpected", "duplicated", "back")
@@ -117,7 +117,10 @@ class _Tally:
         ]
 
     def details(self) -> dict[str, Any]:
-        """Latencies run from when an element was known until it was last missed (stable) or last seen (lost)."""
+        """Returns the statistics for the result.
+
+        Latencies run from when an element was known to exist until it was last missed (stable) or last seen (lost).
+        """
         return {
             **self.counts,
             "stable_latency": quantiles(self._missing_ns) if self._missing_ns else None,
@@ -222,7 +225,7 @@ def _describe_evidence(known: Operation, element: Any) -> str:
 
 
 def _has(op: Operation, element: Any) -> bool:
-    """Whether its response shows that the element was in the set."""
+    """Returns True if the operation's response shows that the element was in the set."""
     if op.f == "read":
         return any(canonical(one) == element for one in op.value)
     return (

@@ -123,7 +123,7 @@ class SetObservations:
         self._saw(op, begun, seen)
 
     def _seen(self, op: Operation, elements: Sequence[Any]) -> Numbers:
-        """Returns the numbers of the elements that were read, and records unexpected and duplicate ones."""
+        """Returns the ids of the elements that a read returned, and records unexpected and duplicate elements."""
         names = elements if set(map(type, elements)) <= {int, str} else list(map(canonical, elements))
         numbers = np.fromiter(map(self.numbers.get, names, repeat(NEVER)), np.int64, len(names))
         if len(set(names)) < len(names):
@@ -165,11 +165,11 @@ class SetObservations:
 
 
 def _numbered(operations: Iterable[Operation]) -> dict[Hashable, int]:
-    """Elements in the order in which they were first added (or removed)."""
+    """Numbers the elements in the order in which they were first added or removed."""
     changed = (canonical(op.value) for op in operations if op.f in ("add", "remove"))
     return {element: number for number, element in enumerate(dict.fromkeys(changed))}
 
 
 def _chosen(scope: Scope, mask: NDArray[np.bool_]) -> Numbers:
-    """The numbers of the elements that the mask selects from the scope. A scope that is a slice begins at 0."""
+    """Returns the ids of the elements that the mask selects from the scope. A slice scope must start at 0."""
     return np.flatnonzero(mask) if isinstance(scope, slice) else scope[mask]

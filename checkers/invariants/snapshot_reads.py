@@ -34,7 +34,10 @@ class Snapshot(NamedTuple):
 
 
 class SnapshotGraph:
-    """The graph: the first nodes are the snapshots, in order of invocation; helper nodes follow."""
+    """The ordering graph of snapshot reads.
+
+    Its first nodes are the reads in invocation order, followed by helper nodes.
+    """
 
     def __init__(self, snapshots: Sequence[Snapshot]) -> None:
         self._snapshots = snapshots
@@ -100,7 +103,7 @@ class SnapshotGraph:
             yield [self._snapshots[number] for number in min(found, key=len)]
 
     def _components(self) -> list[set[int]]:
-        """The strongly connected components of more than one node."""
+        """Returns the strongly connected components of more than one node."""
         from scipy.sparse import coo_matrix
         from scipy.sparse.csgraph import connected_components
 
@@ -115,7 +118,7 @@ class SnapshotGraph:
         return sorted(members.values(), key=min)
 
     def _cycle(self, start: int, successors: Mapping[int, Sequence[int]], component: set[int]) -> list[int]:
-        """The cycle through `start` with the fewest reads: leaving a read costs one, leaving a helper node nothing."""
+        """Returns the cycle through `start` that contains the fewest reads. Helper nodes do not count."""
         parents: dict[int, int] = {}
         queue = deque([start])
         while start not in parents:
@@ -141,7 +144,7 @@ class SnapshotGraph:
 
 
 def advanced_object(before: Snapshot, after: Snapshot) -> Hashable | None:
-    """Returns an object of which the second read saw a later version, or None."""
+    """Returns an object for which the second read saw a later version than the first, or None."""
     common = before.levels.keys() & after.levels.keys()
     further = [name for name in common if before.levels[name] < after.levels[name]]
     return min(further, key=str) if further else None

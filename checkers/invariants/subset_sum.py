@@ -31,7 +31,7 @@ Balances = dict[str, int]
 
 
 class Undecided(Exception):
-    """The search gave up."""
+    """Raised when the subset-sum search reaches its step limit without a result."""
 
 
 class Change(NamedTuple):
@@ -89,8 +89,9 @@ class IndeterminateTransfers:
         self.add(change.undone())
 
     def explain(self, left: Balances, in_flight: Sequence[Change]) -> bool:
-        """Returns whether in-flight and indeterminate transfers can add up to `left`, and from then on assumes the
-        indeterminate ones that it used. Raises Undecided.
+        """Returns whether some in-flight and indeterminate transfers add up to the remaining amount `left`.
+
+        The indeterminate transfers used are then assumed to have happened. Raises Undecided at the step limit.
         """
         names = self._near(left, in_flight)
         if names is None:
@@ -101,7 +102,7 @@ class IndeterminateTransfers:
         return names is not None
 
     def _near(self, left: Balances, in_flight: Sequence[Change]) -> list[int] | None:
-        """Looks for a solution that flips at most one indeterminate transfer."""
+        """Looks for a solution that changes the assumed outcome of at most one indeterminate transfer."""
         if _has_subset(left, in_flight, IN_FLIGHT_STEPS):
             return []
         for chosen in islice(_subsets(in_flight), MAX_SUBSETS):
@@ -131,7 +132,7 @@ def _subsets(changes: Sequence[Change]) -> Iterator[tuple[Change, ...]]:
 
 
 def _has_subset(left: Balances, changes: Sequence[Change], steps: int) -> bool:
-    """Returns True if a subset that adds up to `left` is found within the step limit."""
+    """Returns True if a subset that adds up to the remaining amount `left` is found within the step limit."""
     try:
         return find_subset(left, changes, steps) is not None
     except Undecided:
@@ -146,7 +147,10 @@ def _without(left: Balances, changes: Sequence[Change]) -> Balances:
 
 
 def find_subset(left: Balances, changes: Sequence[Change], steps: int = MAX_STEPS) -> frozenset[int] | None:
-    """Returns the names of changes that add up to `left`, or None. Raises Undecided at the step limit."""
+    """Returns the names of balance changes that add up to the remaining amount `left`, or None.
+
+    Raises Undecided at the step limit.
+    """
     left = dict(left)
     chosen: list[int] = []
 
@@ -172,7 +176,7 @@ def find_subset(left: Balances, changes: Sequence[Change], steps: int = MAX_STEP
 
 
 def _fewest(left: Balances, changes: Sequence[Change]) -> list[Change]:
-    """Returns the changes that touch the unexplained account with the fewest candidates."""
+    """Picks the unexplained account that the fewest balance changes affect, and returns those changes."""
     touching: dict[str, list[Change]] = {account: [] for account in left}
     for change in changes:
         if change.source in touching:

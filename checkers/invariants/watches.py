@@ -35,7 +35,7 @@ BEGINNING: Final = float("-inf")
 
 
 class Source(NamedTuple):
-    """The value at an index, and the write or watch that reported it."""
+    """The value at a log index, and the write or watch that reported it."""
 
     operation: Operation
     value: Any
@@ -156,8 +156,9 @@ class _Feed:
                 )
 
     def _check_missing(self, op: Operation, indexes: Sequence[int]) -> None:
-        """Checks that a response has every known event in its range. A catch-up must also have every write that was
-        acknowledged before it began.
+        """Checks that a watch response contains every known event in its range.
+
+        A final catch-up watch must also contain every write acknowledged before it began.
         """
         received = {index for index, _ in _events(op)}
         end = max(received, default=_after(op))

@@ -50,7 +50,10 @@ IMPOSSIBLE: Final = Kind.IMPOSSIBLE
 
 
 class Action(msgspec.Struct, frozen=True, gc=False):
-    """An operation's effect, with its event indexes. `returned` is PENDING exactly if it is not `certain`."""
+    """The effect of a register operation, with its event indexes.
+
+    `returned` is PENDING if and only if the outcome is not `certain`.
+    """
 
     kind: Kind
     value: Value
@@ -65,13 +68,13 @@ class NotARegister(NotOfModel):
 
 
 def actions(operations: Iterable[Operation]) -> list[Action]:
-    """Converts one key's operations, dropping those that constrain nothing. Raises NotARegister."""
+    """Converts one key's operations to actions, dropping those that impose no constraint. Raises NotARegister."""
     found = (action(operation) for operation in operations)
     return [each for each in found if each is not None]
 
 
 def action(operation: Operation) -> Action | None:
-    """Converts one operation, or returns None if it constrains nothing."""
+    """Converts one operation to an action, or returns None if it imposes no constraint."""
     outcome = operation.outcome
     if outcome is EventType.FAIL:
         return None

@@ -77,7 +77,9 @@ def _check_long_keys(keys: Mapping[str | None, Sequence[Operation]], initial: An
 
 
 def _with_versions(key_result: KeyResult | None, operations: Sequence[Operation], initial: Any) -> KeyResult | None:
-    """Prefers a version anomaly if there is one: it is short, and values alone may not reveal it."""
+    """Replaces the result with a version anomaly if there is one, because it is shorter and values alone may not reveal
+    it.
+    """
     anomaly = find_version_anomaly(operations, initial)
     if anomaly is None:
         return key_result

@@ -94,7 +94,7 @@ def action_columns(operations: Operations, initial: Value) -> ActionColumns | No
 
 
 class _IntegerReader:
-    """Reads integer and null values directly from arrays. Raises NonIntegerValue for any other value."""
+    """A reader that takes integer and null values directly from arrays, and raises NonIntegerValue for other values."""
 
     def __init__(self, operations: Operations, initial: Value) -> None:
         self._operations, self._initial = operations, initial

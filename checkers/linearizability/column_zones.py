@@ -41,7 +41,7 @@ class Order:
 
 @dataclass(frozen=True)
 class Suspects:
-    """Rows of actions that are not linearizable, regardless of all other actions."""
+    """The rows of a set of actions that is not linearizable, regardless of all other actions."""
 
     rows: Column
 
@@ -59,9 +59,10 @@ def decide(actions: ActionColumns) -> Order | Suspects:
 
 
 def problem_rows(actions: ActionColumns) -> Column:
-    """Returns rows involved in a violation or an ambiguous value; there are none exactly if `decide` finds an order.
+    """Returns the rows involved in a violation or an ambiguous value.
 
-    One call reports many independent problems, but removing them may reveal more.
+    The result is empty if and only if `decide` finds an order. One call reports many independent problems, but removing
+    them may reveal more.
     """
     seen = _Observations(actions)
     rows = seen.problem_rows()
@@ -69,7 +70,7 @@ def problem_rows(actions: ActionColumns) -> Column:
 
 
 class _Observations:
-    """Steps 1 and 2: finds the writer of each observed value."""
+    """The writer of each observed value (steps 1 and 2 of the algorithm in zones.py)."""
 
     def __init__(self, actions: ActionColumns) -> None:
         self._actions = actions
@@ -89,7 +90,7 @@ class _Observations:
         self.cas = np.flatnonzero(self.happened & (actions.kind == CAS))
 
     def _observe_through_indeterminate(self) -> None:
-        """The expected value of an indeterminate compare-and-set counts as seen if its new value was."""
+        """Marks the expected value of an indeterminate compare-and-set as observed if its new value was observed."""
         actions = self._actions
         unknown = np.flatnonzero(~actions.certain & (actions.kind == CAS))
         expects = defaultdict(list)
@@ -140,7 +141,7 @@ class _Observations:
         return rows
 
     def _linked(self, value: int) -> Suspects:
-        """Returns all actions of the values that compare-and-sets link to this one."""
+        """Returns all actions on the values that are linked to the given value by compare-and-sets."""
         actions, links = self._actions, defaultdict(list)
         for one, other in zip(actions.value[self.cas].tolist(), actions.expected[self.cas].tolist(), strict=True):
             links[one].append(other)
@@ -160,7 +161,10 @@ class _Observations:
 
 
 class _Blocks:
-    """Steps 3 to 5: orders the blocks. Every column except `node_of` is indexed by node."""
+    """The blocks of chained writes and their order (steps 3 to 5 of the algorithm in zones.py).
+
+    Every column except `node_of` is indexed by node.
+    """
 
     def __init__(self, actions: ActionColumns, seen: _Observations) -> None:
         self._actions = actions
@@ -196,7 +200,9 @@ class _Blocks:
         return Suspects(np.flatnonzero(np.append(cyclic, False)[self.node_of])) if cyclic.any() else None
 
     def problem_rows(self) -> Column:
-        """Returns the rows on compare-and-set cycles if there are any, and otherwise those that fail step 3 or 5."""
+        """Returns the rows on compare-and-set cycles if there are any, and otherwise the rows that violate real-time
+        order.
+        """
         if self._cyclic.any():
             return np.flatnonzero(self._cyclic)
         by_position = self._by_position()
@@ -204,7 +210,7 @@ class _Blocks:
         return np.append(self._late(), self._sorted[self._starts[crossing]])
 
     def check_within(self) -> Suspects | None:
-        """Step 3: checks real-time order within each block."""
+        """Checks real-time order within each block (step 3 in zones.py)."""
         late = self._late()
         return self._block_rows(self._first[late[:1]]) if len(late) else None
 
@@ -223,7 +229,7 @@ class _Blocks:
         return found
 
     def check_between(self) -> Suspects | None:
-        """Step 5: checks real-time order between blocks."""
+        """Checks real-time order between blocks (step 5 in zones.py)."""
         by_position = self._by_position()
         f, s = self._f[by_position], self._s[by_position]
         latest = np.maximum.accumulate(s)

@@ -98,7 +98,7 @@ class _Case(Case[Action]):
         return self._stale_value() or self._generic()
 
     def _from_known(self, known: PrefixStates) -> Description:
-        """Describes the counterexample using the facts common to all possible states."""
+        """Describes the counterexample using only facts that hold in every possible prior state of the register."""
         held = {each.held for each in known.states}
         excluded = list(dict.fromkeys(value for a in self.core for value in required_values(a) if value not in held))
         latest = self._seen_instead(known.event, excluded)
@@ -200,7 +200,7 @@ class _Case(Case[Action]):
 
     @cached_property
     def _cut_time(self) -> str:
-        """The formatted time of the cut, or an empty string if there is none."""
+        """The formatted time at which the start of the history was cut off, or an empty string if it was not."""
         cut = self.counterexample.cut
         return "" if cut is None else f"{self.by_index[cut].invoke.time / 1e9:.3f} s"
 
@@ -228,8 +228,7 @@ class _Case(Case[Action]):
         return self._stale_kind(last, old[0]), text, written
 
     def _written_before_cut(self, value: Value) -> Sequence[Operation]:
-        """Returns the last write of the value that ended before the cut, which proves that none can have happened after
-        it."""
+        """Returns the last write of the value that completed before the start of the retained suffix."""
         cut = self.counterexample.cut
         if cut is None or self._appended:
             return ()

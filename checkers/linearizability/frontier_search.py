@@ -64,12 +64,12 @@ DETOURS: Final = (
 
 
 def search(actions: Sequence[Action], initial: Value, budget: Budget) -> Outcome:
-    """Returns a linearization or an invalid prefix. Raises OutOfTime."""
+    """Searches for a linearization and returns it, or else a non-linearizable prefix. Raises OutOfTime."""
     return search_from((initial,), actions, budget)
 
 
 def search_from(starts: Sequence[Value], actions: Sequence[Action], budget: Budget) -> Outcome:
-    """Searches from any of several initial values."""
+    """Searches for a linearization that starts from any of the given initial values."""
     relevant = drop_unobserved(actions)
     if len(relevant) <= SHORT:
         return _widening_search(relevant, starts, budget, (WIDTH, *WIDTHS))
@@ -109,7 +109,10 @@ def _linearization(sweep: Sweep) -> Linearizable:
 
 
 def _with_detours(sweep: Sweep) -> Action | None:
-    """Runs the sweep to the end, or returns the action that blocks every detour."""
+    """Runs the sweep to the end, backtracking to try indeterminate actions when it is blocked.
+
+    Returns the blocking action if that fails.
+    """
     while (blocked := sweep.advance(len(sweep))) is not None:
         at, spent = sweep.at, min(each.spent.bit_count() for each in sweep.frontier)
         if not sweep.truncated or not any(_detour(sweep, detour, at, spent) for detour in DETOURS):

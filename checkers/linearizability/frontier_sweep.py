@@ -48,7 +48,10 @@ Node: TypeAlias = tuple[Configuration, bool]
 
 
 class Sweep:
-    """A resumable pass. `at` counts the processed events; `width` and `max_spent` may change between calls."""
+    """A resumable pass over a register's events.
+
+    `at` counts the processed events; `width` and `max_spent` may change between calls.
+    """
 
     def __init__(
         self,
@@ -90,7 +93,7 @@ class Sweep:
         return None
 
     def back(self, to: int) -> None:
-        """Rewinds to position `to`, or as far as the saved frontiers allow."""
+        """Rewinds the sweep to event position `to`, or as far back as the saved frontiers allow."""
         while self.at > to and self._before:
             self.at -= 1
             self.frontier = self._before.pop()
@@ -166,7 +169,9 @@ class Sweep:
         self._steps += 1
 
     def _steps_from(self, node: Node, goal: Action) -> Iterator[Action]:
-        """Yields `goal` if it is enabled, and one of each group of identical actions worth trying before it."""
+        """Yields the candidate next actions: `goal` if it is enabled, and one action from each group of identical
+        actions that may precede it.
+        """
         current, unseen = node
         if goal.kind == APPEND or (goal.kind == WRITE and not unseen):
             yield goal
@@ -202,7 +207,7 @@ class Sweep:
                 return
 
     def _step(self, current: Configuration, action: Action) -> Node:
-        """Linearizes the action, and all open reads that are satisfied then."""
+        """Linearizes the action, followed by all open reads that the new state satisfies."""
         state, done, free, spent, path = current
         bit = self._open.slot[action.invoked]
         if action.certain:
@@ -221,7 +226,7 @@ class Sweep:
         return Configuration(state, done | waiting, free, spent, path), unseen
 
     def _narrow(self, found: list[Configuration]) -> list[Configuration]:
-        """Drops dominated configurations, and trims the rest to the width."""
+        """Drops dominated configurations, and truncates the rest to the maximum frontier width."""
         if len(found) > 1:
             found.sort(key=self._cost)
             found = self._undominated(found)
@@ -264,7 +269,9 @@ def _keep(found: dict[tuple[Value, int, int, int], Configuration], each: Configu
 
 
 def unfold(path: Path) -> list[Action]:
-    """Returns the actions in order, hidden ones just before the WRITE that hides them."""
+    """Converts a search path to a list of actions in order, placing each unobserved write just before the write that
+    overwrites it.
+    """
     steps: list[tuple[Action, bool]] = []
     while path is not None:
         path, action, hidden = path

@@ -45,7 +45,7 @@ class IntegerCodes:
         return self._length
 
     def known(self, values: Iterable[Hashable]) -> list[int]:
-        """Returns the codes of the values that have one."""
+        """Returns the codes of the given values, skipping values that have no code."""
         return [number for value in values if (number := self._number(value)) is not None]
 
     def _number(self, value: Hashable) -> int | None:

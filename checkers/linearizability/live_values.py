@@ -40,7 +40,7 @@ class LiveValues:
                     del self._strings[bisect_left(self._strings, value)]
 
     def restore(self, action: Action) -> None:
-        """Undoes `returned`."""
+        """Marks an action's required value as live again, undoing `returned`."""
         for value in required_values(action):
             if self._strings is not None and isinstance(value, str) and value not in self._count:
                 insort(self._strings, value)

@@ -31,7 +31,7 @@ BATCH_SIZE: Final = 200_000
 
 
 class _Keys:
-    """The keys of operations, by their numbers in `Operations.key`."""
+    """The key of each operation, identified by its id in `Operations.key`."""
 
     def __init__(self, operations: Operations, initial: Any) -> None:
         self._operations = operations
@@ -127,7 +127,10 @@ def _concatenate(found: ActionColumns, key: Column, keys: int) -> ActionColumns:
 
 
 def _times(found: ActionColumns, key: Column, keys: int) -> tuple[Column, Column, Column]:
-    """Renumbers events key by key, reserving two per initial write. Returns key starts, invocations and returns."""
+    """Renumbers the events key by key, reserving two indexes for each initial write.
+
+    Returns the new indexes of key starts, invocations and returns.
+    """
     ended = np.flatnonzero(found.returned != PENDING)
     of = np.append(key, key[ended])
     moment = np.append(found.invoked, found.returned[ended])

@@ -37,7 +37,7 @@ def at(time_ns: int) -> str:
 
 
 def past_tense(op: Operation) -> str:
-    """Returns text such as 'process 7 read 41 at 12.310 s'."""
+    """Describes an operation in the past tense, such as 'process 7 read 41 at 12.310 s'."""
     return f"process {op.process} {_verb(op)} {_when(op)}"
 
 
@@ -51,24 +51,24 @@ def past_perfect(op: Operation) -> str:
 
 
 def acknowledgement(op: Operation) -> str:
-    """Returns text such as 'had been acknowledged at 12.020 s'."""
+    """Describes when an operation was acknowledged, such as 'had been acknowledged at 12.020 s'."""
     return f"had been acknowledged {_when(op)}" if op.outcome is EventType.OK else f"had been sent {_sent(op)}"
 
 
 def noun_phrase(op: Operation) -> str:
-    """Returns text such as 'process 3's write of 52', 'process 3's compare-and-set from 4 to 52'."""
+    """Describes an operation as a noun phrase, such as "process 3's write of 52"."""
     return f"process {op.process}'s {_action(op)}"
 
 
 def _action(op: Operation) -> str:
-    """Returns text such as 'write of 52'."""
+    """Describes an operation without its process, such as 'write of 52'."""
     if op.f == "cas":
         return f"compare-and-set from {value(op.value[0])} to {value(op.value[1])}"
     return f"{op.f} of {value(op.value)}"
 
 
 def sent(op: Operation) -> str:
-    """Returns text such as 'was sent at 12.020 s'."""
+    """Describes when an operation was sent, such as 'was sent at 12.020 s'."""
     return f"was sent {_sent(op)}"
 
 
@@ -78,7 +78,7 @@ def with_interval(op: Operation) -> str:
 
 
 def interval(op: Operation) -> str:
-    """Returns text such as '(12.010 s to 12.020 s)', '(from 12.010 s, outcome unknown)'."""
+    """Formats an operation's time interval, such as '(12.010 s to 12.020 s)' or '(from 12.010 s, outcome unknown)'."""
     begin = f"{op.invoke.time / 1e9:.3f} s"
     if op.outcome is EventType.OK and op.completion is not None:
         return f"({begin} to {op.completion.time / 1e9:.3f} s)"

@@ -18,7 +18,10 @@ class Linearizable:
 
 @dataclass(frozen=True)
 class Violation:
-    """Actions that are not linearizable even if all others are weakened. Shrinking starts from these."""
+    """A set of actions that is not linearizable even if all other actions are made optional.
+
+    It is the starting point for shrinking.
+    """
 
     actions: Sequence[Action]
 

@@ -86,7 +86,7 @@ class PrefixStates:
 
 
 def _covers(one: PossibleState, other: PossibleState, core: set[int]) -> bool:
-    """Returns True if `one` strictly dominates `other`."""
+    """Returns True if state `one` permits strictly more continuations than state `other`."""
     return (
         one != other
         and one.held in (other.held, *([one.held] if other.held == UNOBSERVED else []))

@@ -50,7 +50,9 @@ def first_violation(
 def shortest_invalid_prefix(
     wrong: int, found: Found, find_violation: Callable[[int], Found | None], budget: Budget
 ) -> tuple[int, Found]:
-    """Binary-searches for the lowest event index with a violation, starting from `found` at index `wrong`."""
+    """Binary-searches for the shortest invalid prefix, given the violation `found` in the prefix that ends at event
+    `wrong`.
+    """
     valid = -1
     while wrong - valid > 1:
         middle = (valid + wrong) // 2

@@ -31,9 +31,10 @@ ViolationTest = Callable[[Sequence[Action]], bool]
 
 @dataclass(frozen=True)
 class Counterexample:
-    """A counterexample: `core` is invalid even given `context`, the weakened writes of the values that it observes.
+    """A shrunk counterexample.
 
-    `minimal` is False if shrinking was cut short. For `cut` see shrink_suffix.py, and for `known` see prefix_states.py.
+    `core` is not linearizable even with `context`, the optional writes of the values that it observes. `minimal` is
+    False if shrinking stopped early. `cut` is explained in shrink_suffix.py, and `known` in prefix_states.py.
     """
 
     core: Sequence[Action]
@@ -44,7 +45,7 @@ class Counterexample:
 
 
 def weaken(action: Action) -> Action | None:
-    """Returns the weakened action, or None if it is dropped."""
+    """Returns an optional (indeterminate) version of the action, or None if the action can be dropped."""
     if action.kind in (READ, IMPOSSIBLE):
         return None
     kind = APPEND if action.kind == APPEND else WRITE
@@ -52,7 +53,7 @@ def weaken(action: Action) -> Action | None:
 
 
 def with_context(all_actions: Sequence[Action], core: Sequence[Action]) -> list[Action]:
-    """Returns the core and the relevant weakened writes, in invocation order."""
+    """Returns the core actions together with the relevant optional writes, in invocation order."""
     kept = {action.invoked: action for action in core}
     found = (kept.get(action.invoked) or weaken(action) for action in all_actions)
     return drop_unobserved([action for action in found if action is not None])
@@ -96,7 +97,7 @@ class _Shrinker:
             self.minimal = False
 
     def _drop_groups(self) -> None:
-        """Tries dropping all reads or all writes of each value. Few values matter, but most of their actions do."""
+        """Tries dropping all reads or all writes of each value at once, since usually only a few values matter."""
         groups: dict[tuple[bool, Value], set[int]] = {}
         for action in self.core:
             groups.setdefault((action.kind == READ, action.value), set()).add(action.invoked)
@@ -106,7 +107,7 @@ class _Shrinker:
                 self._drop(smaller)
 
     def _drop_chunks(self, size: int) -> None:
-        """Tries dropping each chunk of this size, oldest first."""
+        """Tries dropping each chunk of actions of the given size, oldest first."""
         at = 0
         while at < len(self.core) and len(self.core) > 1:
             smaller = self.core[:at] + self.core[at + size :]

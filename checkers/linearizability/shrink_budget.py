@@ -43,7 +43,10 @@ class CheckCounter:
 
 @dataclass
 class ShrinkBudget:
-    """The remaining shrinking budget. An abandoned attempt counts as valid, and sets `complete` to False."""
+    """The remaining budget for shrinking.
+
+    An attempt that exceeds it is treated as linearizable, and sets `complete` to False.
+    """
 
     budget: Budget
     checks: int
@@ -58,7 +61,7 @@ class ShrinkBudget:
 
     @classmethod
     def after(cls, verdict_cost: CheckCounter, actions: int, budget: Budget) -> ShrinkBudget:
-        """Creates a budget from the cost of the verdict and the number of actions."""
+        """Creates a shrinking budget in proportion to the cost of the original check and the number of actions."""
         return cls(
             budget, EXTRA_CHECKS + VERDICT_MULTIPLE * verdict_cost.count, ACTION_MULTIPLE * max(actions, MIN_ACTIONS)
         )
@@ -70,7 +73,7 @@ class ShrinkBudget:
         self.complete = True
 
     def run(self, violates: Callable[[Sequence[Action], Budget], bool], actions: Sequence[Action]) -> bool:
-        """Runs one attempt. Raises OutOfTime when the budget is exhausted."""
+        """Runs one shrinking attempt. Raises OutOfTime when the budget is exhausted."""
         self.actions -= len(actions)
         if self.actions < 0 or self.checks <= 0 or self.budget.seconds_left() <= 0:
             raise OutOfTime

@@ -133,9 +133,8 @@ def _candidate_values(actions: Sequence[Action]) -> Sequence[Value]:
 
 
 def latest_cut(actions: Sequence[Action], end: int, violates: ViolationTest) -> int | None:
-    """Finds the latest cut that keeps the actions up to event `end` invalid, or returns None.
-
-    Short suffixes are tried first, because most counterexamples are short.
+    """Finds the shortest suffix of the actions up to event `end` that is still invalid, and returns its starting event,
+    or None. Short suffixes are tried first, because most counterexamples are short.
     """
     cuts = [action.invoked for action in actions if action.returned <= end]
 
@@ -153,7 +152,7 @@ def latest_cut(actions: Sequence[Action], end: int, violates: ViolationTest) -> 
 
 
 def _least(valid: int, invalid: int, is_invalid: Callable[[int], bool]) -> int:
-    """Binary-searches for the smallest invalid size, as far as the budget allows."""
+    """Binary-searches for the length of the shortest invalid suffix, as far as the budget allows."""
     with suppress(OutOfTime):
         while invalid - valid > 1:
             middle = (valid + invalid) // 2

@@ -32,7 +32,10 @@ class Cluster:
 
 
 class Clusters:
-    """The clusters of a register, and the contradictions that do not depend on timing. Raises Ambiguous."""
+    """A register's writes grouped with their readers, and any violations that do not depend on timing.
+
+    Raises Ambiguous if a value may have several writers.
+    """
 
     def __init__(self, actions: Sequence[Action], initial: Value) -> None:
         self.violations: list[Violation] = []
@@ -47,7 +50,7 @@ class Clusters:
         self._unseen = list(self._unseen_plain_writes(initial))
 
     def chains(self) -> Iterator[list[Cluster]]:
-        """Yields maximal chains of clusters, each replaced by the compare-and-set of the next."""
+        """Yields maximal chains of clusters in which each value is replaced by the next cluster's compare-and-set."""
         for cluster in (*self._by_value.values(), *self._unseen):
             if cluster.writer is None or cluster.writer.kind != CAS:
                 yield list(self._chain(cluster))

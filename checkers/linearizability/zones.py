@@ -64,7 +64,9 @@ def decide(actions: Sequence[Action], initial: Value) -> Outcome:
 
 
 class Block:
-    """A chain of clusters that must be contiguous, with the bounds f, s and p from the proof above."""
+    """A chain of clusters that must be contiguous in the linearization, with the time bounds defined in the module
+    docstring.
+    """
 
     __slots__ = ("chain", "f", "position", "s")
 
@@ -83,7 +85,7 @@ class Block:
             yield from sorted(cluster.reads, key=lambda read: read.invoked)
 
     def witnesses(self, clusters: Clusters) -> Iterator[Action]:
-        """Yields the actions that determine f and s, and the compare-and-sets that link them."""
+        """Yields the actions that determine the block's time bounds, and the compare-and-sets that link them."""
         f_at = next((i for i, cluster in enumerate(self.chain) if _has(cluster, "returned", self.f)), 0)
         s_at = next((i for i, cluster in enumerate(self.chain) if _has(cluster, "invoked", self.s)), 0)
         for cluster in self.chain[f_at], self.chain[s_at]:
@@ -104,7 +106,9 @@ def _links(chain: Sequence[Cluster], first: int, last: int) -> Iterator[Action]:
 
 
 def _check_block(chain: Sequence[Cluster]) -> Violation | None:
-    """Step 3: finds an action that returned before one of its predecessors was invoked."""
+    """Finds an action in the block that returned before one of its predecessors was invoked (step 3 of
+    the algorithm).
+    """
     latest, latest_at, latest_action = BEFORE_ALL, 0, None
     for at, cluster in enumerate(chain):
         for group in ((cluster.writer,) if cluster.writer is not None else ()), cluster.reads:
@@ -118,7 +122,7 @@ def _check_block(chain: Sequence[Cluster]) -> Violation | None:
 
 
 def _check_block_order(blocks: Sequence[Block], clusters: Clusters) -> Violation | None:
-    """Step 5: finds two blocks that must each precede the other."""
+    """Finds two blocks that must each precede the other (step 5 of the algorithm)."""
     latest: Block | None = None
     for block in blocks:
         if latest is not None and block.f < latest.s:

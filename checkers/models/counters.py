@@ -14,7 +14,7 @@ MAX_START_STATES: Final = 64
 
 
 class Counter(Model):
-    """State: the sum."""
+    """The counter model, whose state is the current sum."""
 
     name: Final = "counter"
     functions: Final = ("add", "read")
@@ -47,7 +47,9 @@ class Counter(Model):
         return first.f == second.f == "add"
 
     def possible_starts(self, actions: Sequence[Action]) -> Sequence[State]:
-        """Returns the first read's result minus each subset of the adds that it may include."""
+        """Returns the possible starting values: the first read's result minus each subset of the adds that it may
+        include.
+        """
         reads = [action for action in actions if action.call.f == "read" and action.certain]
         if not reads:
             return (self.start,)

@@ -33,7 +33,9 @@ class EtcdState(NamedTuple):
 
 
 class Etcd:
-    """Reads can ask for old revisions. To keep states small, they share one table of snapshots with parent links."""
+    """The model of etcd's key-value API. Reads can request old revisions, so all states share one table of snapshots to
+    stay small.
+    """
 
     initial = EtcdState()
     read_only = ("range", "defragment")

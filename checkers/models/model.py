@@ -45,7 +45,10 @@ class Call(NamedTuple):
 
 
 class Action(msgspec.Struct, frozen=True, gc=False):
-    """`invoked` < `returned`, both event indexes; `returned` is PENDING exactly if not `certain`."""
+    """A model call with the event indexes of its invocation and return.
+
+    `returned` is PENDING if and only if the outcome is not `certain`.
+    """
 
     call: Call
     certain: bool
@@ -62,7 +65,10 @@ class Model(Protocol):
         """The names of the model's operations."""
 
     def calls(self, operation: Operation) -> Call | None:
-        """Converts an operation that did not fail. Returns None if it constrains nothing. Raises NotOfModel."""
+        """Converts an operation that did not fail to model calls, or returns None if it imposes no constraint.
+
+        Raises NotOfModel.
+        """
 
     @property
     def start(self) -> State:
@@ -83,11 +89,14 @@ class Model(Protocol):
         return False
 
     def covers(self, one: State, other: State) -> bool:
-        """Returns True if `one` permits everything that `other` does. Both are in the same group."""
+        """Returns True if state `one` permits everything that state `other` does.
+
+        Both states must be in the same `group`.
+        """
         return one == other
 
     def group(self, state: State) -> Hashable:
-        """States of different groups do not cover each other."""
+        """Returns a grouping key for the state. Only states with equal keys are compared by `covers`."""
         return state
 
     def relevant(self, actions: Sequence[Action]) -> Sequence[Action]:
@@ -119,12 +128,12 @@ def read_actions(model: Model, operations: Iterable[Operation]) -> list[Action]:
 
 
 def argument_of(operation: Operation) -> Value:
-    """Returns the canonical argument."""
+    """Returns the operation's argument in canonical form."""
     return canonical(operation.invoke.value)
 
 
 def response_of(operation: Operation) -> Value:
-    """Returns the canonical response, or UNKNOWN if none arrived."""
+    """Returns the operation's response in canonical form, or UNKNOWN if none arrived."""
     return canonical(operation.value) if operation.outcome is EventType.OK else UNKNOWN
 
 
@@ -141,7 +150,7 @@ def initial_actions(model: Model, value: Any) -> list[Action]:
 
 
 def elements_of(value: Any) -> Sequence[Value]:
-    """The elements of a container's initial value. Raises ValueError."""
+    """Returns the elements of a container's initial value. Raises ValueError."""
     if value is None:
         return ()
     if not isinstance(value, list | tuple) or None in value:

@@ -30,7 +30,7 @@ Registers = frozenset[tuple[Value, Value]]
 
 
 class MultiRegister(Model):
-    """State: what each key holds."""
+    """The multi-register model, whose state is the value of each key."""
 
     name: Final = "multi-register"
     functions: Final = ("txn",)

@@ -62,7 +62,7 @@ class _Lock(Model):
 
 
 class Mutex(_Lock):
-    """State: whether it is held."""
+    """The plain mutex model, whose state is whether the lock is held."""
 
     name: Final = "mutex"
     start: Final = False
@@ -81,7 +81,7 @@ class Mutex(_Lock):
 
 
 class OwnerMutex(_Lock):
-    """State: the holder, or None."""
+    """The model of a mutex with an owner, whose state is the current holder or None."""
 
     name: Final = "owner-mutex"
     start: Final = None
@@ -96,7 +96,7 @@ class OwnerMutex(_Lock):
 
 
 class ReentrantMutex(_Lock):
-    """State: (holder, how many times), or None."""
+    """The reentrant mutex model, whose state is (holder, acquire count), or None if the lock is free."""
 
     name: Final = "reentrant-mutex"
     start: Final = None
@@ -110,7 +110,10 @@ class ReentrantMutex(_Lock):
         return ((owner, times - 1) if times > 1 else None,)
 
     def possible_starts(self, actions: Sequence[Action]) -> Sequence[State]:
-        """A holder with more acquires than can be released is equivalent to one with just one too many."""
+        """Returns the possible starting states.
+
+        Acquire counts are capped at one more than the number of releases, since higher counts behave the same.
+        """
         releases = Counter(action.call.process for action in actions if action.call.f == "release")
         held = [(process, times) for process in _processes(actions) for times in range(1, releases[process] + 2)]
         return None, *held, (OTHER_PROCESS, 1)
@@ -137,7 +140,7 @@ class FencedMutex(_Lock):
         raise unsupported_operation(self, operation)
 
     def initial_calls(self, value: Any) -> Sequence[Call]:
-        """The initial value is the highest token issued so far. The lock starts free."""
+        """Returns the calls that set the highest token issued so far to the initial value, leaving the lock free."""
         if value is None:
             return ()
         if not is_integer(value):

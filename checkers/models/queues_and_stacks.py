@@ -75,7 +75,7 @@ class Container(Model):
 
 
 class FifoQueue(Container):
-    """State: the elements, oldest first."""
+    """The FIFO queue model, whose state is the queued elements, oldest first."""
 
     name: Final = "fifo-queue"
     functions: Final = ("enqueue", "dequeue", "drain")
@@ -92,14 +92,14 @@ class FifoQueue(Container):
         return (queue[1:],) if queue and _may_take(call, queue[0]) else ()
 
     def independent(self, first: Call, second: Call) -> bool:
-        """An enqueue and a dequeue are independent unless the dequeue may depend on the enqueued element."""
+        """Returns True for an enqueue and a dequeue, unless the dequeue may depend on the enqueued element."""
         if (first.f, second.f) == ("enqueue", "dequeue"):
             return second.output not in (UNKNOWN, None, first.input)
         return (first.f, second.f) == ("dequeue", "enqueue") and first.output is not None
 
 
 class UnorderedQueue(Container):
-    """State: an (element, number of copies) pair for each element present."""
+    """The unordered queue model, whose state is an (element, count) pair for each element present."""
 
     name: Final = "unordered-queue"
     functions: Final = ("enqueue", "dequeue", "drain")
@@ -116,7 +116,9 @@ class UnorderedQueue(Container):
         return [_add_copies(copies, element, -1) for element in copies if _may_take(call, element)]
 
     def independent(self, first: Call, second: Call) -> bool:
-        """Calls are independent except for drains, empty responses, and a dequeue that may need the enqueue."""
+        """Returns True unless a call is a drain, found the queue empty, or is a dequeue that may depend on
+        the enqueue.
+        """
         if DRAIN in (first.f, second.f) or found_empty(first) or found_empty(second):
             return False
         if (first.f, second.f) == ("enqueue", "dequeue"):
@@ -139,7 +141,7 @@ class UnorderedQueue(Container):
 
 
 class Stack(Container):
-    """State: the elements, the top last."""
+    """The stack model, whose state is the elements from bottom to top."""
 
     name: Final = "stack"
     functions: Final = ("push", "pop")
@@ -182,7 +184,7 @@ def known_elements(call: Call) -> Sequence[Value]:
 
 
 def drop_unobserved(actions: Sequence[Action]) -> list[Action]:
-    """Drops the operations on elements that no certain operation mentions."""
+    """Drops the operations on elements that appear in no successful operation."""
     known = {element for action in actions if action.certain for element in known_elements(action.call)}
     drains = [frozenset(known_elements(a.call)) for a in actions if a.call.f == DRAIN and not a.certain]
     while (more := known.union(*(taken for taken in drains if taken & known))) != known:
@@ -196,7 +198,7 @@ def _is_unobserved(call: Call, known: set[Value]) -> bool:
 
 
 def confirm_additions(actions: Sequence[Action]) -> list[Action]:
-    """Makes an addition certain if it is its element's only one and the element was removed."""
+    """Marks an indeterminate addition as successful if its element was removed and has no other addition."""
     added = Counter(action.call.input for action in actions if action.call.f in ADDS)
     taken: dict[Value, int] = {}
     for action in actions:

@@ -34,7 +34,7 @@ MAX_UNKNOWN_ELEMENTS: Final = 7
 
 
 class Set(Model):
-    """State: the present elements."""
+    """The set model, whose state is the elements that are present."""
 
     name: Final = "set"
     functions: Final = ("add", "remove", "contains", "read")
@@ -132,7 +132,7 @@ def _observations(actions: Sequence[Action]) -> tuple[set[Value], set[Value], li
 
 
 def _read(elements: Sequence[Any]) -> Value:
-    """Returns the elements as a set or, if one occurs twice, as a tuple that equals no state."""
+    """Converts a read's result to a set. A result with duplicates becomes a tuple, which matches no state."""
     names = tuple(map(canonical, elements))
     found = frozenset(names)
     return found if len(found) == len(names) else names

@@ -46,7 +46,10 @@ class _Bounds:
         return self._sent.before(second.returned) - self._done.before(first.invoked)
 
     def least(self, first: Action, second: Action) -> int:
-        """Returns a lower bound, which is not tight if an addition spans the gap between the reads."""
+        """Returns a lower bound on the sum of the additions between two reads.
+
+        It is not tight if an addition spans the whole gap.
+        """
         return max(0, self._done.before(second.invoked) - self._certainly_sent.before(first.returned))
 
 

@@ -79,7 +79,10 @@ class EmptyObservation:
 
 
 class Lifetimes:
-    """The lifetimes of all elements. `violation` is set if one is evident. Raises NotApplicable for repeats."""
+    """The lifetimes of all elements.
+
+    `violation` is set if the lifetimes alone prove one. Raises NotApplicable if an element is added more than once.
+    """
 
     def __init__(self, actions: Sequence[Action], *, ordered_drains: bool = False) -> None:
         actions = drop_unobserved(actions)

@@ -29,10 +29,13 @@ Deadline = tuple[int, Sequence[Action]]
 
 
 class Deadlines:
-    """The removal deadlines of the lost elements."""
+    """The removal deadlines of elements that were added but never returned by a successful removal."""
 
     def __init__(self, lifetimes: Lifetimes, due: Mapping[object, Deadline]) -> None:
-        """Computes the slack. Elements missing from `due` have no deadline."""
+        """Computes how many indeterminate removals are spare at each deadline.
+
+        Elements missing from `due` have no deadline.
+        """
         self.removal_starts = sorted(take.invoked for take in lifetimes.unknown_takes)
         self._lost = [lifetime for lifetime in lifetimes if lifetime.lost]
         self._due = {lifetime.element: due[lifetime.element][0] for lifetime in self._lost if lifetime.element in due}
@@ -57,7 +60,10 @@ class Deadlines:
         return found
 
     def _lower(self, lifetime: Lifetime) -> None:
-        """Counts the element for every j that did not include it yet. Past values of j are never queried again."""
+        """Counts the element against every deadline that did not yet include it.
+
+        Deadlines already passed are never queried again.
+        """
         due = self._due.get(lifetime.element, NEVER)
         end = bisect_left(self.removal_starts, due) if due < NEVER else len(self.removal_starts) + 1
         self._slack.add(0, end, -1)
@@ -91,7 +97,10 @@ def uncovered(lifetimes: Iterable[Lifetime], events: Iterable[int]) -> Iterator[
 
 
 def schedule_empties(lifetimes: Lifetimes, possible: Sequence[int]) -> bool:
-    """Gives each empty observation its first feasible moment. Returns False if one has none."""
+    """Schedules each observation of an empty container at its earliest feasible moment.
+
+    Returns False if that is impossible.
+    """
     for empty in lifetimes.empties:
         at = bisect_left(possible, empty.begin)
         empty.moment = possible[at] if at < len(possible) else NEVER
@@ -126,7 +135,7 @@ def assign_deadlines(lifetimes: Lifetimes, due: Mapping[object, Deadline]) -> No
 
 
 def never_empty(lifetimes: Lifetimes) -> Violation:
-    """Builds the violation for an empty observation that has no feasible moment."""
+    """Builds the violation for an operation that found the container empty although it cannot have been."""
     empty = min((empty for empty in lifetimes.empties if empty.moment >= empty.end), key=lambda empty: empty.end)
     present = cover((lifetime for lifetime in lifetimes if not (lifetime.lost and lifetimes.unknown_takes)), empty)
     blamed = list(lifetimes) if present is None else present
@@ -134,7 +143,7 @@ def never_empty(lifetimes: Lifetimes) -> Violation:
 
 
 def cover(lifetimes: Iterable[Lifetime], empty: EmptyObservation) -> list[Lifetime] | None:
-    """Returns a few elements whose presence covers the whole observation, or None if there are none."""
+    """Returns a few elements that together keep the container non-empty throughout the observation, or None."""
     present = sorted(lifetimes, key=lambda lifetime: lifetime.added_by)
     chain: list[Lifetime] = []
     at, moment = 0, empty.begin

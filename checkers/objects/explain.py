@@ -128,7 +128,7 @@ class _Case(Case[Action]):
         )
 
     def _already_removed(self) -> Description | None:
-        """Describes the removal of an element that was already removed before the cut."""
+        """Describes the removal of an element that was already removed in the omitted start of the history."""
         cut, taken = self.counterexample.cut, known_elements(self.core[0].call)
         if cut is None or len(self.core) > 1 or len(taken) != 1 or self.core[0].call.f in ADDS:
             return None
@@ -268,7 +268,9 @@ class _Case(Case[Action]):
         )
 
     def _contents_at_cut(self) -> str:
-        """Describes the object's possible contents at the cut, if there is one."""
+        """Describes the object's possible contents at the point where the start of the history was cut off, if
+        it was.
+        """
         cut = self.counterexample.cut
         if cut is None or (self.model.name not in ("counter", "set") and not isinstance(self.model, Container)):
             return ""
@@ -282,7 +284,7 @@ class _Case(Case[Action]):
 
 
 def _needed(action: Action) -> Sequence[Value]:
-    """Elements that must have been added before the action."""
+    """Returns elements that must have been added before the action."""
     call = action.call
     if call.f == "contains" and call.output:
         return (call.input,)

@@ -61,7 +61,7 @@ NAME: Final = "order of elements, log-linear (after Henzinger, Sezgin and Vafeia
 
 
 def decide(actions: Sequence[Action]) -> Outcome:
-    """Decides linearizability, or raises OutOfReach if this algorithm does not apply."""
+    """Decides linearizability, or raises NotApplicable if this algorithm does not apply."""
     lifetimes = Lifetimes(actions, ordered_drains=True)
     return (
         lifetimes.violation
@@ -72,7 +72,9 @@ def decide(actions: Sequence[Action]) -> Outcome:
 
 
 def _assign_lost(lifetimes: Lifetimes) -> Violation | None:
-    """Steps 3 and 4: schedules the empty dequeues, and assigns indeterminate dequeues to lost elements."""
+    """Schedules the empty dequeues, and assigns indeterminate dequeues to lost elements (steps 3 and 4 of the
+    algorithm).
+    """
     open_ended = [lifetime for lifetime in lifetimes if lifetime.taken_by == NEVER]
     if not open_ended and not lifetimes.empties:
         return None
@@ -88,7 +90,9 @@ def _assign_lost(lifetimes: Lifetimes) -> Violation | None:
 
 
 def _deadlines(lifetimes: Lifetimes, open_ended: Iterable[Lifetime]) -> dict[object, Deadline]:
-    """Gives each open-ended element the earliest removal deadline of any element added after it."""
+    """Sets the deadline of each element with no known removal to the earliest removal deadline of any element added
+    after it.
+    """
     closed = sorted(
         (lifetime for lifetime in lifetimes if lifetime.taken_by < NEVER), key=lambda lifetime: lifetime.added_from
     )
@@ -105,7 +109,7 @@ def _deadlines(lifetimes: Lifetimes, open_ended: Iterable[Lifetime]) -> dict[obj
 
 
 def _find_inversion(lifetimes: Lifetimes) -> Violation | None:
-    """Step 2: finds an element that was added before another but removed after it."""
+    """Finds an element that was added before another but removed after it (step 2 of the algorithm)."""
     by_added = sorted(lifetimes, key=lambda lifetime: lifetime.added_by)
     at, latest = 0, None
     for lifetime in sorted(lifetimes, key=lambda lifetime: lifetime.added_from):
@@ -120,7 +124,7 @@ def _find_inversion(lifetimes: Lifetimes) -> Violation | None:
 
 
 def _witness(lifetimes: Lifetimes) -> list[Action]:
-    """Builds the linearization, following steps 1 and 3."""
+    """Builds the linearization of a valid queue history (steps 1 and 3 of the algorithm)."""
     empties = sorted(lifetimes.empties, key=lambda empty: empty.moment)
     boundaries = [empty.moment for empty in empties]
     by_epoch: dict[int, list[Lifetime]] = {}
@@ -140,7 +144,7 @@ def _witness(lifetimes: Lifetimes) -> list[Action]:
 
 
 def _in_order(members: Sequence[Lifetime]) -> list[Lifetime]:
-    """Returns an order that respects both -> and =>: the last part of step 2."""
+    """Returns an order of the elements that respects the real-time order of both their enqueues and their dequeues."""
     by_added = sorted(members, key=lambda lifetime: lifetime.added_from)
     starts = [lifetime.added_from for lifetime in by_added]
     first = [NEVER, *accumulate((lifetime.taken_by for lifetime in reversed(by_added)), min)]

@@ -243,7 +243,9 @@ class PairingSearch:
         return found
 
     def _first_takes(self, state: SearchState, ready: Sequence[int], element: int) -> tuple[list[int], bool]:
-        """Like Row.firsts, except that a step of a drain cannot swap with another removal of the same element."""
+        """Returns the candidate first removals like `ActionList.firsts`, except that a step of a drain cannot swap with
+        another removal of the same element.
+        """
         takes = self._takes
         plain = [at for at in ready if not self._in_drain[at]]
         firsts, forced = takes.firsts(plain, state.taken, state.next_take, element) if plain else ([], True)
@@ -309,7 +311,10 @@ class PairingSearch:
 
 
 def _removals(action: Action, numbers: Mapping[object, int]) -> list[tuple[int, bool]]:
-    """Splits an action into dequeues: each one's element number or EMPTY, and whether it follows the previous one."""
+    """Splits an action into single dequeues.
+
+    Each has an element id (or EMPTY) and a flag for whether it must follow the previous dequeue.
+    """
     if action.call.f in ADDS:
         return []
     elements = [numbers.get(element, -1) for element in known_elements(action.call)]

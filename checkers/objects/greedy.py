@@ -152,7 +152,9 @@ class _Greedy:
             self._take_out(wanted)
 
     def _exchanged(self, action: Action) -> bool:
-        """Swaps the pop with an applied pop of an equal element that could have waited, if there is one."""
+        """Swaps the pop with an earlier linearized pop of an equal element that could have happened later, if there is
+        one.
+        """
         wanted = action.call.output
         for at in range(len(self.order) - 1, -1, -1):
             other = self.order[at]

@@ -22,7 +22,10 @@ MAX_BUDGET_CHECKS: Final = 20
 
 
 def hint(model: Model, op: Operation, operations: Sequence[Operation]) -> str:
-    """Returns the hint for `op`, or an empty string. `operations` are all operations on the object."""
+    """Returns a sentence that suggests an --initial value for `op`, or an empty string.
+
+    `operations` are all operations on the object.
+    """
     before = [other for other in operations if other.invoked < op.returned]
     value = _guess_initial(model, op, before)
     if value is None or not _explains(model, value, before, op):

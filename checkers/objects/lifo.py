@@ -70,7 +70,7 @@ def decide(actions: Sequence[Action]) -> Outcome:
 
 
 def _with_unknown_pops(actions: Sequence[Action]) -> Outcome:
-    """Handles indeterminate pops, following steps 5b and 5c."""
+    """Decides linearizability of a stack history that has indeterminate pops (steps 5b and 5c of the algorithm)."""
     rest = Lifetimes(actions)
     for element in [lifetime.element for lifetime in rest if lifetime.lost]:
         del rest.by_element[element]
@@ -136,7 +136,7 @@ def _without_unknown_pops(lifetimes: Lifetimes) -> Outcome:
 
 
 class _Stack:
-    """Steps 2 to 4. Elements are numbered by `added_by`; moments are those of their events."""
+    """The state for steps 2 to 4 of the stack algorithm. Elements are numbered in order of `added_by`."""
 
     def __init__(self, lifetimes: Sequence[Lifetime]) -> None:
         self._lifetimes = sorted(lifetimes, key=lambda lifetime: lifetime.added_by)
@@ -204,7 +204,10 @@ class _Stack:
 
 
 def _witness(lifetimes: Lifetimes, nested: Iterable[tuple[int, int, Lifetime]]) -> list[Action]:
-    """Orders the actions. Ties go to pops (inner first), empty pops, pushes (outer first), then loose elements."""
+    """Builds the linearization.
+
+    Ties are ordered as pops (inner first), empty pops, pushes (outer first), then unconstrained elements.
+    """
     found: list[tuple[tuple[int, ...], Action | None]] = []
     for at, (begin, end, lifetime) in enumerate(nested):
         found.append(((begin - 1, 2, at), lifetime.add))
@@ -219,7 +222,10 @@ def _witness(lifetimes: Lifetimes, nested: Iterable[tuple[int, int, Lifetime]]) 
 
 
 def _before_the_end(order: Iterable[Action | None]) -> Iterator[Action]:
-    """Stops at the first notional pop. Any later pops are optional."""
+    """Truncates the order at the first pop that was only assumed for an element left on the stack.
+
+    Later pops are optional.
+    """
     for action in order:
         if action is None:
             return

@@ -83,7 +83,7 @@ class MoveGenerator:
         return numbers.setdefault(element, len(numbers))
 
     def _all_seen(self, element: int) -> bool:
-        """Returns True if certain pops account for every push of the element."""
+        """Returns True if successful pops account for every push of the element."""
         certain = [at for at in self._by_element.get((False, element), ()) if self.end[at] < NEVER]
         return len(certain) >= len(self._by_element.get((True, element), ()))
 
@@ -103,7 +103,7 @@ class MoveGenerator:
         return self._progress(0, (), len(certain_pops), 0)
 
     def after(self, current: Progress, at: int) -> Progress:
-        """Returns the progress after linearizing the open operation `at`."""
+        """Returns the search state after linearizing the open operation at index `at`."""
         successor = current.after.get(at)
         if successor is None:
             certain = self.end[at] < NEVER

@@ -87,7 +87,7 @@ class StackSearch:
         return Violation([action for action in generator.actions if action.certain and action.returned <= latest])
 
     def _expand(self, state: SearchState) -> None:
-        """Pushes the successor states, with the most promising last."""
+        """Adds the successor states to the search stack, with the most promising last."""
         generator, progress, top = self._generator, state.progress, state.layer.element
         moves = generator.moves(progress, top)
         pop = progress.pops.get(top, -1)

@@ -53,7 +53,7 @@ class OpenActions:
         return None
 
     def waiting(self, done: int) -> Iterator[tuple[int, Action]]:
-        """Yields observers that have not been done, with their slots."""
+        """Yields the open read-only actions that have not been linearized, each with its slot in the bit set."""
         for bit, action in self.observers.items():
             if not done & bit:
                 yield bit, action

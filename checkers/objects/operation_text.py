@@ -22,12 +22,12 @@ _NOUNS: Final = {name: name for name in ("acquire", "release", "dequeue", "pop",
 
 
 def past_tense(op: Operation) -> str:
-    """Returns text such as 'process 3 dequeued 7 at 0.005 s'."""
+    """Describes an operation in the past tense, such as 'process 3 dequeued 7 at 0.005 s'."""
     return f"process {op.process} {verb_phrase(op)} {at((op.completion or op.invoke).time)}"
 
 
 def verb_phrase(op: Operation) -> str:
-    """Returns text such as 'dequeued 7', 'found the queue empty', 'acquired the lock (token 5)'."""
+    """Describes an operation as a verb phrase, such as 'dequeued 7' or 'acquired the lock (token 5)'."""
     if op.f in ("dequeue", "pop"):
         object_ = "queue" if op.f == "dequeue" else "stack"
         past = "dequeued" if op.f == "dequeue" else "popped"
@@ -41,12 +41,12 @@ def verb_phrase(op: Operation) -> str:
 
 
 def _micro(micro: Any) -> str:
-    """Returns text such as 'read x = 1', 'wrote y = 2'."""
+    """Describes one step of a transaction, such as 'read x = 1' or 'wrote y = 2'."""
     return f"{'read' if micro[0] in ('r', 'read') else 'wrote'} {micro[1]} = {value(micro[2])}"
 
 
 def noun_phrase(op: Operation) -> str:
-    """Returns text such as 'process 3's enqueue of 7'."""
+    """Describes an operation as a noun phrase, such as "process 3's enqueue of 7"."""
     return f"process {op.process}'s {_NOUNS.get(op.f) or f'{op.f} of {value(argument_of(op))}'}"
 
 
@@ -55,12 +55,12 @@ def argument_of(op: Operation) -> Any:
 
 
 def acknowledged(op: Operation) -> str:
-    """Returns text such as 'process 3's enqueue of 7 had been acknowledged at 0.002 s'."""
+    """Describes an acknowledgement, such as "process 3's enqueue of 7 had been acknowledged at 0.002 s"."""
     return f"{noun_phrase(op)} had been acknowledged {at((op.completion or op.invoke).time)}"
 
 
 def sent(op: Operation) -> str:
-    """Returns text such as 'process 3's enqueue of 7 was sent at 0.001 s'."""
+    """Describes an invocation, such as "process 3's enqueue of 7 was sent at 0.001 s"."""
     return f"{noun_phrase(op)} was sent {at(op.invoke.time)}"
 
 

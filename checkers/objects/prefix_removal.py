@@ -33,7 +33,10 @@ def can_be_cut(model: Model, blamed: Sequence[Action]) -> bool:
 
 
 def start_states(model: Model, actions: Sequence[Action]) -> Sequence[State] | None:
-    """Returns the possible states of the object at the cut: empty for a new object, None if there are too many."""
+    """Returns the object's possible states at the start of a suffix.
+
+    The result is empty for a new object, and None if there are too many.
+    """
     return () if isinstance(model, Container) else model.possible_starts(actions) or None
 
 

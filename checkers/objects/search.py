@@ -64,7 +64,7 @@ def search(model: Model, actions: Sequence[Action], budget: Budget, starts: Sequ
 
 
 class _Run:
-    """One pass through the events with one width."""
+    """One pass of the search through the events, with a fixed maximum frontier width."""
 
     def __init__(self, model: Model, width: int, budget: Budget, starts: Sequence[State]) -> None:
         self.truncated = False
@@ -147,7 +147,7 @@ class _Run:
         return first and self._model.independent(last.call, action.call)
 
     def _step(self, current: Configuration, action: Action) -> Iterator[Node]:
-        """Linearizes the action, and all open observations that are possible then."""
+        """Linearizes the action, followed by all open read-only actions that the new state satisfies."""
         bit = self._open.slot[action.invoked]
         done, spent = (current.done | bit, current.spent) if action.certain else (current.done, current.spent | bit)
         for state in self._model.step(current.state, action.call):
@@ -163,7 +163,7 @@ class _Run:
         return current if done == current.done else current._replace(done=done, path=path)
 
     def _narrow(self, found: list[Configuration]) -> list[Configuration]:
-        """Drops dominated configurations, and trims the rest to the width."""
+        """Drops dominated configurations, and truncates the rest to the maximum frontier width."""
         if len(found) > 1:
             found.sort(key=self._cost)
             found = self._undominated(found)
@@ -193,7 +193,7 @@ class _Run:
 
 
 def _events(actions: Sequence[Action]) -> list[tuple[int, bool, Action]]:
-    """(event index, is it the return, action) in recorded order."""
+    """Returns (event index, is_return, action) tuples in recorded order."""
     found = [(action.invoked, False, action) for action in actions]
     found += [(action.returned, True, action) for action in actions if action.certain]
     found.sort(key=lambda event: event[:2])

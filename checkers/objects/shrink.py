@@ -38,9 +38,10 @@ EXTRA_CHECKS: Final = 20
 
 @dataclass(frozen=True)
 class Counterexample:
-    """A counterexample: `core` is invalid even given the weakened `context`.
+    """A shrunk counterexample.
 
-    `minimal` is False if shrinking was cut short. Events before `cut` were dropped.
+    `core` is not linearizable even with the optional actions in `context`. `minimal` is False if shrinking stopped
+    early. Events before `cut` were dropped.
     """
 
     core: Sequence[Action]
@@ -52,7 +53,10 @@ class Counterexample:
 def with_context(
     model: Model, all_actions: Sequence[Action], core: Sequence[Action], once: Container[Value]
 ) -> list[Action]:
-    """Returns the core and the relevant weakened actions. `once` holds the elements added exactly once."""
+    """Returns the core actions together with the relevant optional actions.
+
+    `once` holds the elements added exactly once.
+    """
     kept = {action.invoked: action for action in core}
     found = (kept.get(action.invoked) or weaken(model, action) for action in all_actions)
     return list(model.relevant(_exclude_claimed_elements([action for action in found if action is not None], once)))
@@ -96,8 +100,8 @@ def _from_suffix(
 
 
 def _start(model: Model, all_actions: Sequence[Action], found: Violation, shrink_budget: ShrinkBudget) -> _Shrinker:
-    """Starts from the first invalid candidate: the actions that the algorithm blamed, those plus all drains, or
-    everything.
+    """Picks the first invalid candidate to shrink: the actions that the algorithm reported, the same plus all drains,
+    or all actions.
     """
     certain = [action for action in all_actions if action.certain and action.invoked >= 0]
     once = _added_once(all_actions)
@@ -149,7 +153,7 @@ class _Shrinker:
         return self._violates(self.all, self.cut)
 
     def truncate(self, all_actions: Sequence[Action]) -> bool:
-        """Cuts at the latest event that leaves a violation, found by exponential search from the end."""
+        """Drops the longest prefix whose removal still leaves a violation, found by exponential search from the end."""
         events = [action.invoked for action in self.core]
         valid, invalid = len(events), len(events) - 1
         while invalid > 0 and not self._is_invalid_after(events[invalid]):
@@ -179,7 +183,7 @@ class _Shrinker:
             self._drop_chunks(size)
 
     def _drop_chunks(self, size: int) -> None:
-        """Tries dropping each chunk of this size, oldest first."""
+        """Tries dropping each chunk of actions of the given size, oldest first."""
         at = 0
         while at < len(self.core) and len(self.core) > 1:
             if self._attempts > MAX_ATTEMPTS or self._shrink_budget.exhausted:
@@ -210,7 +214,7 @@ class _Shrinker:
 
 
 class ShrinkBudget:
-    """Measures the verdict's cost in budget checks, and then limits shrinking in proportion."""
+    """A budget that measures the cost of the original check, and then limits shrinking in proportion to it."""
 
     def __init__(self, budget: Budget) -> None:
         self._budget = budget
@@ -224,7 +228,7 @@ class ShrinkBudget:
         self._checks = -VERDICT_MULTIPLE * self._checks - EXTRA_CHECKS
 
     def attempt_budget(self) -> Budget:
-        """Returns the budget for one attempt: one free check, and a third of the remaining ones."""
+        """Returns the budget for one shrinking attempt: a third of the remaining budget checks, plus one."""
         checks, limit = -1, max(2, -self._checks // 3)
 
         def seconds_left() -> float:

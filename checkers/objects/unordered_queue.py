@@ -24,7 +24,7 @@ NAME: Final = "elements one by one, log-linear"
 
 
 def decide(actions: Sequence[Action]) -> Outcome:
-    """Decides linearizability, or raises OutOfReach if this algorithm does not apply."""
+    """Decides linearizability, or raises NotApplicable if this algorithm does not apply."""
     one = len({a.call.input if a.call.f in ADDS else a.call.output for a in actions}) == 1
     if one and not any(action.call.f == DRAIN or observes_absence(action.call) for action in actions):
         return _counted(actions)

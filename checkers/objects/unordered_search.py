@@ -86,7 +86,9 @@ class _Search:
             yield Step(action.returned, action.invoked, OBSERVE)
 
     def _keep(self, frontier: Frontier, state: QueueState | None) -> bool:
-        """Adds the state and returns True, unless an equal one used no more indeterminate dequeues."""
+        """Adds the state and returns True, unless an equal state was already reached with no more indeterminate
+        dequeues.
+        """
         if self._visited % CHECK_INTERVAL == 0:
             self._budget.spend()
         self._visited += 1
@@ -113,7 +115,7 @@ class _Search:
         return frontier.values()
 
     def _emptied(self, state: QueueState) -> Iterator[QueueState]:
-        """Yields the ways of removing all contents."""
+        """Yields each way of removing all elements from the queue."""
         removals: dict[int, list[Step]] = {}
         for step in sorted(state.pending):
             if step.kind == REMOVE:
@@ -153,7 +155,7 @@ class _Search:
         return shares
 
     def _apply(self, state: QueueState, steps: Iterable[Step]) -> QueueState | None:
-        """Linearizes the steps, or returns None if a removal finds neither a copy nor an open addition."""
+        """Linearizes the steps, or returns None if a removal's element is neither in the queue nor being added."""
         contents, pending, path = list(state.contents), set(state.pending), state.path
         for step in steps:
             if step.kind == ADD:

@@ -86,7 +86,7 @@ def _not_reported(name: str, recording: Recording) -> Result | None:
 
 
 def _check(name: str, recording: Recording, reads: Callable[[Sequence[Operation]], Iterator[Anomaly]]) -> Result:
-    """Runs the common checks and `reads`, the mode's own check of read indexes."""
+    """Runs the checks common to all read modes, plus the mode-specific check `reads`."""
     operations = recording.history.operations
     completed = [op for op in operations if op.outcome is EventType.OK]
     refused = list(false_mismatches(operations))
@@ -279,7 +279,9 @@ def _written_since(
 def _windows(
     chain: Sequence[Step], observation: _Observation, above: int, seen_before: dict[int, Operation]
 ) -> Iterator[Window]:
-    """Yields consecutive windows, so that the earliest deadline first keeps the chain's order."""
+    """Yields a range of possible log indexes for each write in a chain, such that earliest-deadline-first assignment
+    keeps their order.
+    """
     for number, write in enumerate(chain, 1):
         highest = seen_before.get(write.operation.invoked)
         above = max(above, _required_index(highest)) if highest is not None else above

@@ -35,7 +35,7 @@ def explain(order: ForcedOrder, budget: Budget) -> Anomaly:
 
 
 def _cyclic(order: ForcedOrder) -> set[int]:
-    """Returns the steps on or between cycles: what remains when the ends are removed from both sides."""
+    """Returns the steps on or between cycles, by repeatedly removing steps with no predecessors or no successors."""
     into, out = list(order.sources_count), [len(targets) for targets in order.targets]
     sources: list[list[int]] = [[] for _ in order.steps]
     for source, target in order.edges:

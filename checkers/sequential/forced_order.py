@@ -51,7 +51,10 @@ class EdgeReason(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Edge:
-    """`source` precedes `target`. A derived edge names the round in which it was found, and the read that caused it."""
+    """An ordering edge from `source` to `target`.
+
+    A derived edge also records the round in which it was found and the read that caused it.
+    """
 
     source: int
     target: int
@@ -149,7 +152,7 @@ class ForcedOrder:
         return True
 
     def clocks(self) -> Clocks | None:
-        """Vector clocks, or None if the edges have a cycle."""
+        """Returns vector clocks, or None if the edges have a cycle."""
         clocks = np.zeros((len(self.steps), len(self.chains)), dtype=np.int32)
         missing = list(self.sources_count)
         ready = [number for number, count in enumerate(missing) if not count]
@@ -186,7 +189,9 @@ class ForcedOrder:
                 yield from self._after_sources(clocks, reads, sources, own, number)
 
     def _before_reads(self, clocks: Clocks, reads: Any, sources: Any, own: Any, number: int) -> Iterator[Edge]:
-        """Applies the first rule to the last write of a session that precedes each read."""
+        """Derives ordering edges for each read from the last write of a session that precedes it (first rule in the
+        module docstring).
+        """
         chain, positions = int(self.chain[own[0]]), self.position[own]
         last = np.searchsorted(positions, clocks[reads, chain], side="left") - 1
         # A step that both reads and writes is in its own past, and is not a write before itself.
@@ -197,7 +202,9 @@ class ForcedOrder:
             yield Edge(int(write[at]), int(sources[at]), EdgeReason.OVERWRITTEN_BEFORE, number, int(reads[at]))
 
     def _after_sources(self, clocks: Clocks, reads: Any, sources: Any, own: Any, number: int) -> Iterator[Edge]:
-        """Applies the second rule to the first write of a session that follows each read's source."""
+        """Derives ordering edges for each read from the first write of a session that follows its source (second rule
+        in the module docstring).
+        """
         for begin in range(0, len(reads), max(1, _CELLS // len(own))):
             part = slice(begin, begin + max(1, _CELLS // len(own)))
             yield from self._after_some_sources(clocks, reads[part], sources[part], own, number)

@@ -22,7 +22,9 @@ def search(order: ForcedOrder, budget: Budget, max_states: int) -> list[int] | N
 
 
 class _Search:
-    """Searches with an explicit stack, because histories exceed Python's recursion limit."""
+    """A backtracking search that uses an explicit stack, because long histories would exceed Python's
+    recursion limit.
+    """
 
     def __init__(self, order: ForcedOrder, budget: Budget, max_states: int) -> None:
         self._order = order

@@ -37,7 +37,7 @@ class Step:
 
 
 class AmbiguousValues(Exception):
-    """Two writes wrote the same value to one key, so that a read of it does not show which one it saw."""
+    """Two writes wrote the same value to one key, so a read of that value cannot be attributed to either."""
 
 
 def encode(value: Any) -> bytes:
@@ -72,7 +72,7 @@ class _Sessions:
         self._count = 0
 
     def of(self, operation: Operation) -> int:
-        """Returns the session that an operation belongs to; operations come in the order of their invocations."""
+        """Returns the session that an operation belongs to. Operations must be passed in invocation order."""
         session = self._open.setdefault(operation.process, self._count)
         self._count += session == self._count
         if operation.outcome is EventType.INFO:

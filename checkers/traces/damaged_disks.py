@@ -18,7 +18,7 @@ _FAILING: Final = frozenset({"slow", "full", "write-fails", "sync-fails", "read-
 
 
 def with_sound_disks(traces: Traces, nemesis: Sequence[Event]) -> Traces:
-    """Returns the traces of nodes with intact disks. Plug-in faults are assumed to modify them."""
+    """Returns the traces of the nodes whose files no fault modified. Plug-in faults are assumed to modify files."""
     changed: set[str] = set()
     for event in nemesis:
         value = event.value if isinstance(event.value, dict) else {}

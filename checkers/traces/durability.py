@@ -40,7 +40,7 @@ class DurablePrefix(NamedTuple):
         return DurablePrefix(max(self.committed, min(durable, line.get("commit", 0))), led, term)
 
     def least(self, term: int) -> int:
-        """Returns the minimum last index for a record of this term."""
+        """Returns the lowest last log index that a trace record in the given term may report."""
         return max(self.committed, self.led) if term <= self.term else self.committed
 
 
@@ -67,7 +67,10 @@ def _lost(node: str, held: DurablePrefix, least: int, line: Mapping[str, Any]) -
 def durable_prefixes(
     node: str, trace: Sequence[Mapping[str, Any]]
 ) -> Iterator[tuple[DurablePrefix, Mapping[str, Any]]]:
-    """Yields each record with the prefix that it must retain. Resets after a loss, so each is reported once."""
+    """Yields each trace record with the log prefix that the node must still have.
+
+    The prefix resets after a loss, so each loss is reported once.
+    """
     held, pid = DurablePrefix(), None
     for line in trace:
         if _may_be_replaced(node, line, pid):
@@ -80,8 +83,8 @@ def durable_prefixes(
 
 
 def _may_be_replaced(node: str, line: Mapping[str, Any], pid: Any) -> bool:
-    """Returns True if the machine was replaced (it starts empty, as a non-voter), or may have been because the start
-    record was lost.
+    """Returns True if the node was replaced by an empty non-voter, or may have been because its start record is
+    missing.
     """
     if line.get("event") != START:
         return bool(line.get("pid") != pid)

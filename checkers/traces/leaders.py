@@ -28,8 +28,10 @@ def shortened_logs(traces: Traces) -> Iterator[Anomaly]:
 
 
 def incomplete_leaders(traces: Traces) -> Iterator[Anomaly]:
-    """An index that some node knew to be committed in a term was committed in that term or an earlier one. Which came
-    first in time does not matter, so clocks need not agree."""
+    """Finds leaders whose log lacks an entry that was known to be committed in an earlier term.
+
+    Only terms are compared, so the nodes' clocks need not agree.
+    """
     known: dict[int, tuple[int, str]] = {}
     leaders: dict[int, tuple[str, int]] = {}
     for node, record in records(traces):

@@ -36,11 +36,12 @@ class _Entry(NamedTuple):
 
 
 class _Committed:
-    """What is known of the terms of committed entries.
+    """The known terms of committed entries.
 
-    The last entry of a log is committed if its node knows that, or if it is of the current term and anybody knew in
-    that term that the log is committed up to there: it is then in the log of that term's leader, which has everything
-    that is committed."""
+    A node's last entry is committed if the node knows so, or if the entry is from the current term and any node knew in
+    that term that its index was committed. In the second case it is in the log of that term's leader, which holds all
+    committed entries.
+    """
 
     def __init__(self, traces: Traces) -> None:
         most: dict[int, int] = {}

@@ -144,7 +144,11 @@ def _result(
     budget: Budget,
     gap: str | None = None,
 ) -> Result:
-    """Builds the result. If the graph allows the level, this also proves it, unless `gap` gives a reason not to."""
+    """Builds the result.
+
+    If the dependency graph allows the isolation level, this also tries to prove the level, unless `gap` gives a reason
+    not to.
+    """
     counts = {found.kind: found.count for found in findings} | cycles_found.count
     anomalies = [anomaly for found in findings for anomaly in found.examples]
     anomalies += [

@@ -189,7 +189,7 @@ class _Search:
         return sorted((each for each in cycles if each), key=lambda cycle: len(cycle.txns)), representatives, True
 
     def _starts(self, kind: str, form: str, mask: int, plain: Integers, done: Sequence[int]) -> Integers:
-        """Returns the edges of which every cycle of this kind contains at least one."""
+        """Returns the edges to search from. Every cycle of the given kind contains at least one of them."""
         graph = self._graph
         needed = ORDERS[form] or {"G0": WW, "G1c": SEEN}.get(kind, 0)
         if kind not in ("G0", "G1c"):
@@ -278,14 +278,17 @@ class _Search:
 
 
 def _smallest_components(parts: Integers) -> list[int]:
-    """Selects the components with the fewest start edges, up to the number that will be described."""
+    """Selects the strongly connected components with the fewest start edges, up to the number that will be reported."""
     names, counts = np.unique(parts, return_counts=True)
     chosen: list[int] = names[np.argsort(counts, kind="stable")][:MAX_DESCRIBED].tolist()
     return chosen
 
 
 def _alternating(graph: Graph, mask: int) -> Integers:
-    """Labels the components of the graph without adjacent rw edges. A state is 2 * node, plus 1 after an rw."""
+    """Labels the strongly connected components of paths with no adjacent rw edges.
+
+    Each node has two states: 2 * node, or 2 * node + 1 after an rw edge.
+    """
     usable = np.flatnonzero(graph.relations & mask)
     sources, targets = graph.sources[usable], graph.targets[usable]
     rw = graph.relations[usable] & ANY_RW > 0

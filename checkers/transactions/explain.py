@@ -18,7 +18,9 @@ from raftstorm.checkers.verdict import Anomaly
 
 @dataclass(frozen=True)
 class Reason:
-    """Explains why transaction A precedes B. `shown_by` lists the other transactions in the text (C and D)."""
+    """The explanation of why transaction A precedes B. `shown_by` lists the other transactions that the text mentions
+    as C and D.
+    """
 
     key: str | None
     text: str

@@ -65,7 +65,10 @@ _MAX_EXPLICIT: Final = 8
 
 @dataclass
 class Edges:
-    """Collects edges. `nodes` counts the transactions and the auxiliary nodes created so far."""
+    """A builder for the dependency graph's edges.
+
+    `nodes` counts the transactions and the auxiliary nodes created so far.
+    """
 
     nodes: int
     _sources: list[Integers] = field(default_factory=list)

@@ -15,7 +15,9 @@ Steps: TypeAlias = Sequence[Sequence[Any]]
 
 
 def internal_of_lists(steps: Steps) -> tuple[int, str] | None:
-    """Returns the index of the first read that contradicts an earlier step, and the expected list."""
+    """Returns the index of the first read that contradicts an earlier step of its own transaction, and the list that it
+    should have returned.
+    """
     state: dict[Hashable, tuple[bool, list[Any]]] = {}
     """Maps each key to whether the whole list is known, and the list, or how it must end."""
     for at, (f, key, value) in enumerate(steps):

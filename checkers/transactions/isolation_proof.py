@@ -16,7 +16,10 @@ from raftstorm.checkers.verdict import Anomaly
 
 
 class Proof(NamedTuple):
-    """The level is proven if there is neither a counterexample nor a gap."""
+    """The result of trying to prove an isolation level.
+
+    The level holds if there is neither a counterexample nor a `gap` in the proof.
+    """
 
     counterexample: Anomaly | None = None
     gap: str | None = None
@@ -24,7 +27,10 @@ class Proof(NamedTuple):
 
 
 def prove(model: str, versions: Lists | Registers, anomalies: Collection[str], budget: Budget) -> Proof:
-    """`anomalies` are the kinds that the dependency graph has or may have. The model forbids none of them."""
+    """Proves or refutes an isolation level.
+
+    `anomalies` are the kinds that the dependency graph has or may have, none of which the level forbids.
+    """
     excluded = ruled_out(anomalies)
     if any(implies(name, model) and name not in excluded for name in _decided_by_graph(versions)):
         return Proof()
@@ -44,9 +50,11 @@ def prove(model: str, versions: Lists | Registers, anomalies: Collection[str], b
 
 
 def _decided_by_graph(versions: Lists | Registers) -> list[str]:
-    """Returns the levels for which any topological order of the graph is a valid order of the unordered versions.
+    """Returns the isolation levels that an acyclic dependency graph proves by itself.
 
-    That is so if the level ignores rw edges, and for lists, where only unread versions are unordered."""
+    These are the levels that ignore rw edges, and for lists also the others, because only unread list versions are
+    unordered.
+    """
     prefixes = ("", "strong-session-", "strong-")
     levels = [f"{prefix}read-committed" for prefix in prefixes]
     if isinstance(versions, Lists):

@@ -78,7 +78,9 @@ def _incompatible(lists: Lists) -> list[Finding]:
 
 
 def _reordered_appends(lists: Lists) -> list[tuple[int, int]]:
-    """Finds consecutive appends of a transaction to a key where a read has the second without the first before it."""
+    """Finds two consecutive appends by one transaction that a read shows out of order, or with the first
+    one missing.
+    """
     table = lists.table
     steps = table.by_key[table.writes[table.by_key] & lists.happened[table.txn[table.by_key]]]
     first, second = steps[:-1], steps[1:]

@@ -33,7 +33,7 @@ LONG: Final = 200_000
 
 
 class Lists(Reads):
-    """The versions of all keys. Everything is computed on first use."""
+    """The version order of every list key, computed lazily."""
 
     def __init__(self, table: Table) -> None:
         super().__init__(table)
@@ -63,7 +63,7 @@ class Lists(Reads):
 
     @cached_property
     def common(self) -> Integers:
-        """The length of each read's common prefix with its key's spine."""
+        """The length of each read's common prefix with the longest read of its key."""
         spine = self.start[self.longest[self.key]]
         if len(self.elements) < LONG:
             return scalar_loops.common_prefix(self.elements, self.start, self.length, spine)
@@ -78,7 +78,9 @@ class Lists(Reads):
 
     @cached_property
     def covering_reads(self) -> Integers:
-        """The reads that together contain every observed element: the spines, and the reads that diverge from them."""
+        """The reads that together contain every observed element: each key's longest read, and the reads that diverge
+        from it.
+        """
         return np.concatenate([self.longest[self.longest >= 0], np.flatnonzero(~self.agrees)])
 
     @cached_property
@@ -103,14 +105,16 @@ class Lists(Reads):
 
     @cached_property
     def observed(self) -> Bools:
-        """Marks the appends that appear in some read."""
+        """A mask of the appends that appear in some read."""
         observed = np.zeros(len(self.table.txn), bool)
         observed[self.element_writer[self.element_writer >= 0]] = True
         return observed
 
     @cached_property
     def happened(self) -> Bools:
-        """Marks the committed transactions: those that succeeded, and indeterminate ones whose appends were read."""
+        """A mask of the committed transactions: those that succeeded, and indeterminate ones whose appends
+        were read.
+        """
         happened: Bools = self.table.outcome == OK
         happened[self.table.txn[self.observed]] = True
         happened &= self.table.outcome != FAIL
@@ -140,7 +144,7 @@ class Lists(Reads):
 
     @cached_property
     def clean(self) -> Bools:
-        """Marks the keys whose whole spine is trusted."""
+        """A mask of the keys whose reads all agree and contain no duplicates."""
         clean = np.ones(len(self.table.keys), bool)
         clean[self.key[~self.agrees]] = False
         clean[self.key[self.element_read[self.repeated]]] = False
@@ -148,7 +152,7 @@ class Lists(Reads):
 
     @cached_property
     def place(self) -> Integers:
-        """Each append step's position in the spine, or NOWHERE."""
+        """Each append step's position in the longest read of its key, or NOWHERE."""
         position = np.full(len(self.table.txn), NOWHERE)
         on_spine = np.flatnonzero(
             (self.element_writer >= 0) & (self.element_read == self.longest[self.key[self.element_read]])
@@ -158,7 +162,7 @@ class Lists(Reads):
 
     @cached_property
     def order(self) -> Integers:
-        """The committed appends in the trusted prefixes, sorted by key and position."""
+        """The committed appends in the list prefixes on which all reads agree, sorted by key and position."""
         table = self.table
         steps = table.write_steps[self.place[table.write_steps] >= 0]
         kept = self.happened[table.txn[steps]] & (self.place[steps] < self.trusted[table.key[steps]])
@@ -167,7 +171,7 @@ class Lists(Reads):
 
     @cached_property
     def late(self) -> Integers:
-        """The committed appends that appear in no read, for keys whose whole spine is trusted."""
+        """The committed appends that appear in no read, for keys whose reads all agree."""
         table, steps = self.table, self.table.write_steps
         return steps[self.happened[table.txn[steps]] & ~self.observed[steps] & self.clean[table.key[steps]]]
 
@@ -197,7 +201,9 @@ class Lists(Reads):
         return shown
 
     def reader_of(self, step: int) -> int:
-        """Returns the shortest read that contains the given append, which must be in a trusted prefix."""
+        """Returns the shortest read that contains the given append, which must lie in the prefix on which all reads
+        agree.
+        """
         shows = (self.key == self.table.key[step]) & (self.common > self.place[step])
         reads = np.flatnonzero(shows & (self.agrees | (self.length == self.length[self.longest[self.key]])))
         return int(reads[np.argmin(self.length[reads])])

@@ -43,7 +43,9 @@ LONG: Final = 50_000
 
 
 class Registers(Reads):
-    """The versions of all keys: first each key's initial version, then the final writes of committed transactions."""
+    """The versions of all register keys: first each key's initial version, then the final writes of committed
+    transactions.
+    """
 
     def __init__(self, table: Table) -> None:
         super().__init__(table)
@@ -59,7 +61,7 @@ class Registers(Reads):
 
     @cached_property
     def happened(self) -> Bools:
-        """Marks the committed transactions: those that succeeded, and indeterminate ones whose writes were read."""
+        """A mask of the committed transactions: those that succeeded, and indeterminate ones whose writes were read."""
         happened: Bools = self.table.outcome == OK
         happened[self.table.txn[self.writer[self.writer >= 0]]] = True
         happened &= self.table.outcome != FAIL
@@ -101,7 +103,7 @@ class Registers(Reads):
 
     @cached_property
     def _follows(self) -> tuple[Integers, Integers]:
-        """Pairs (version read, version written) of one transaction on one key, without repetitions."""
+        """The distinct (version read, version written) pairs that one transaction has on one key."""
         table = self.table
         writes = self.versions[np.argsort(table.place[self.versions], kind="stable")]
         reads = np.flatnonzero(self.seen >= 0)
@@ -125,7 +127,9 @@ class Registers(Reads):
 
     @cached_property
     def later(self) -> tuple[Integers, Integers]:
-        """(earlier, later) pairs from the initial state and read-then-write, except on keys with cyclic versions."""
+        """The (earlier, later) version pairs implied by the initial state and by read-then-write, except on keys with
+        cyclic versions.
+        """
         sound = np.ones(len(self.table.keys), bool)
         sound[self.version_key[self.cyclic]] = False
         first, second = self._follows
@@ -139,8 +143,8 @@ class Registers(Reads):
 
     @cached_property
     def later_as_read(self) -> tuple[Integers, Integers]:
-        """(earlier, later) pairs where a transaction read the later version and another write of the earlier one's
-        writer.
+        """The (earlier, later) version pairs where a transaction read the later version and also another write by the
+        earlier version's writer.
         """
         table, keys = self.table, len(self.table.keys)
         reads = np.flatnonzero(self.seen >= keys)
@@ -170,7 +174,7 @@ class Registers(Reads):
 
     @cached_property
     def later_by_process(self) -> tuple[Integers, Integers]:
-        """(earlier, later) pairs of versions that one process accessed in that order."""
+        """The (earlier, later) pairs of versions that one process accessed in that order."""
         txn, version = self._accesses
         order = np.lexsort((txn, self.version_key[version], self.table.process[txn]))
         txn, version = txn[order], version[order]
@@ -192,7 +196,7 @@ class Registers(Reads):
 
     @cached_property
     def later_in_time(self) -> tuple[Integers, Integers]:
-        """(earlier, later) pairs of versions that were accessed in that real-time order."""
+        """The (earlier, later) pairs of versions that were accessed in that real-time order."""
         txn, version = self._accesses
         invoked, returned = self.table.invoked[txn], self.table.returned[txn]
         key = self.version_key[version]

@@ -11,7 +11,10 @@ Relations = npt.NDArray[np.uint16]
 
 
 def common_prefix(elements: Integers, start: Integers, length: Integers, spine: Integers) -> Integers:
-    """Returns the length of each list's common prefix with its spine. `start` and `spine` index `elements`."""
+    """Returns the length of each list's common prefix with the longest read of its key.
+
+    `start` and `spine` are offsets into `elements`.
+    """
     common = np.zeros(len(start), np.int64)
     for row in range(len(start)):
         at = 0

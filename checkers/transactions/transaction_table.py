@@ -83,7 +83,7 @@ class Table:
 
     @cached_property
     def final(self) -> Bools:
-        """Marks each transaction's last write to each key."""
+        """A mask of each transaction's last write to each key."""
         ordered = self.by_key[self.writes[self.by_key]]
         last = np.ones(len(ordered), bool)
         last[:-1] = self.place[ordered[1:]] != self.place[ordered[:-1]]
@@ -154,7 +154,7 @@ def _malformed_step_error(operations: Sequence[Operation], write: str) -> NotOfM
 
 
 def _numbered(values: Sequence[Any]) -> tuple[list[Any], Integers]:
-    """Returns the distinct values in order of appearance, and each value's number among them."""
+    """Returns the distinct values in order of appearance, and each input value's index among them."""
     kinds = set(map(type, values))
     names: Sequence[Hashable] = values if kinds <= {int} or kinds <= {str} else [*map(canonical, values)]
     first = dict(zip(reversed(names), reversed(values), strict=True))

@@ -56,7 +56,7 @@ def steps(operation: Operation) -> list[str]:
 
 
 def transaction(operation: Operation) -> str:
-    """Returns text such as 'process 3, 0.010 s to 0.020 s: append x 3, r y [1]'."""
+    """Formats a transaction, such as 'process 3, 0.010 s to 0.020 s: append x 3, r y [1]'."""
     begin = f"{operation.invoke.time / 1e9:.3f} s"
     completion = operation.completion
     if operation.outcome is EventType.INFO or completion is None:
@@ -68,5 +68,5 @@ def transaction(operation: Operation) -> str:
 
 
 def legend(operations: Sequence[Operation]) -> str:
-    """Returns text such as 'T1 (process 3, ...), T2 (process 4, ...)'."""
+    """Formats a legend of transaction names, such as 'T1 (process 3, ...), T2 (process 4, ...)'."""
     return "; ".join(f"T{number} ({transaction(operation)})" for number, operation in enumerate(operations, 1))

@@ -17,16 +17,19 @@ class Store(Protocol):
     def size(self, inode: Inode) -> int: ...
 
     def read(self, inode: Inode, offset: int, size: int) -> bytes:
-        """Returns fewer than `size` bytes at the end of the file."""
+        """Reads up to `size` bytes of a file. The result is shorter at the end of the file."""
 
     def apply(self, inode: Inode, changes: Sequence[Change]) -> None:
-        """Returns once the changes are durable. Other threads may change other files concurrently."""
+        """Applies changes to a file and returns once they are durable.
+
+        Other threads may change other files concurrently.
+        """
 
     def remove(self, inode: Inode) -> None: ...
 
 
 class FolderStore:
-    """A `Store`. Raises OSError if the real disk fails."""
+    """A store that keeps each inode in a file of a real directory. Its methods raise OSError if the real disk fails."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder

@@ -37,7 +37,7 @@ class Control:
         self._damages: list[VolumeDamage] = []
 
     async def serve(self, path: str) -> None:
-        """Serves forever. The socket appears at `path` only once it accepts commands."""
+        """Serves control commands forever. The socket appears at `path` only once it is ready to accept them."""
         listening = trio.socket.socket(trio.socket.AF_UNIX, trio.socket.SOCK_STREAM)
         await listening.bind(path + ".new")
         listening.listen(16)
@@ -89,7 +89,7 @@ class Control:
         }
 
     def _set(self, **faults: Any) -> dict[str, Any]:
-        """Replaces the faults, resets the sync statistics and returns the previous status."""
+        """Replaces the active disk faults, resets the sync statistics and returns the previous status."""
         before = self._status()
         self._disk.faults = Faults(**faults, off=self._disk.faults.off)
         self._disk.syncs = SyncStats()

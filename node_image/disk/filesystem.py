@@ -78,7 +78,7 @@ def _kill_session(leader: int) -> None:
 
 
 class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
-    """The request handlers use the method names that pyfuse3 requires."""
+    """The FUSE request handlers of the faulty disk, with the method names that pyfuse3 requires."""
 
     def __init__(self, volume: Volume, store_path: str) -> None:
         super().__init__()
@@ -172,7 +172,10 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         return inode
 
     async def readdir(self, fh: int, start_id: int, token: Any) -> None:
-        """Uses inodes as entry ids, so that a listing resumes correctly after concurrent changes."""
+        """Lists a directory.
+
+        Inodes serve as entry ids, so that a listing resumes correctly after concurrent changes.
+        """
         with self._errors():
             for name, inode in self.volume.entries(fh):
                 if inode > start_id and not pyfuse3.readdir_reply(token, name, self._attributes(inode), inode):
@@ -214,7 +217,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
             return self._attributes(inode)
 
     async def flush(self, fh: int) -> None:
-        """Closing a file makes nothing durable."""
+        """Does nothing, because closing a file does not make its data durable."""
 
     async def release(self, fh: int) -> None:
         inode = self._handles.pop(fh, None)

@@ -40,11 +40,11 @@ class Namespace:
         return {name: inode for (parent, name), inode in self.current.items() if parent == folder}
 
     def steps_to_sync(self, folder: Inode) -> int:
-        """Returns the number of steps that a sync of this directory makes durable."""
+        """Returns the number of journal steps that syncing the given directory makes durable."""
         return max((number for number, step in enumerate(self.journal, 1) if step.touches(folder)), default=0)
 
     def sync(self, steps: int) -> None:
-        """Makes the first `steps` steps durable."""
+        """Makes the given number of journal steps durable, oldest first."""
         for step in self.journal[:steps]:
             _apply(self.durable, step)
         del self.journal[:steps]
@@ -57,7 +57,7 @@ class Namespace:
         return lost
 
     def forget(self, steps: int) -> None:
-        """Drops the first `steps` steps after a failed sync, along with all later ones, which depend on them."""
+        """Discards the journal steps of a failed sync, along with all later steps, which depend on them."""
         if steps:
             self.journal.clear()
             self.current = dict(self.durable)

@@ -49,7 +49,7 @@ def size_after(size: int, changes: Iterable[Change]) -> int:
 
 
 def settled_after(settled: int, changes: Sequence[Change]) -> int:
-    """Returns the length of the file's prefix that these changes leave untouched, or `settled` if there are none."""
+    """Returns the length of the file prefix that the changes leave untouched, or `settled` if there are no changes."""
     if not changes:
         return settled
     return min(0 if isinstance(change, Resize) else change.offset for change in changes)
@@ -68,8 +68,11 @@ def overlay(content: bytearray, offset: int, changes: Iterable[Change]) -> None:
 
 
 def survivors(changes: Sequence[Change], size: int, rng: Random) -> list[Change]:
-    """Returns what a power failure leaves of the changes to a file whose durable size is `size`: a prefix of them,
-    possibly part of the next write, and possibly with sectors missing."""
+    """Returns the changes that survive a power failure, for a file whose durable size is `size`.
+
+    The result is a prefix of the changes, possibly followed by part of the next write, and possibly with sectors
+    missing.
+    """
     kept = list(changes[: rng.randint(0, len(changes))])
     points = _tear_points_of_all(changes, size)[len(kept)] if len(kept) < len(changes) else None
     if points and rng.random() < TORN_WRITE_PROBABILITY:

@@ -94,7 +94,7 @@ class Volume:
     # Names
 
     def node(self, inode: Inode) -> Node:
-        """Raises OSError ESTALE if it no longer exists."""
+        """Returns the file or directory with the given inode. Raises OSError (ESTALE) if it no longer exists."""
         node = self._nodes.get(inode)
         if node is None:
             raise _error(errno.ESTALE)
@@ -145,7 +145,7 @@ class Volume:
         self._names.change(((folder, name), None))
 
     def rename(self, folder: Inode, name: bytes, to_folder: Inode, to_name: bytes) -> None:
-        """Renames atomically: exactly one of the two names exists after a crash."""
+        """Renames a file atomically, so that exactly one of the two names exists after a crash."""
         inode = self.lookup(folder, name)
         target = self._names.current.get((to_folder, to_name))
         if target == inode:
@@ -193,7 +193,7 @@ class Volume:
     # Durability
 
     def begin_sync(self, inode: Inode) -> list[Change]:
-        """Returns the changes that this sync must store."""
+        """Starts a sync of a file, and returns the changes that it must store."""
         return list(self.node(inode).changes)
 
     def end_sync(self, inode: Inode, synced: int) -> None:
@@ -207,7 +207,10 @@ class Volume:
         self.collect_garbage()
 
     def fail_sync(self, inode: Inode) -> None:
-        """Discards unsynced changes, even for readers. The next sync has nothing to do and succeeds."""
+        """Simulates a failed sync by discarding the file's unsynced changes, even for readers.
+
+        The next sync then succeeds trivially.
+        """
         node = self.node(inode)
         if node.is_folder:
             self._names.forget(self._names.steps_to_sync(inode))

@@ -12,7 +12,7 @@ from ..storage import SEGMENT_BYTES
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeConfig:
-    """Raises ValueError for invalid settings."""
+    """The settings of a node. Construction raises ValueError if they are invalid."""
 
     node: str
     peers: frozenset[str]

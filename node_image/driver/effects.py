@@ -17,7 +17,7 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """Appends bytes to a file (created if it does not exist)."""
+    """An effect that appends bytes to a file, creating the file if necessary."""
 
     file: str
     data: bytes
@@ -25,8 +25,10 @@ class Write:
 
 @dataclass(frozen=True, slots=True)
 class Sync:
-    """Makes all earlier writes to the file durable, then calls `Node.synced(token)`. At most one is in flight, and
-    later writes share the next one (group commit)."""
+    """An effect that makes all earlier writes to a file durable and then calls `Node.synced(token)`.
+
+    At most one sync is in flight, and later writes share the next one (group commit).
+    """
 
     file: str
     token: int
@@ -34,7 +36,7 @@ class Sync:
 
 @dataclass(frozen=True, slots=True)
 class Truncate:
-    """Durably truncates a file. Only recovery uses this, to remove a torn tail."""
+    """An effect that durably truncates a file. Only recovery uses it, to remove a partially written tail."""
 
     file: str
     size: int
@@ -42,7 +44,7 @@ class Truncate:
 
 @dataclass(frozen=True, slots=True)
 class Replace:
-    """Atomically replaces the file's content with `data`, then calls `Node.synced(token)`."""
+    """An effect that atomically replaces a file's content with `data` and then calls `Node.synced(token)`."""
 
     file: str
     data: bytes
@@ -56,7 +58,7 @@ class Remove:
 
 @dataclass(frozen=True, slots=True)
 class Send:
-    """Sends a Raft or replica message to a peer, at most once and in no guaranteed order."""
+    """An effect that sends a Raft or replica message to a peer, at most once and in no guaranteed order."""
 
     peer: str
     message: Any
@@ -64,7 +66,7 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """Sends a JSON-serializable response on a client connection."""
+    """An effect that sends a JSON-serializable response on a client connection."""
 
     connection: int
     response: dict[str, Any]
@@ -72,7 +74,7 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class Trace:
-    """Appends a record to trace.jsonl. The runtime adds the timestamps."""
+    """An effect that appends a record to trace.jsonl. The runtime adds the timestamps."""
 
     record: dict[str, Any]
 

@@ -123,7 +123,7 @@ class GroupCommit:
         return snapshot
 
     def take_durable(self) -> list[Ready]:
-        """Returns the Readys that have become durable since the last call, in order."""
+        """Returns the `Ready` batches that have become durable since the last call, in order."""
         durable, self._settled = self._settled, []
         return durable
 
@@ -132,7 +132,7 @@ class GroupCommit:
         self._written.clear()
 
     def _sync_written(self, now: float) -> list[Effect]:
-        """Starts a sync. Only injected bugs use `now`."""
+        """Starts a sync of the written data. The `now` argument is used only by injected bugs."""
         return [self._sync()]
 
     def _sync(self) -> Sync:

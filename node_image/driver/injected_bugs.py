@@ -17,8 +17,10 @@ _NEVER: Final = float("inf")
 
 @inject(bugs.ACK_BEFORE_SYNC, replaces=GroupCommit)
 class AcksBeforeSync(GroupCommit):
-    """Treats every Ready as durable on submission, and syncs lazily. It still syncs before a received snapshot replaces
-    the log, because the snapshot is a separate file."""
+    """An injected bug that treats every `Ready` batch as durable on submission, and syncs lazily.
+
+    It still syncs before a received snapshot replaces the log, because the snapshot is a separate file.
+    """
 
     sync_every_s = LAZY_SYNC_S
 
@@ -47,6 +49,6 @@ class AcksBeforeSync(GroupCommit):
 
 @inject(bugs.NEVER_SYNC, replaces=GroupCommit)
 class NeverSyncs(AcksBeforeSync):
-    """Syncs only at startup and before installing a received snapshot."""
+    """An injected bug that syncs the log only at startup and before installing a received snapshot."""
 
     sync_every_s = _NEVER

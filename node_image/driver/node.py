@@ -148,7 +148,7 @@ class Node:
     # Ready processing
 
     def settle(self, clocks: Clocks) -> list[Effect]:
-        """Processes all pending Readys and returns the resulting effects."""
+        """Processes all of Raft's pending `Ready` batches and returns the resulting effects."""
         now = clocks.monotonic
         progress = True
         while progress:

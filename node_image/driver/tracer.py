@@ -69,7 +69,7 @@ class Tracer:
         return self._member_lists
 
     def due(self, now: float) -> list[Trace]:
-        """Returns the periodic record if one is due."""
+        """Returns the periodic trace record if one is due."""
         if now < self.deadline():
             return []
         return [self.record("interval" if self._up_to_date else "apply", now)]

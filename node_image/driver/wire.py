@@ -43,7 +43,7 @@ def encode(message: PeerMessage) -> bytes:
 
 
 def decode(data: bytes) -> PeerMessage:
-    """Raises WireError for anything that `encode` does not produce."""
+    """Decodes a peer message. Raises WireError for any bytes that `encode` cannot produce."""
     try:
         fields = msgpack.unpackb(data)
         message: PeerMessage = _DECODERS[fields[0]](fields)

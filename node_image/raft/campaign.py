@@ -26,7 +26,7 @@ class Campaign:
             state.send(voter, message)
 
     def request_votes(self, *, transfer: bool) -> None:
-        """Sends the requests once this node's own vote is durable."""
+        """Sends vote requests to the other voters once this node's own vote is durable."""
         state = self._state
         message = RequestVote(state.term, state.log.last_index, state.log.last_term, transfer)
         for voter in self._other_voters():

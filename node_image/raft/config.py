@@ -9,7 +9,7 @@ from .types import Configuration, NodeId
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RaftConfig:
-    """Raises ValueError for invalid settings."""
+    """The settings of the Raft core. Construction raises ValueError if they are invalid."""
 
     node: NodeId
     configuration: Configuration

@@ -23,7 +23,7 @@ def encode_configuration(configuration: Configuration) -> bytes:
 
 
 def decode_configuration(data: bytes) -> Configuration:
-    """Raises ValueError for malformed data."""
+    """Decodes a cluster configuration from a log entry's data. Raises ValueError if it is malformed."""
     try:
         voters, outgoing, learners = msgpack.unpackb(data)
         return Configuration(_names(voters), _names(outgoing), _names(learners))

@@ -6,8 +6,11 @@ from collections import deque
 
 
 class Durability:
-    """Tracks whether the term and vote are durable, which responses wait for, and the durable log index, up to which a
-    leader counts its own entries (paper, figure 2)."""
+    """Tracks whether the term and vote are durable, and the highest durable log index.
+
+    Responses wait for the term and vote, and a leader counts its own entries only up to that index (Raft paper, figure
+    2).
+    """
 
     __slots__ = ("_hard_state_is_issued", "_outstanding", "hard_state_is_durable", "index")
 
@@ -19,7 +22,7 @@ class Durability:
 
     @property
     def is_writing(self) -> bool:
-        """True while an issued Ready is not yet durable."""
+        """True while a `Ready` batch has been issued but is not yet durable."""
         return bool(self._outstanding)
 
     def hard_state_changed(self) -> None:
@@ -30,15 +33,17 @@ class Durability:
         self._hard_state_is_issued |= has_hard_state
 
     def persisted(self, number: int) -> None:
-        """Marks all Readys up to and including `number` as durable."""
+        """Marks all `Ready` batches up to and including `number` as durable."""
         while self._outstanding and self._outstanding[0][0] <= number:
             self.index = self._outstanding.popleft()[1]
         if self._hard_state_is_issued and not self.hard_state_is_durable:
             self.hard_state_is_durable = not any(has_hard_state for _, _, has_hard_state in self._outstanding)
 
     def truncate(self, index: int) -> None:
-        """Handles the replacement of the entries from `index` on. Writes of the old entries, finished or not, do not
-        count for the new ones."""
+        """Records that the entries from `index` on were replaced.
+
+        Writes of the old entries, finished or not, do not make the new ones durable.
+        """
         last = index - 1
         self.index = min(self.index, last)
         self._outstanding = deque(

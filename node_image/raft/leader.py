@@ -82,7 +82,7 @@ class Leadership:
         return [(term, index) for index in range(first, first + len(data))]
 
     def reconfigure(self, target: Configuration) -> None:
-        """Raises ChangeRefused."""
+        """Starts a membership change. Raises ChangeRefused if a change cannot start now."""
         if self.transfer is not None:
             raise ChangeRefused("transferring")
         self.membership.begin(target, has_committed_in_its_term=self.has_committed_in_its_term)
@@ -94,8 +94,11 @@ class Leadership:
         self.transfer = Transfer(self._state, self.replication, self.rounds, node)
 
     def tick(self) -> bool:
-        """Returns False if the leader must step down, having heard from no quorum for an election timeout (dissertation
-        6.2)."""
+        """Runs the leader's timers.
+
+        Returns False if the leader must step down because no quorum has responded for an election timeout (Raft
+        dissertation, 6.2).
+        """
         now, config = self._state.now, self._state.config
         if self.transfer is not None and now >= self.transfer.deadline:
             self.transfer = None
@@ -116,7 +119,8 @@ class Leadership:
 
     def hand_over(self) -> None:
         """Makes the most up-to-date voter campaign when this leader has been removed, which saves an election timeout
-        (dissertation 4.2.2, 3.10)."""
+        (Raft dissertation, 4.2.2, 3.10).
+        """
         progress = self.replication.progress
         voters = [peer for peer in self._state.peers if peer in self._state.configuration.voters and peer in progress]
         if voters:
@@ -163,7 +167,7 @@ class Leadership:
         return None
 
     def flush(self) -> None:
-        """Acts on all inputs since the last Ready in one pass."""
+        """Processes all inputs received since the last `Ready` batch in one pass."""
         self.replication.advance_commit()
         if self.transfer is not None:
             self.transfer.advance()

@@ -34,14 +34,17 @@ class Rounds:
         self._grants_leases = True
 
     def begin(self) -> int:
-        """Returns the number of a round that is sent now. Call `advance` next, since a sole voter needs no echo."""
+        """Starts a heartbeat round and returns its number.
+
+        Call `advance` next, because a sole voter needs no responses.
+        """
         self.last += 1
         self._sent.append((self.last, self._clock()))
         self._echoed[self._state.id] = self.last
         return self.last
 
     def echoed(self, follower: NodeId, number: int) -> bool:
-        """Records a follower's echo. Returns True if it confirms a round."""
+        """Records a follower's heartbeat response. Returns True if it completes a quorum for a round."""
         if number > self.last or number <= self._echoed.get(follower, 0):
             return False
         self._echoed[follower] = number

@@ -57,18 +57,21 @@ class Log:
         return self._entries[-1].term if self._entries else self.offset_term
 
     def term(self, index: int) -> int | None:
-        """Returns None if the entry has been compacted or does not exist yet."""
+        """Returns the term of the entry at `index`, or None if the entry has been compacted or does not exist yet."""
         position = index - self.offset - 1
         if 0 <= position < len(self._entries):
             return self._entries[position].term
         return self.offset_term if position == -1 else None
 
     def is_up_to_date(self, last_index: int, last_term: int) -> bool:
-        """Returns True if a candidate's log is at least as up to date as this one (paper 5.4.1)."""
+        """Returns True if a candidate's log is at least as up to date as this one (Raft paper, 5.4.1)."""
         return (last_term, last_index) >= (self.last_term, self.last_index)
 
     def slice(self, first: int, max_entries: int, max_bytes: int) -> tuple[tuple[Entry, ...], int]:
-        """Returns at least one entry from `first` on, otherwise within both limits, and the size of their data."""
+        """Returns the entries from index `first` on, and their total data size.
+
+        The count and size limits apply, but at least one entry is returned.
+        """
         position = first - self.offset - 1
         entries = self._entries[position : position + max_entries]
         size = 0
@@ -79,7 +82,9 @@ class Log:
         return tuple(entries), size
 
     def tail_before(self, end: int, max_entries: int, max_bytes: int) -> int:
-        """Returns the index preceding the longest run of entries that ends at `end` and fits both limits."""
+        """Returns the index just before the longest sequence of entries that ends at `end` and fits the count and size
+        limits.
+        """
         first = max(end - max_entries, self.offset)
         size = 0
         for index in range(end, first, -1):
@@ -89,12 +94,13 @@ class Log:
         return first
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Appends entries after the last one (paper 5.3)."""
+        """Appends entries after the last one (Raft paper, 5.3)."""
         self._entries.extend(entries)
         self.last_index += len(entries)
 
     def merge(self, previous_index: int, previous_term: int, entries: Sequence[Entry]) -> tuple[int, int | None]:
-        """Merges a leader's entries if they pass the consistency check (paper, figure 2, AppendEntries, steps 2 to 4).
+        """Merges a leader's entries if they pass the consistency check (Raft paper, figure 2, AppendEntries, steps 2 to
+        4).
 
         Returns the index up to which the logs now match, or -1 if the check fails, and the index from which local
         entries were truncated, if any.
@@ -175,5 +181,5 @@ class Log:
         self.offset = index
 
     def restore(self, index: int, term: int) -> None:
-        """Discards the whole log in favor of a snapshot that ends at this position (paper 7)."""
+        """Discards the whole log in favor of a snapshot that ends at this position (Raft paper, 7)."""
         self._reset(index, term)

@@ -25,18 +25,21 @@ from .types import Configuration, Entry, EntryKind
 
 
 class ChangeRefused(Exception):
-    """Nothing was proposed. `str(error)` is the error code for the client."""
+    """A membership change or leadership transfer was refused, and nothing was proposed.
+
+    The message is the error code for the client.
+    """
 
 
 def enter_joint(current: Configuration, target: Configuration) -> Configuration:
-    """Returns C_old,new, or C_new directly if the voters do not change."""
+    """Returns the joint configuration (C_old,new), or the new configuration directly if the voters do not change."""
     if target.voters == current.voters:
         return target
     return Configuration(target.voters, current.voters, target.learners)
 
 
 def leave_joint(joint: Configuration) -> Configuration:
-    """Returns C_new."""
+    """Returns the new configuration (C_new) that ends joint consensus."""
     return Configuration(joint.voters, frozenset(), joint.learners)
 
 
@@ -57,13 +60,14 @@ class Membership:
 
     @property
     def removes_leader(self) -> bool:
-        """True once a configuration without this voter is committed and delivered, so it must step down (dissertation
-        4.2.2)."""
+        """True once a configuration that removes this leader is committed and delivered, so that the leader must step
+        down (Raft dissertation, 4.2.2).
+        """
         state = self._state
         return not state.is_voter and state.configurations.index <= state.log.delivered
 
     def begin(self, target: Configuration, *, has_committed_in_its_term: bool) -> None:
-        """Raises ChangeRefused."""
+        """Starts a change to the target configuration. Raises ChangeRefused if a change cannot start now."""
         if not has_committed_in_its_term:
             raise ChangeRefused("not-ready")
         if self.in_progress:
@@ -80,7 +84,9 @@ class Membership:
         self._catch_up = CatchUp(self._state, self._replication, incoming)
 
     def advance(self) -> None:
-        """Takes the next step of the change, if the last one is committed and the new voters have caught up."""
+        """Takes the next step of a membership change, once the previous step is committed and the new voters have
+        caught up.
+        """
         state = self._state
         if state.configurations.index > state.log.committed:
             return

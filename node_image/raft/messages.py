@@ -14,7 +14,10 @@ from .types import Configuration, Entry
 
 @dataclass(frozen=True, slots=True)
 class RequestPreVote:
-    """Asks for a hypothetical vote in `term`, the sender's next one. No node's term changes (dissertation 9.6)."""
+    """A pre-vote request for `term`, the sender's next term.
+
+    It does not change any node's term (Raft dissertation, 9.6).
+    """
 
     term: int
     last_index: int
@@ -23,7 +26,10 @@ class RequestPreVote:
 
 @dataclass(frozen=True, slots=True)
 class PreVoteResponse:
-    """`term` is the requested term if granted, otherwise the responder's own."""
+    """The response to a pre-vote request.
+
+    `term` is the requested term if the vote is granted, and otherwise the responder's own term.
+    """
 
     term: int
     granted: bool
@@ -31,8 +37,11 @@ class PreVoteResponse:
 
 @dataclass(frozen=True, slots=True)
 class RequestVote:
-    """The RequestVote RPC (paper, figure 2). `transfer` means that the leader requested this election, so voters need
-    not wait for the leader to time out (dissertation 4.2.3, last paragraph)."""
+    """The RequestVote RPC (Raft paper, figure 2).
+
+    `transfer` means that the leader requested this election, so voters need not wait for the leader to time out (Raft
+    dissertation, 4.2.3, last paragraph).
+    """
 
     term: int
     last_index: int
@@ -48,8 +57,10 @@ class VoteResponse:
 
 @dataclass(frozen=True, slots=True)
 class AppendEntries:
-    """Paper, figure 2: AppendEntries RPC. `entries` are contiguous and begin at `previous_index + 1`; they may be
-    empty (a probe)."""
+    """The AppendEntries RPC (Raft paper, figure 2).
+
+    `entries` are contiguous and begin at `previous_index + 1`. A probe has no entries.
+    """
 
     term: int
     previous_index: int
@@ -60,7 +71,7 @@ class AppendEntries:
 
 @dataclass(frozen=True, slots=True)
 class AppendAccepted:
-    """The sender's durable log matches the leader's up to and including `match`."""
+    """A response confirming that the sender's durable log matches the leader's up to and including index `match`."""
 
     term: int
     match: int
@@ -68,7 +79,7 @@ class AppendAccepted:
 
 @dataclass(frozen=True, slots=True)
 class AppendRejected:
-    """The consistency check at `previous_index` failed.
+    """A response reporting that the consistency check at `previous_index` failed.
 
     The hint is the last position where the logs may still match: the sender's last entry at or before `previous_index`
     whose term is at most the requested one. This takes one round trip per conflicting term, not per entry (paper 5.3).
@@ -95,7 +106,10 @@ class Heartbeat:
 
 @dataclass(frozen=True, slots=True)
 class HeartbeatResponse:
-    """Round 0 confirms nothing: it informs a leader of an older term about the newer one."""
+    """The response to a heartbeat.
+
+    Round 0 does not confirm leadership; it only informs an outdated leader of the newer term.
+    """
 
     term: int
     round: int
@@ -103,8 +117,10 @@ class HeartbeatResponse:
 
 @dataclass(frozen=True, slots=True)
 class InstallSnapshot:
-    """The chunk at `offset` of the snapshot that ends at (`index`, `snapshot_term`). `done` marks the last chunk
-    (paper, figure 13)."""
+    """The chunk at `offset` of the snapshot that ends at (`index`, `snapshot_term`).
+
+    `done` marks the last chunk (Raft paper, figure 13).
+    """
 
     term: int
     index: int
@@ -117,8 +133,10 @@ class InstallSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class InstallSnapshotResponse:
-    """Reports in `offset` how many bytes of the snapshot at `index` have arrived. The last chunk is acknowledged with
-    AppendAccepted instead, once the snapshot is durable."""
+    """A response that reports in `offset` how many bytes of the snapshot at `index` have arrived.
+
+    The last chunk is acknowledged with AppendAccepted instead, once the snapshot is durable.
+    """
 
     term: int
     index: int
@@ -127,15 +145,19 @@ class InstallSnapshotResponse:
 
 @dataclass(frozen=True, slots=True)
 class TimeoutNow:
-    """Makes the target of a leadership transfer campaign immediately (dissertation 3.10)."""
+    """A message that makes the target of a leadership transfer start an election immediately (Raft
+    dissertation, 3.10).
+    """
 
     term: int
 
 
 @dataclass(frozen=True, slots=True)
 class ReadIndexRequest:
-    """Asks the leader for an index at which it is safe to read (dissertation 6.4). `request` identifies a batch of the
-    follower's reads and is never reused, even across restarts."""
+    """A request to the leader for an index at which it is safe to read (dissertation 6.4).
+
+    `request` identifies a batch of the follower's reads and is never reused, even across restarts.
+    """
 
     term: int
     request: int
@@ -143,7 +165,7 @@ class ReadIndexRequest:
 
 @dataclass(frozen=True, slots=True)
 class ReadIndexResponse:
-    """`index` is None if the sender could not confirm its leadership."""
+    """The response to a ReadIndex request. `index` is None if the sender could not confirm its leadership."""
 
     term: int
     request: int

@@ -28,7 +28,10 @@ class Flow(Enum):
 
 
 class Progress:
-    """Invariant: match < next. The follower's log is durable and matches the leader's up to `match`."""
+    """The replication progress of one follower.
+
+    Its log is durable and matches the leader's up to index `match`, which is always below `next`.
+    """
 
     __slots__ = (
         "commit_sent",
@@ -93,7 +96,10 @@ class Progress:
         return self.match >= min(self.snapshot.index, log_offset)
 
     def rejected(self, previous_index: int, agreed: int) -> bool:
-        """Handles a rejected append, given that the logs match at most up to `agreed`. Returns False if stale."""
+        """Handles a rejected append, given that the logs match at most up to index `agreed`.
+
+        Returns False if the rejection is outdated.
+        """
         if self.flow is Flow.SNAPSHOT or not self.match < previous_index < self.next:
             return False
         if self.flow is Flow.PROBE and previous_index != self.next - 1:

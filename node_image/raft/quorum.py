@@ -31,7 +31,10 @@ def has_quorum(configuration: Configuration, nodes: Container[NodeId]) -> bool:
 
 
 def vote_result(configuration: Configuration, votes: Mapping[NodeId, bool]) -> VoteResult:
-    """Returns LOST as soon as the outstanding votes cannot win the election."""
+    """Tallies the votes of an election.
+
+    The result is LOST as soon as the outstanding votes can no longer form a quorum.
+    """
     if has_quorum(configuration, {node for node, granted in votes.items() if granted}):
         return VoteResult.WON
     refused = {node for node, granted in votes.items() if not granted}

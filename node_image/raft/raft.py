@@ -67,7 +67,7 @@ _TERM_INDEPENDENT: Final = (RequestPreVote, ReadIndexRequest, ReadIndexResponse)
 
 
 class NotLeader(Exception):
-    """Nothing was proposed. `leader` is the leader known to this node, if any."""
+    """A request was refused because this node is not the leader. `leader` is the leader known to this node, if any."""
 
     def __init__(self, leader: NodeId | None) -> None:
         super().__init__(f"not the leader; the leader is {leader or 'not known'}")
@@ -75,8 +75,11 @@ class NotLeader(Exception):
 
 
 class Raft:
-    """Times are monotonic seconds; `wall` matters only to a node with the bug `wall-clock-lease`. Raises ValueError if
-    the stored entries do not follow the snapshot."""
+    """A sans-IO Raft node.
+
+    Times are monotonic seconds; `wall` is used only by the injected bug `wall-clock-lease`. Construction raises
+    ValueError if the stored entries do not follow the snapshot.
+    """
 
     __slots__ = (
         "_campaign",
@@ -133,7 +136,7 @@ class Raft:
 
     @property
     def leader(self) -> NodeId | None:
-        """The leader of the current term, as far as this node knows; it may be itself."""
+        """The leader of the current term as far as this node knows, which may be this node."""
         return self._state.leader
 
     @property
@@ -160,7 +163,10 @@ class Raft:
 
     @property
     def reads(self) -> Mapping[ConfirmedBy, int]:
-        """The number of reads that got an index, by how it was confirmed. A leader also counts its followers' reads."""
+        """The number of reads that were granted an index, by confirmation method.
+
+        A leader also counts its followers' reads.
+        """
         return self._state.reads
 
     @property
@@ -187,7 +193,7 @@ class Raft:
         return self._state.snapshot
 
     def term_at(self, index: int) -> int | None:
-        """Returns None if the entry has been compacted or does not exist yet."""
+        """Returns the term of the entry at `index`, or None if the entry has been compacted or does not exist yet."""
         return self._state.log.term(index)
 
     def last_entries(self, count: int) -> Sequence[Entry]:
@@ -236,7 +242,7 @@ class Raft:
         """Appends commands to the leader's log and returns the (term, index) of each.
 
         A command is committed if and only if the entry applied at its index has its term. Raises NotLeader, or
-        ChangeRefused("transferring") during a leadership transfer (dissertation 3.10).
+        ChangeRefused("transferring") during a leadership transfer (Raft dissertation, 3.10).
         """
         self._state.now = now
         if self._leadership is None:
@@ -290,7 +296,7 @@ class Raft:
         return self._leadership.lease_read() if self._leadership is not None else None
 
     def persisted(self, number: int) -> None:
-        """Reports that the Readys up to `number` are durable, which may produce another Ready."""
+        """Reports that the `Ready` batches up to `number` are durable, which may produce another batch."""
         self._state.durability.persisted(number)
         if self._leadership is not None:
             self._leadership.replication.own_entries_are_durable()
@@ -373,7 +379,7 @@ class Raft:
     # Terms and roles
 
     def _check_term(self, sender: NodeId, kind: type, message: Message) -> bool:
-        """Steps down for a higher term and rejects a lower one (paper 5.1). Returns False to drop the message."""
+        """Steps down for a higher term and rejects a lower one (Raft paper, 5.1). Returns False to drop the message."""
         term = self._state.term
         if kind in _VOTE_REQUESTS and message.term >= term and self._withholds_votes(message):
             return False
@@ -391,16 +397,18 @@ class Raft:
     def _withholds_votes(self, request: Message) -> bool:
         """Returns True while this node has a live leader, unless that leader requested the election.
 
-        This keeps leases safe, and stops rejoining or removed nodes from disrupting the cluster (dissertation 4.2.3,
-        6.4.1).
+        This keeps leases safe, and stops rejoining or removed nodes from disrupting the cluster (Raft dissertation,
+        4.2.3, 6.4.1).
         """
         if isinstance(request, RequestVote) and request.transfer:
             return False
         return self._leadership is not None or self._state.now < self._state.votes_withheld_until
 
     def _reject_stale_term(self, sender: NodeId, kind: type) -> None:
-        """Reports the newer term to the sender. Otherwise a node with a higher term than its leader would be excluded
-        forever."""
+        """Rejects a message from an older term by sending back the current term.
+
+        Without this, a node with a higher term than its leader could never rejoin.
+        """
         state = self._state
         if kind in _FROM_A_LEADER:
             state.respond(sender, HeartbeatResponse(state.term, 0))
@@ -475,7 +483,9 @@ class Raft:
         state.respond(candidate, PreVoteResponse(request.term if granted else state.term, granted))
 
     def _handle_timeout_now(self, leader: NodeId, message: TimeoutNow) -> None:
-        """Campaigns without a pre-vote, which voters would reject while they have a leader (dissertation 3.10)."""
+        """Campaigns without a pre-vote, which voters would reject while they have a leader (Raft
+        dissertation, 3.10).
+        """
         if self._leadership is None and self._state.may_campaign:
             self._start_election(transfer=True)
 

@@ -10,7 +10,10 @@ from .types import Entry, HardState, NodeId, Snapshot
 
 
 class ConfirmedBy(StrEnum):
-    """How a read's index was confirmed. Traces count reads by this (docs/reference/trace-format.md)."""
+    """The method by which a read's index was confirmed.
+
+    Traces count reads by method (docs/reference/trace-format.md).
+    """
 
     ROUND = "round"
     """A quorum acknowledged a heartbeat round that was sent after the read arrived."""
@@ -30,7 +33,7 @@ class ReadState:
 
 
 class Notice(Enum):
-    """An operation that a leader has abandoned while remaining the leader."""
+    """A notification that the leader has abandoned a membership change or a leadership transfer."""
 
     CHANGE_ABANDONED = "the new voters did not catch up and remain learners"
     TRANSFER_ABANDONED = "the transfer target was not elected within an election timeout"

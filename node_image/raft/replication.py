@@ -67,7 +67,7 @@ class Replication:
             progress.rejected(response.previous_index, agreed)
 
     def handle_snapshot_response(self, follower: NodeId, response: InstallSnapshotResponse) -> None:
-        """Resumes from the follower's offset, which may have moved backwards after a restart."""
+        """Resumes a snapshot transfer from the follower's offset, which may have moved backwards after a restart."""
         progress = self.progress.get(follower)
         if progress is None or progress.snapshot is None or progress.snapshot.index != response.index:
             return
@@ -94,8 +94,11 @@ class Replication:
             self._send_empty_append(follower, progress)
 
     def advance_commit(self) -> None:
-        """Only entries of the current term are committed by counting; earlier ones are committed with them (paper
-        5.4.2, figure 8)."""
+        """Advances the commit index.
+
+        Only entries of the current term are committed by counting replicas; earlier entries are committed along with
+        them (Raft paper, 5.4.2 and figure 8).
+        """
         if not self._match_changed:
             return
         self._match_changed = False

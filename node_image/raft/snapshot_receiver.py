@@ -11,7 +11,10 @@ from .types import Snapshot
 
 
 class SnapshotAssembly:
-    """The chunks received so far of one snapshot in one term. Another leader's bytes for the same index may differ."""
+    """The chunks of a snapshot received so far.
+
+    They must come from one term, because another leader's snapshot at the same index may differ.
+    """
 
     __slots__ = ("_data", "index", "term")
 

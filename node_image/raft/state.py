@@ -16,7 +16,7 @@ from .types import Configuration, Entry, EntryKind, HardState, NodeId, Role, Sna
 
 
 class Outbox:
-    """The contents of the next Ready, apart from entries."""
+    """The pending contents of the next `Ready` batch, apart from log entries."""
 
     __slots__ = ("after_sync", "at_once", "notices", "reads", "snapshot")
 
@@ -36,7 +36,10 @@ class Outbox:
         self.snapshot = None
 
     def accept(self, leader: NodeId, response: AppendAccepted) -> None:
-        """Queues an acknowledgement. A later one implies the earlier ones, so they are merged within a Ready."""
+        """Queues an append acknowledgement.
+
+        A later acknowledgement implies earlier ones, so they are merged within a `Ready` batch.
+        """
         if self.after_sync:
             to, earlier = self.after_sync[-1]
             if to == leader and type(earlier) is AppendAccepted and earlier.term == response.term:
@@ -109,7 +112,7 @@ class State:
         self.reset_election_timer()
 
     def _restore_hard_state(self, hard_state: HardState) -> None:
-        """Restores the term and vote, which stay binding across restarts (paper, figure 2: persistent state)."""
+        """Restores the term and vote, which stay binding across restarts (Raft paper, figure 2: persistent state)."""
         self.term, self.vote = hard_state.term, hard_state.vote
 
     @property
@@ -120,8 +123,8 @@ class State:
     def may_campaign(self) -> bool:
         """True for a voter, and for a former voter whose removal is not known to be committed.
 
-        The latter may be the only node whose log can win an election. It does not count its own vote (dissertation
-        4.2.2).
+        The latter may be the only node whose log can win an election. It does not count its own vote (Raft
+        dissertation, 4.2.2).
         """
         if self.is_voter:
             return True
@@ -129,7 +132,7 @@ class State:
         return previous is not None and previous.has_voter(self.id) and self.configurations.index > self.log.committed
 
     def reset_election_timer(self) -> None:
-        """Sets the timer to a random time in [T, 2T) from now (paper 5.2)."""
+        """Sets the timer to a random time in [T, 2T) from now (Raft paper, 5.2)."""
         self.election_due = self.now + self.config.election_timeout_s * (1 + self.rng.random())
 
     def heard_from_leader(self, leader: NodeId) -> None:

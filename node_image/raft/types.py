@@ -37,7 +37,9 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class HardState:
-    """The state that must be durable before any response that depends on it (paper, figure 2: persistent state)."""
+    """The state that must be durable before any response that depends on it (Raft paper, figure 2:
+    persistent state).
+    """
 
     term: int = 0
     vote: NodeId | None = None
@@ -45,8 +47,11 @@ class HardState:
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """The cluster's members. During a change there are two sets of voters, and a decision needs a majority of each
-    (paper, section 6). Learners receive the log but do not vote (dissertation 4.2.1)."""
+    """The cluster's members.
+
+    During a change there are two sets of voters, and a decision needs a majority of each (Raft paper, section 6).
+    Learners receive the log but do not vote (Raft dissertation, 4.2.1).
+    """
 
     voters: frozenset[NodeId]
     """The voters. During a change, those of C_new."""

@@ -36,7 +36,11 @@ class Administration:
     def __init__(
         self, raft: Raft, peers: frozenset[str] | None, wait_s: float, respond: Callable[[Client, Response], None]
     ) -> None:
-        """`peers` lists the reachable nodes, or is None to allow any. `wait_s` limits the wait for a new leader."""
+        """Sets up request handling.
+
+        `peers` lists the nodes that may become members, or is None to allow any. `wait_s` limits the wait for a new
+        leader.
+        """
         self._raft = raft
         self._peers = peers
         self._wait_s = wait_s
@@ -49,7 +53,7 @@ class Administration:
     # From clients
 
     def reconfigure(self, client: Client, target: Configuration, now: float) -> None:
-        """Raises BadRequest."""
+        """Handles a client's request for a membership change. Raises BadRequest if it is invalid."""
         unknown = target.members - self._peers if self._peers is not None else frozenset()
         if unknown:
             raise BadRequest(f"no address is known for {', '.join(sorted(unknown))}")
@@ -57,7 +61,7 @@ class Administration:
             self._change = _Change(client, target, self._raft.term)
 
     def transfer(self, client: Client, to: str, now: float) -> None:
-        """Raises BadRequest."""
+        """Handles a client's request for a leadership transfer. Raises BadRequest if it is invalid."""
         if self._try_begin(client, lambda: self._raft.transfer_leadership(to, now)):
             self.deadline = now + self._wait_s
             self._transfer = _Transfer(client, to, self._raft.term)

@@ -36,7 +36,10 @@ class Operation(IntEnum):
 
 
 class Command(NamedTuple):
-    """Outside a session, `session` is "" and `seq` is 0, and a retry counts as a new command."""
+    """A state machine command.
+
+    Outside a client session, `session` is "" and `seq` is 0, and a retry counts as a new command.
+    """
 
     operation: int
     session: str
@@ -53,7 +56,10 @@ class Command(NamedTuple):
 
 
 def encode(command: Command) -> bytes:
-    """Raises ValueError for an integer over 64 bits, a lone surrogate, or a value that is nested too deeply."""
+    """Encodes a command as msgpack.
+
+    Raises ValueError for an integer over 64 bits, a lone surrogate, or a value that is nested too deeply.
+    """
     depth = MAX_DEPTH + _STEPS_DEPTH if command.operation == Operation.TRANSACT else MAX_DEPTH
     if not (_fits(command.value, depth) and _fits(command.second, MAX_DEPTH)):
         raise ValueError(f"lists and objects may be nested at most {MAX_DEPTH} deep")

@@ -13,7 +13,7 @@ from .transaction import add_to_counter, transact
 
 
 def perform(state: State, command: Command, index: int) -> Result:
-    """Applies the command of the entry at `index`."""
+    """Applies the command in the log entry at `index` to the state."""
     try:
         return _OPERATIONS[command.operation](state, command, index)
     except Refused as refused:
@@ -102,7 +102,7 @@ def _release(state: State, command: Command, index: int) -> Result:
 
 
 def _generate(state: State, command: Command, index: int) -> Result:
-    """Returns the entry's index as a unique id."""
+    """Generates a unique id by returning the command's log index."""
     return Result(index, {"value": index})
 
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicaConfig:
-    """Raises ValueError for invalid settings."""
+    """The settings of a replica. Construction raises ValueError if they are invalid."""
 
     session_ttl_entries: int = 100_000
     """A session expires after more than this many entries without being used."""

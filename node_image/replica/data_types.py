@@ -60,8 +60,11 @@ class List:
 
 
 class Lock:
-    """`holder` is None while the lock is free, and otherwise holds the fencing token and the acquiring session, if any.
-    The token is the acquiring entry's log index, so tokens increase across all locks."""
+    """A lock with fencing tokens.
+
+    `holder` is None while the lock is free, and otherwise holds the token and the acquiring session, if any. The token
+    is the log index of the acquire, so tokens increase across all locks.
+    """
 
     kind: ClassVar = "lock"
 

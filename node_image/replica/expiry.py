@@ -25,8 +25,11 @@ MAX_BATCH: Final = 1000
 
 
 class Timers:
-    """The expiry times of leases. A renewed or released lease is only noticed at its original time, so frequent writes
-    to a key do not grow the heap."""
+    """The expiry timers of leases.
+
+    Renewals and releases are handled only when the original timer fires, so frequent writes to a key do not grow the
+    heap.
+    """
 
     def __init__(self) -> None:
         self._ends: dict[str, tuple[float, int]] = {}
@@ -48,7 +51,10 @@ class Timers:
             self._drop_ended(leases)
 
     def _drop_ended(self, leases: Mapping[str, Lease]) -> None:
-        """Only leaders call `due`, so a follower would otherwise keep a timer for every key that ever had a lease."""
+        """Drops the timers of leases that have ended.
+
+        Followers never call `due`, so their timers would otherwise accumulate.
+        """
         self._ends = {key: timer for key, timer in self._ends.items() if key in leases}
         self._heap = sorted((end, key) for key, (end, _) in self._ends.items())
 

@@ -29,7 +29,7 @@ from .session import Result, Session, Sessions
 
 @inject(bugs.ANSWER_ON_APPEND, replaces=Replica)
 class RespondsOnAppend(Replica):
-    """Responds early to commands that return no value. The others need the state machine's result."""
+    """An injected bug that acknowledges a command on append rather than on commit, if the command returns no value."""
 
     WITHOUT_RESULT: Final = frozenset(
         {Operation.WRITE, Operation.SET_ADD, Operation.SET_REMOVE, Operation.COUNTER_ADD, Operation.ENQUEUE}
@@ -141,7 +141,7 @@ class ForwardsAgain(Replica):
 
 
 class _PendingStep(NamedTuple):
-    """Stands in for the requester while one step of its transaction is pending."""
+    """A placeholder for the requester while one step of its transaction is pending."""
 
     requester: Origin
     rest: list[Any]
@@ -294,7 +294,9 @@ class _Before(NamedTuple):
 
 @inject(bugs.REAPPLY_AFTER_SNAPSHOT, replaces=StateMachine)
 class SnapshotsIndexTooEarly(StateMachine):
-    """Simulates a snapshot that records the index and sessions, then copies the values one entry later."""
+    """An injected bug in which a snapshot records the index and sessions first, and copies the values one
+    entry later.
+    """
 
     def __init__(self, session_ttl_entries: int) -> None:
         super().__init__(session_ttl_entries)
@@ -344,7 +346,7 @@ class ReportsEarlySnapshotIndex(Replica):
 
 @inject(bugs.EXPIRY_BY_CLOCK, replaces=Replica)
 class ExpiresLocally(Replica):
-    """Expires leases locally on each node's own clock, bypassing the log."""
+    """An injected bug that expires leases on each node's own clock, bypassing the log."""
 
     def commit(self, entries: Sequence[Entry], now: float) -> None:
         self._expire(now)

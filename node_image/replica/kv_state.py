@@ -22,7 +22,7 @@ Query = str | list[Any]
 
 
 class Refused(Exception):
-    """The state does not permit a command or read, and is unchanged. `str(error)` is the error code."""
+    """A command or read is not allowed in the current state, which remains unchanged. The message is the error code."""
 
 
 class Lease(NamedTuple):
@@ -42,7 +42,10 @@ class State:
         """The sorted keys of `values`, built on the first range query."""
 
     def read(self, query: Query) -> Any:
-        """Returns None for a missing key. Raises Refused."""
+        """Returns the result of a read, or None if the key is missing.
+
+        Raises Refused if the key's type does not support the read.
+        """
         if isinstance(query, str):
             found = self.objects.get(query) if self.objects else None
             return self.values.get(query) if found is None else found.value()

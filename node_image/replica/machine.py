@@ -29,7 +29,7 @@ _position = Struct("<QQB").pack
 
 
 class StateMachine:
-    """`apply` must be given every committed entry once, in order."""
+    """The replicated state machine. Every committed entry must be passed to `apply` exactly once, in order."""
 
     def __init__(self, session_ttl_entries: int) -> None:
         self._ttl_entries = session_ttl_entries
@@ -40,7 +40,7 @@ class StateMachine:
 
     @property
     def hash(self) -> str:
-        """The hex running hash of all entries up to `applied`."""
+        """The running hash of all applied entries, in hexadecimal."""
         return self._hash.hex()
 
     @property
@@ -59,7 +59,10 @@ class StateMachine:
         return new_leases
 
     def read(self, query: Query) -> Any:
-        """Returns None for a missing key. Raises `state.Refused`."""
+        """Returns the result of a read, or None if the key is missing.
+
+        Raises Refused if the key's type does not support the read.
+        """
         return self._state.read(query)
 
     def digests(self) -> dict[str, str]:
@@ -91,7 +94,7 @@ class StateMachine:
         return packed
 
     def restore(self, data: bytes) -> None:
-        """Raises ValueError for data of another format."""
+        """Restores the state from a snapshot's data. Raises ValueError if the format is not supported."""
         version, applied, running_hash, state, sessions = msgpack.unpackb(data)
         if version != FORMAT:
             raise ValueError(f"snapshot of format {version}, this node reads format {FORMAT}")

@@ -14,21 +14,21 @@ from .kv_state import Query
 
 @dataclass(frozen=True, slots=True)
 class ForwardWrites:
-    """A batch of (request number, encoded command)."""
+    """A batch of writes forwarded to the leader, each as (request number, encoded command)."""
 
     writes: tuple[tuple[int, bytes], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class ForwardReads:
-    """A batch of lease reads: (request number, query, timeout in seconds)."""
+    """A batch of lease reads forwarded to the leader, each as (request number, query, timeout in seconds)."""
 
     reads: tuple[tuple[int, Query, float], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class ForwardAnswers:
-    """A batch of (request number, client response without its `id`)."""
+    """A batch of responses to forwarded requests, each as (request number, client response without its `id`)."""
 
     answers: tuple[tuple[int, dict[str, Any]], ...]
 

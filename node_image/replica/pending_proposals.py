@@ -13,14 +13,14 @@ from typing import NamedTuple
 
 
 class Client(NamedTuple):
-    """A client of this node, and the id of its request."""
+    """A requester that is connected directly to this node, with the id of its request."""
 
     connection: int
     id: object
 
 
 class Follower(NamedTuple):
-    """A follower that forwarded its client's request with this number."""
+    """A requester that is a follower, with the number of the request that it forwarded."""
 
     node: str
     number: int

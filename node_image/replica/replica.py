@@ -71,7 +71,10 @@ class Replica:
         *,
         incarnation: int,
     ) -> None:
-        """`incarnation` is a random number in [0, 2**31), chosen at every start (see `messages`)."""
+        """Creates the replica.
+
+        `incarnation` is a random number in [0, 2**31) that is chosen at every start (see messages.py).
+        """
         self._node = node
         self._raft = raft
         self._config = config
@@ -102,7 +105,7 @@ class Replica:
 
     @property
     def applied_hash(self) -> str:
-        """The hex running hash at `applied`."""
+        """The running hash of all applied entries, in hexadecimal."""
         return self._machine.hash
 
     def deadline(self) -> float:
@@ -116,7 +119,10 @@ class Replica:
         return min(earliest, self._timers.deadline) if self._raft.role == Role.LEADER else earliest
 
     def backlog(self) -> dict[str, int]:
-        """Leaves out proposals beyond the applied index, since they wait for entries that nobody may ever send."""
+        """Counts the replica's queued work.
+
+        Proposals beyond the applied index are excluded, because their entries may never arrive.
+        """
         return {
             "waiting reads": len(self._confirming) + len(self._waiting) + len(self._waiting_order),
             "forwarded requests": len(self._forwarded),
@@ -213,7 +219,7 @@ class Replica:
         self._administration.leadership_changed()
 
     def noticed(self, notices: Iterable[Notice]) -> None:
-        """Handles the operations that Raft has abandoned."""
+        """Handles the membership changes and leadership transfers that Raft has abandoned."""
         self._administration.noticed(notices)
 
     def restore(self, snapshot: Snapshot, now: float) -> None:
@@ -282,10 +288,10 @@ class Replica:
         return len(pending) >= limits.max_pending or pending.size_bytes >= limits.max_pending_bytes
 
     def _fail_superseded(self) -> None:
-        """Fails proposals from before the term of the last applied entry, since terms never decrease along a log.
+        """Fails proposals from terms before that of the last applied entry, since they can no longer commit.
 
-        They may lie beyond the end of the log. If they filled the limit, a re-elected leader would refuse the very
-        commands that could advance the log to them.
+        Otherwise such proposals could fill the pending limit, and a re-elected leader would refuse the commands needed
+        to clear them.
         """
         if self._superseded_below < self._applied_term:
             self._superseded_below = self._applied_term
@@ -309,7 +315,10 @@ class Replica:
             self._pending.add(index, Proposal(term, origin, data))
 
     def _expire(self, now: float) -> None:
-        """Proposes the due expirations. No client waits for them, and rejected ones are retried later."""
+        """Proposes commands for the leases that have expired.
+
+        No client waits for them, and rejected proposals are retried later.
+        """
         commands = self._timers.due(self._machine.leases, now)
         if commands:
             with suppress(ChangeRefused):

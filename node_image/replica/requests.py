@@ -20,7 +20,7 @@ INT64_MAX: Final = (1 << 63) - 1
 
 
 class BadRequest(Exception):
-    """`str(error)` says what is wrong with the request."""
+    """A client request is invalid. The message explains why."""
 
 
 class ReadMode(StrEnum):
@@ -54,7 +54,7 @@ def parse_command(request: dict[str, Any]) -> Command:
 
 
 def parse_read(request: dict[str, Any], default_timeout_s: float) -> Read:
-    """Raises BadRequest."""
+    """Parses a read request. Raises BadRequest if it is invalid."""
     mode = request.get("mode", "linearizable")
     if not isinstance(mode, str) or mode not in _MODES:
         raise BadRequest("mode must be linearizable, lease, sequential or stale")
@@ -65,12 +65,12 @@ def parse_read(request: dict[str, Any], default_timeout_s: float) -> Read:
 
 
 def parse_reconfigure(request: dict[str, Any]) -> Configuration:
-    """Raises BadRequest."""
+    """Parses a membership change request. Raises BadRequest if it is invalid."""
     return Configuration(_node_names(request, "voters"), frozenset(), _node_names(request, "learners", default=()))
 
 
 def parse_transfer(request: dict[str, Any]) -> str:
-    """Returns the transfer target. Raises BadRequest."""
+    """Parses a leadership transfer request and returns the target node. Raises BadRequest if it is invalid."""
     return _name(request, "to")
 
 

@@ -30,10 +30,10 @@ def command_response(result: Result) -> Response:
 
 
 def read_response(value: Any, applied: int) -> Response:
-    """`applied` is the responding node's applied index."""
+    """Builds the response to a read. `applied` is the responding node's applied index."""
     return {"ok": True, "value": value, "index": applied}
 
 
 def state_response(digests: dict[str, str], applied: int) -> Response:
-    """`digests` describes the state as of index `applied`."""
+    """Builds the response to a state request. `digests` describes the state as of index `applied`."""
     return {"ok": True, "index": applied, "digests": digests}

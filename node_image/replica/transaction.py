@@ -29,7 +29,10 @@ COUNTER_MAX: Final = (1 << 63) - 1
 
 
 def transact(state: State, steps: list[list[Any]]) -> list[list[Any]]:
-    """Returns the steps with the values that they read. Raises Refused after rolling back."""
+    """Applies a transaction, and returns its steps with the values that they read.
+
+    On failure it rolls back and raises Refused.
+    """
     undo: Undo = []
     try:
         return [[name, key, STEPS[name](state, key, argument, undo)] for name, key, argument in steps]
@@ -40,7 +43,7 @@ def transact(state: State, steps: list[list[Any]]) -> list[list[Any]]:
 
 
 def add_to_counter(state: State, key: str, amount: int) -> None:
-    """Raises Refused if the key has another type or the total would overflow 64 bits."""
+    """Adds an amount to a counter. Raises Refused if the key has another type or the total would overflow 64 bits."""
     found = state.find(key, Counter)
     total = amount + (found.total if found is not None else 0)
     if not COUNTER_MIN <= total <= COUNTER_MAX:

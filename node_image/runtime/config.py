@@ -39,7 +39,7 @@ class ProcessConfig:
 
 
 def read_config(path: Path) -> ProcessConfig:
-    """Raises BadConfig."""
+    """Reads and validates the node's configuration file. Raises BadConfig."""
     try:
         fields = json.loads(path.read_bytes())
     except OSError as error:

@@ -57,7 +57,7 @@ class Process:
         self.clients = ClientHub(self._hello, self.client_requested, self.client_closed)
 
     def start(self, files: Files) -> None:
-        """Raises OSError if a torn tail cannot be truncated."""
+        """Starts the node. Raises OSError if a partially written log tail cannot be truncated."""
         self._files = files
         self._perform(self._node.start(read_clocks()))
         self._set_timer()

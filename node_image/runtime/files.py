@@ -53,7 +53,7 @@ class Files:
     """The data directory. The `synced` and `failed` callbacks run in worker threads."""
 
     def __init__(self, folder: Path, synced: Callable[[int], None], failed: Callable[[OSError], None]) -> None:
-        """Raises OSError if the directory cannot be created."""
+        """Opens the data directory, creating it if necessary. Raises OSError on failure."""
         folder.mkdir(parents=True, exist_ok=True)
         self._folder = folder
         self._synced = synced
@@ -86,7 +86,7 @@ class Files:
         self._log.submit(partial(self._remove, file))
 
     def truncate(self, file: str, size: int) -> None:
-        """Truncates synchronously, because recovery depends on it. Raises OSError."""
+        """Truncates a file synchronously, because recovery depends on it. Raises OSError on failure."""
         with open(self._folder / file, "r+b") as opened:
             opened.truncate(size)
             os.fsync(opened.fileno())

@@ -17,7 +17,7 @@ _LENGTH: Final = Struct(">I")
 
 
 class FrameError(Exception):
-    """The other side does not speak this protocol."""
+    """The peer sent data that is not valid in the framing protocol."""
 
 
 def frame(data: bytes) -> bytes:
@@ -29,7 +29,10 @@ def greeting(node: str) -> bytes:
 
 
 def parse_greeting(data: bytes) -> str:
-    """Returns the name of the dialing node. Raises FrameError."""
+    """Parses a connection's greeting and returns the name of the connecting node.
+
+    Raises FrameError if it is invalid.
+    """
     try:
         fields = json.loads(data)
         version, node = fields["raftstorm"], fields["node"]

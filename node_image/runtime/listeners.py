@@ -26,7 +26,7 @@ class PeerConnection(asyncio.Protocol):
     """A receive-only connection from one peer."""
 
     def __init__(self, peers: dict[str, PeerConnection | None], received: Callable[[str, Any], None]) -> None:
-        """`peers` holds each peer's current connection, which a new one replaces."""
+        """Sets up the connection. `peers` maps each peer to its current connection, which a new connection replaces."""
         self._peers = peers
         self._received = received
         self._reader = FrameReader()
@@ -129,7 +129,7 @@ class ClientConnection(asyncio.Protocol):
 
 
 class ClientHub:
-    """The open client connections, by a number that is never reused."""
+    """The open client connections, indexed by a connection number that is never reused."""
 
     def __init__(
         self,

@@ -29,7 +29,7 @@ log = logging.getLogger("peers")
 
 
 class PeerLink(asyncio.Protocol):
-    """Keeps reconnecting to one peer, and sends to it while connected."""
+    """An outbound connection to one peer that reconnects automatically."""
 
     def __init__(self, node: str, peer: str, address: Address) -> None:
         self._greeting = greeting(node)

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 
 def write(transport: asyncio.WriteTransport, data: bytes) -> None:
-    """Sends, or drops the data if the connection is closed."""
+    """Writes data to a connection, or silently drops the data if the connection is closed."""
     if not transport.is_closing():
         with suppress(RuntimeError):
             transport.write(data)

@@ -78,7 +78,7 @@ def _stop_on_signals() -> asyncio.Event:
 def exit_on_internal_error() -> None:
     """Exits the process when a callback raises an exception.
 
-    An interrupted turn has lost inputs and effects, so continuing could report unwritten data as durable.
+    Inputs and effects may have been lost, so continuing could report unwritten data as durable.
     """
 
     def handle(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

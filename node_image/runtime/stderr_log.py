@@ -33,5 +33,5 @@ def log_role(record: dict[str, Any]) -> None:
 
 
 def log_truncation(file: str, size: int) -> None:
-    """Logs recovery's truncation of a torn tail."""
+    """Logs that recovery truncated a partially written tail of the log."""
     _STORAGE.info("truncated the torn tail of %s at byte %d", file, size)

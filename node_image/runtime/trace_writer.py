@@ -23,7 +23,7 @@ class TraceFile:
     """Appends to the trace, which persists across restarts."""
 
     def __init__(self, path: Path | None) -> None:
-        """A `path` of None disables tracing. Raises OSError."""
+        """Opens the trace file, or disables tracing if `path` is None. Raises OSError on failure."""
         self._pid = os.getpid()
         self._descriptor: int | None = None
         if path is not None:

@@ -67,7 +67,9 @@ def _unchecked_payload(data: bytes, offset: int) -> bytes | None:
 
 @inject(bugs.REVIVE_CUT_ENTRIES, replaces=recover)
 def recover_truncated_entries(files: Mapping[str, bytes]) -> Recovered:
-    """Skips the entries that the snapshot covers, and so misses the truncations that they implied."""
+    """Recovers the log with an injected bug: it skips the entries that the snapshot covers, and so misses the
+    truncations that they implied.
+    """
     recovered = recover(files)
     if recovered.snapshot is None:
         return recovered

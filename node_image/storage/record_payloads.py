@@ -76,7 +76,7 @@ def read_hard_state(payload: bytes) -> HardState:
 
 
 def entries(run: Sequence[Entry]) -> bytes:
-    """`run` is not empty and its indexes are consecutive."""
+    """Encodes a non-empty sequence of log entries with consecutive indexes as a record payload."""
     return pack([run[0].index, [(entry.term, entry.kind, entry.data) for entry in run]])
 
 

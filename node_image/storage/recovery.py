@@ -27,7 +27,7 @@ from .snapshot_file import SNAPSHOT_FILE, decode_snapshot
 
 @dataclass(slots=True)
 class SegmentInfo:
-    """`last_index` is the highest entry index ever written to the segment, or 0."""
+    """The metadata of a log segment. `last_index` is the highest entry index ever written to it, or 0."""
 
     sequence: int
     size: int
@@ -109,7 +109,7 @@ class _Replay:
     floor: int = 0
 
     def run(self, segment: Segment) -> int:
-        """Replays a segment; returns the highest index of its entries."""
+        """Replays a segment's records and returns the highest entry index in it."""
         highest = 0
         file = segment_name(segment.sequence)
         for record in segment.records:
@@ -159,8 +159,10 @@ class _Replay:
 
 
 def entries_after(index: int, term: int, base: int, entries: list[Entry]) -> list[Entry]:
-    """Returns the entries after a snapshot, given a log that starts at `base + 1 <= index + 1`. A log that lacks the
-    snapshot's last entry is discarded entirely (paper, figure 13, steps 6 and 7)."""
+    """Returns the entries after a snapshot, given a log that starts at `base + 1 <= index + 1`.
+
+    A log that lacks the snapshot's last entry is discarded entirely (Raft paper, figure 13, steps 6 and 7).
+    """
     if base + len(entries) < index:
         return []
     if base == index:

@@ -35,7 +35,7 @@ def encode_snapshot(snapshot: Snapshot) -> bytes:
 
 
 def decode_snapshot(data: bytes) -> Snapshot:
-    """Raises Corrupt unless `data` is a valid snapshot file."""
+    """Decodes a snapshot file. Raises Corrupt if it is invalid."""
     if len(data) < _HEAD.size:
         raise Corrupt(SNAPSHOT_FILE, 0, "the header is truncated")
     magic, version, length, crc = _HEAD.unpack_from(data)

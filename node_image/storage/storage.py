@@ -47,8 +47,11 @@ class Storage:
         self._begin(recovered)
 
     def _begin(self, recovered: Recovered) -> None:
-        """Buffers the first batch: the hard state, so that there is a file to sync, and the marker of a snapshot that
-        became durable just before the crash and may have voided the log."""
+        """Buffers the first batch after startup.
+
+        It contains the hard state, so that there is a file to sync, and the marker of any snapshot that became durable
+        just before the crash and may have superseded the log.
+        """
         self._buffer(RecordType.HARD_STATE, record_payloads.hard_state(self._hard_state))
         if recovered.snapshot is not None and recovered.snapshot.index > recovered.marked_index:
             self.mark_snapshot(recovered.snapshot.index, recovered.snapshot.term)
@@ -76,9 +79,10 @@ class Storage:
             self._buffer(RecordType.ENTRIES, record_payloads.entries(entries))
 
     def mark_snapshot(self, index: int, term: int) -> None:
-        """Buffers the marker of a durable snapshot, whose entries must all have been appended or never will be.
+        """Buffers a marker for a durable snapshot.
 
-        An older snapshot is ignored: it was still being stored when a newer one arrived.
+        No entry that the snapshot covers may be appended afterwards. A snapshot older than the last marked one is
+        ignored.
         """
         if index <= self._snapshot_index:
             return

@@ -54,7 +54,9 @@ Found = dict[str, list[tuple[int, Cause]]]
 
 
 def causes(anomalies: Iterable[Any], evidence: Evidence) -> list[Cause]:
-    """Returns the causes of verdict.json's anomalies: the simulator's first, then by frequency, and unknown last."""
+    """Returns the root causes of a verdict's anomalies: simulator findings first, then by frequency, with unknown
+    causes last.
+    """
     records, found, search = mappings(anomalies), Found(), _Search(evidence)
     remaining: Sequence[int] = range(len(records))
     for explain in (from_simulator, search.why, from_node_checkers):
@@ -75,7 +77,9 @@ def _explain_each(
     records: Sequence[AnomalyRecord],
     found: Found,
 ) -> list[int]:
-    """Adds the causes that `explain` finds to `found`, and returns the unexplained positions."""
+    """Adds the causes that `explain` finds to `found`, and returns the positions of the anomalies that remain
+    unexplained.
+    """
     remaining = []
     for position in positions:
         if (cause := explain(records[position])) is None:
@@ -86,7 +90,10 @@ def _explain_each(
 
 
 def _attribute_remaining(remaining: Sequence[int], records: Sequence[AnomalyRecord], found: Found) -> Sequence[int]:
-    """Attributes anomalies to a cause that corrupts state or explains others of their kind. Returns the rest."""
+    """Attributes unexplained anomalies to a known cause that corrupts state or explains anomalies of the same kind.
+
+    Returns those still unexplained.
+    """
     for rule in sorted(found, key=lambda rule: -len(found[rule])):
         kinds = {records[position].get("kind") for position, _ in found[rule]}
         same = {position for position in remaining if rule in SPREADING or records[position].get("kind") in kinds}
@@ -123,7 +130,9 @@ def _merge(found: Sequence[tuple[int, Cause]], anomalies: Sequence[Mapping[str, 
 
 
 def _clearness(position: int, cause: Cause, anomaly: Mapping[str, Any]) -> tuple[int, bool, int, int]:
-    """Returns a sort key that prefers anomalies with all cited operations, values over indexes, and small size."""
+    """Returns a sort key that ranks anomalies by clarity: those with all cited operations first, then those about
+    values rather than log indexes, then smaller ones.
+    """
     operations = listing(anomaly.get("operations"))
     cited = {claim.operation for claim in cause.claims} - {None}
     missing = len(cited - {*operations}) if cited else 1

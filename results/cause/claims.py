@@ -11,7 +11,7 @@ UNKNOWN = ""
 
 
 class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A part of a sentence, and where its evidence is. All parts together are the sentence."""
+    """One fragment of a root-cause sentence, with a pointer to the evidence that supports it."""
 
     text: str
     time: int | None = None

@@ -38,7 +38,9 @@ class Elections:
         self.found = sorted(found, key=lambda election: election.time)
 
     def explain(self, operations: Sequence[Operation]) -> Cause | None:
-        """Returns the first invalid election before the operations ended."""
+        """Returns the cause for the first invalid election that happened before the anomaly's operations ended,
+        if any.
+        """
         end = end_of(operations, self._evidence)
         return next((election.why for election in self.found if election.time <= end), None)
 
@@ -82,7 +84,7 @@ class Elections:
 
 
 def _vote(timeline: NodeTimeline, leadership: Leadership) -> TraceState | None:
-    """The first line that shows the node's vote for this leader."""
+    """Returns the first trace record that shows the node's vote for the given leader."""
     return next(
         (state for state in timeline.states if (state.term, state.vote) == (leadership.term, leadership.node)), None
     )

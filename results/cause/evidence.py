@@ -70,7 +70,7 @@ class Evidence:
 
     @cached_property
     def leaderships(self) -> Sequence[Leadership]:
-        """All leaderships, sorted by term."""
+        """All periods of leadership, sorted by term."""
         found = [leadership for timeline in self.timelines.values() for leadership in timeline.leaderships]
         return sorted(found, key=lambda leadership: (leadership.term, leadership.begin))
 
@@ -123,7 +123,7 @@ class Evidence:
         return newest[position - 1] if position else None
 
     def committed_by(self, time: int) -> TraceState | None:
-        """The highest index that any node knew to be committed by then, with its node."""
+        """Returns the highest log index that any node knew to be committed by the given time, and that node."""
         known = (timeline.committed_by(time) for timeline in self.timelines.values())
         return max((state for state in known if state is not None), key=lambda state: state.commit, default=None)
 
@@ -137,7 +137,7 @@ class Evidence:
         return found
 
     def at_index(self, index: int) -> Sequence[Operation]:
-        """The commands that were acknowledged as this entry."""
+        """Returns the commands that were acknowledged with the given log index."""
         return self._at_index.get(index, ())
 
     @cached_property
@@ -151,14 +151,14 @@ class Evidence:
         return found
 
     def agreed_on(self, index: int) -> bool:
-        """Whether all nodes have applied the same entries, this one among them."""
+        """Returns True if all nodes applied the same entries, including the entry at the given index."""
         one_log = all(len(hashes) == 1 for hashes in self._hashes.values())
         return (
             one_log and bool(self.timelines) and all(timeline.applied >= index for timeline in self.timelines.values())
         )
 
     def serving_leadership(self, operation: Operation) -> Leadership | None:
-        """Returns the leadership under which the operation was served, or None if that is ambiguous."""
+        """Returns the period of leadership in which the operation was served, or None if that is ambiguous."""
         node = node_of(operation)
         if node is None or node not in self.timelines:
             return None
@@ -189,7 +189,7 @@ def span_of(operation: Operation) -> tuple[int, int]:
 
 
 def writes(operation: Operation, value: Any) -> bool:
-    """Whether it leaves this value in a register, if it takes effect."""
+    """Returns True if the operation writes the given value to a register when it takes effect."""
     if operation.f == "cas":
         return isinstance(operation.value, list) and operation.value[1:] == [value]
     return operation.f in ("write", "put") and operation.value == value

@@ -20,7 +20,7 @@ def stretch(claim: Claim) -> tuple[int, int] | None:
 
 
 def address(claim: Claim) -> str:
-    """Returns the fragment without "#". It is empty if the claim points to nothing."""
+    """Returns the URL fragment for a claim's evidence, without "#". It is empty if the claim has no evidence."""
     shown = stretch(claim)
     parts = [] if shown is None else [f"t={shown[0] / 1e9:.3f}-{shown[1] / 1e9:.3f}"]
     parts += [] if claim.operation is None else [f"op={claim.operation}"]

@@ -22,7 +22,7 @@ NAMED_INDEX: Final = "reads-tell-their-index"
 
 
 def acknowledged_before_commit(operation: Operation, evidence: Evidence) -> Cause | None:
-    """The leader acknowledged an entry that it did not know to be committed, as its own trace shows later."""
+    """Detects a leader that acknowledged an entry before it knew that the entry was committed."""
     index = index_of(operation)
     if operation.outcome is not EventType.OK or operation.f in OBSERVING or index is None:
         return None
@@ -46,7 +46,9 @@ def acknowledged_before_commit(operation: Operation, evidence: Evidence) -> Caus
 
 
 def read_behind_client(operation: Operation, evidence: Evidence) -> Cause | None:
-    """A sequential read names the index that its client has seen, and must not be answered from an older state."""
+    """Detects a sequential read that was served from a state older than the log index that its client had
+    already seen.
+    """
     completion, index = operation.completion, index_of(operation)
     if operation.invoke.read != "sequential" or operation.outcome is not EventType.OK or completion is None:
         return None
@@ -87,7 +89,7 @@ def read_index_ahead_of_state(operation: Operation, evidence: Evidence) -> Cause
 
 
 def _is_after(read: Operation, write: Operation, on_key: Sequence[Operation]) -> bool:
-    """Returns True if both the read's value and its index show this write."""
+    """Returns True if both the read's value and its log index reflect the given write."""
     index = index_of(read)
     seen = read.f in READS and read.outcome is EventType.OK and writes(write, read.value)
     return seen and index is not None and last_write(on_key, index) == write

@@ -16,7 +16,7 @@ class Isolation(NamedTuple):
 
 
 def find_isolation(node: str, time: int, faults: Sequence[Fault], nodes: Sequence[str]) -> Isolation | None:
-    """None if the node could reach a quorum, both ways, at that time."""
+    """Returns the node's isolation at the given time, or None if it could exchange messages with a quorum."""
     partitions = [fault for fault in faults if fault.kind == "partition" and fault.effective]
     if not _is_isolated(node, time, partitions, nodes):
         return None
@@ -31,7 +31,7 @@ def find_isolation(node: str, time: int, faults: Sequence[Fault], nodes: Sequenc
 
 
 def in_force(fault: Fault, time: int) -> bool:
-    """Returns True between a fault's request and the start of its removal. Its exact onset is unknown."""
+    """Returns True if the time lies between a fault's injection request and the start of its removal."""
     return fault.effective and fault.from_ns <= time and (fault.end is None or time < fault.end.time)
 
 

@@ -31,7 +31,7 @@ class Loss(NamedTuple):
 
     @property
     def kept(self) -> int:
-        """The index up to which the log had to survive."""
+        """The index up to which the log should have survived the restart."""
         return min(self.last.durable or 0, self.last.commit)
 
 
@@ -44,7 +44,9 @@ class Losses:
         self.found = sorted(found, key=lambda loss: loss.back.time)
 
     def explain(self, operations: Sequence[Operation]) -> Cause | None:
-        """Returns the loss of one of the operations, or else the first loss before they ended."""
+        """Returns the cause for a restart that lost one of the anomaly's operations, or else for the first loss before
+        they ended.
+        """
         end = end_of(operations, self._evidence)
         before = [loss for loss in self.found if loss.back.time <= end]
         taken = (

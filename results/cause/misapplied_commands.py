@@ -74,7 +74,7 @@ def conflicting_retry_responses(operation: Operation, evidence: Evidence) -> Cau
 
 
 def response_of_another_command(operation: Operation, evidence: Evidence) -> Cause | None:
-    """Two commands were acknowledged as one entry, and all nodes have the same entry there."""
+    """Detects two different commands that were acknowledged with the same log index although the nodes' logs agree."""
     index = index_of(operation)
     if operation.f in OBSERVING or operation.outcome is not EventType.OK or index is None:
         return None

@@ -84,12 +84,12 @@ class NodeTimeline:
         return [*accumulate(self.states, _more_committed)]
 
     def committed_by(self, time: int) -> TraceState | None:
-        """Returns the first state with the highest commit index reached by a time."""
+        """Returns the first state that has the highest commit index reached by the given time."""
         position = bisect_right(self._times, time)
         return self._most_committed[position - 1] if position else None
 
     def within(self, begin: int, end: int) -> Sequence[TraceState]:
-        """Returns the states that cover a period. For a polled node, that includes the next poll."""
+        """Returns the node's states during a period. For a polled node, the first poll after the period is included."""
         first = max(0, bisect_right(self._times, begin) - 1)
         return self.states[first : bisect_right(self._times, end) + (not self.is_traced)]
 

@@ -28,7 +28,7 @@ HOLDS_ALL: Final = "leaders-are-complete"
 
 
 class StaleRead(NamedTuple):
-    """A read that did not see everything that had been acknowledged before it was sent."""
+    """A read that missed a write acknowledged before the read was sent."""
 
     node: str
     """The node that served the read."""
@@ -41,7 +41,7 @@ class StaleRead(NamedTuple):
 
 
 def deposed_leader(operation: Operation, evidence: Evidence) -> Cause | None:
-    """Detects a read that was authorized while another node led a later term."""
+    """Detects a read that an old leader served while another node was already leader in a later term."""
     stale = _stale_read(operation, evidence)
     if stale is None:
         return None
@@ -114,7 +114,9 @@ def _were(count: int) -> str:
 
 
 def _stale_read(operation: Operation, evidence: Evidence) -> StaleRead | None:
-    """Returns None unless the read missed a write and exactly one leader can have authorized it."""
+    """Returns the details of a stale read, or None unless the read missed a write and exactly one leader can have
+    served it.
+    """
     node, index = node_of(operation), index_of(operation)
     asks = operation.f in OBSERVING and operation.outcome is EventType.OK
     if not asks or operation.invoke.read not in (None, "linearizable", "lease") or node is None or index is None:

@@ -62,7 +62,9 @@ def _format_value(value: float, unit: str) -> str:
 
 
 def _change(ratio: float) -> str:
-    """Formats a ratio as "+12 %" or "× 3.4", or as an empty string if it rounds to no change."""
+    """Formats a ratio as a relative change such as "+12 %" or "× 3.4", or as an empty string if it rounds to
+    no change.
+    """
     if ratio >= 2:
         return f"× {ratio:.2g}" if ratio < 100 else f"× {ratio:,.0f}"
     percent = round(100 * (ratio - 1))

@@ -39,7 +39,10 @@ class Section(msgspec.Struct, frozen=True):
 
     @property
     def heading(self) -> str:
-        """The title for display. `title` itself is part of the JSON output and cannot change."""
+        """The section's display title.
+
+        It is separate from `title`, which is part of the JSON output and must stay stable.
+        """
         return _HEADINGS.get(self.title, self.title)
 
 

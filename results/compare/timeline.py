@@ -22,7 +22,7 @@ QUANTILES: Final = {"p50": 0.5, "p99": 0.99}
 
 
 def timeline_data(run: Path) -> dict[str, Any]:
-    """Returns the timeline data of a possibly incomplete run. Times are microseconds of run time."""
+    """Returns the timeline data of a possibly incomplete run. Times are microseconds since the start of the run."""
     data = load_run(run)
     faults = pair(event for event in data.events if event.process == NEMESIS)
     leaders = leadership.leaders(leadership.load_samples(data))

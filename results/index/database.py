@@ -65,7 +65,7 @@ def supports_trigrams() -> bool:
 
 
 class Damaged(Exception):
-    """The file is corrupt, incomplete or from another version, and must be rebuilt."""
+    """The index file is corrupt, incomplete or from another version, and must be rebuilt."""
 
 
 class Database:
@@ -107,7 +107,10 @@ class Database:
 
     @contextmanager
     def rebuilding(self) -> Iterator[sqlite3.Connection]:
-        """Empties the database for the caller to fill, under the write lock. It counts as damaged until then."""
+        """Empties the database under the write lock for the caller to refill.
+
+        The database is marked as damaged until the block ends.
+        """
         self._truncate()
         with self._translate_errors():
             table = TRIGRAM_TABLE if supports_trigrams() else PLAIN_TABLE
@@ -159,7 +162,7 @@ class InMemoryDatabase(Database):
         yield
 
     def _reconnect(self) -> None:
-        """Keeps the connection, since no other process can change the data."""
+        """Does nothing, because no other process can change an in-memory database."""
 
     def _truncate(self) -> None:
         self._connection.close()

@@ -42,7 +42,10 @@ class IndexedCause(msgspec.Struct, frozen=True, gc=False):
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
-    """One run in the index. Entries have no cycles, and `gc=False` halves the time to list thousands."""
+    """One run in the index.
+
+    Entries have no reference cycles, so garbage collection is disabled, which halves the time to list them.
+    """
 
     name: str
     """The directory name, or RESULT/SUBDIRECTORY/NAME for a run kept by a nightly result."""
@@ -156,7 +159,7 @@ def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Fail
 
 
 def _symptoms(texts: Mapping[Failure, Sequence[str]], groups: Sequence[FailureGroup]) -> tuple[ObservedFailure, ...]:
-    """Lists each symptom once, numbered by the first bug that shows it. A bug's clearest symptom comes first."""
+    """Lists each symptom once, with the number of the first bug that shows it. A bug's clearest symptom comes first."""
     numbers: dict[Failure, int] = {}
     for number, group in enumerate(groups, start=1):
         for symptom in group.symptoms:
@@ -182,7 +185,7 @@ def _cause(verdict: Mapping[str, Any]) -> IndexedCause | None:
 
 
 def _names(found: Failure) -> str:
-    """Spells a failure both ways that users search for it: stale-read and stale read."""
+    """Returns both searchable spellings of a failure's name, such as "stale-read" and "stale read"."""
     name = f"{found} {found.checker}"
     return f"{name} {name.replace('-', ' ')}"
 
@@ -195,5 +198,5 @@ def _convert(name: str, content: dict[str, Any], schema: type[FILE]) -> FILE:
 
 
 def _missing_verdict_reason(folder: RunFolder) -> str:
-    """Explains a missing verdict. A killed run can still be checked if it recorded a history."""
+    """Returns the reason why a run has no verdict."""
     return "not checked (raftstorm check)" if folder.history_path.exists() else "never started: nothing was recorded"

@@ -80,7 +80,7 @@ class Index:
             return self._rebuild_and_query(query, _no_progress)
 
     def _rebuild_and_query(self, query: Callable[[sqlite3.Connection], T], progress: Progress) -> T:
-        """Rebuilds the index and runs the query. Retries, since external damage does not respect the lock."""
+        """Rebuilds the index and runs the query, retrying if another program damages the file again."""
         for _ in range(REBUILDS):
             with suppress(Damaged), self._database.rebuilding() as connection:
                 update(connection, self._root, progress, self._nightly)

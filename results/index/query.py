@@ -113,7 +113,10 @@ def find_choices(connection: sqlite3.Connection) -> dict[str, list[str]]:
 
 
 def find_failures(connection: sqlite3.Connection, filters: Filters) -> list[FailureStats]:
-    """Excludes nightly runs: usually only their failing directories are kept, which would distort the rates."""
+    """Returns statistics for each failure among the selected runs.
+
+    Nightly runs are excluded, because usually only the failing ones are kept, which would distort the rates.
+    """
     runs, failures = _runs(filters), _failures(filters)
     runs.add(_NOT_NIGHTLY)
     found = connection.execute(

@@ -48,7 +48,10 @@ def update(connection: sqlite3.Connection, root: Path, progress: Progress, night
 
 
 def _nightly_folders(root: Path) -> dict[str, int]:
-    """Like `_folders`, for the runs kept by nightly results. Copies and shrunk versions of a run count once."""
+    """Maps the run directories in nightly results to their change times.
+
+    Copies and shrunk versions of a run count once.
+    """
     folders: dict[tuple[str, str], tuple[str, int]] = {}
     for result in _folders(root):
         subdirectories = _folders(root / result)

@@ -1,4 +1,4 @@
-"""Read nightly results, compare them with earlier ones, and write the summaries.
+"""Reads nightly results, compares them with earlier ones, and writes the summaries.
 
 journal_entry.py, reader.py  the stored formats
 comparison.py                classifies failures as new, known or gone, using fix_detection.py and regressions.py

@@ -1,4 +1,4 @@
-"""Fill `failures/` with copies of failing runs, within a size limit that suits CI artifacts.
+"""Fills `failures/` with copies of failing runs, within a size limit that suits CI artifacts.
 
 Space goes first to the files needed to replay one run per failure, then to the logs and reports of those runs, then to
 further runs. The original run directories stay complete.
@@ -26,7 +26,7 @@ OMITTED: Final = "messages.jsonl"
 
 
 def collect_artifacts(folder: Path, failures: Sequence[CurrentFailure]) -> dict[str, str]:
-    """Rebuild `failures/`, and map each copied run to its copy, both relative to `folder`. Raises StoreError."""
+    """Rebuilds `failures/`, and maps each copied run to its copy, both relative to `folder`. Raises StoreError."""
     bytes_left = MAX_BYTES
     copies: dict[str, str] = {}
     try:
@@ -45,12 +45,12 @@ def collect_artifacts(folder: Path, failures: Sequence[CurrentFailure]) -> dict[
 
 
 def portable_path(path: Path) -> Path:
-    """Make a path relative to the working directory if possible, so that it is valid in a downloaded artifact."""
+    """Makes a path relative to the working directory if possible, so that it is valid in a downloaded artifact."""
     return path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path
 
 
 def _by_priority(folder: Path, failures: Sequence[CurrentFailure]) -> Iterator[tuple[str, list[Path], bool]]:
-    """Yield (run, files, whether they add to an earlier copy), most important first."""
+    """Yields the artifacts to copy, most important first, as (run, files, whether they extend an earlier copy)."""
     examples = {failure.runs[0]: [*_files(folder, failure.runs[0])] for failure in failures if failure.runs}
     for run, files in examples.items():
         yield run, [file for file in files if file.name in REPLAY_FILES], False

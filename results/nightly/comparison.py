@@ -1,4 +1,4 @@
-"""Compare a nightly result with earlier ones. A difference that chance could explain is not reported as a change."""
+"""Compares a nightly result with earlier ones. A difference that chance could explain is not reported as a change."""
 
 from __future__ import annotations
 
@@ -87,7 +87,10 @@ class Comparison:
 
 
 def nightly_verdict(result: NightlyResult, expected: Sequence[str]) -> Verdict:
-    """Return VALID only if nothing unexpected failed, every cell was checked and the canary was found."""
+    """Returns the overall verdict.
+
+    It is VALID only if nothing failed unexpectedly, every matrix cell was checked, and the canary bug was detected.
+    """
     groups = groups_in(result.conclusive)
     unexplained = any(run.outcome is Outcome.INVALID and not run.failures for run in result.runs)
     if unexplained or {*groups} - expected_groups(groups, expected):
@@ -100,7 +103,7 @@ def groups_in(runs: Iterable[JournalEntry]) -> list[FailureGroup]:
 
 
 def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], expected: Sequence[str]) -> Comparison:
-    """Classify the failures of `current`. The `earlier` results are in chronological order."""
+    """Classifies the failures of `current`. The `earlier` results are in chronological order."""
     now, past = current.conclusive, distinct_runs(run for result in earlier for run in result.conclusive)
     groups = groups_in(now)
     covered = expected_groups(groups, expected)
@@ -154,7 +157,7 @@ def _current_failure(
 def _classify(
     group: FailureGroup, failing: Sequence[JournalEntry], now: Sequence[JournalEntry], past: Sequence[JournalEntry]
 ) -> tuple[Status, JournalEntry]:
-    """Return the status of a failure and the run in which it appeared."""
+    """Returns the status of a failure and the run in which it appeared."""
     cells = {run.cell for run in failing}
     baseline = [run for run in past if run.cell in cells]
     tested = version_keys(baseline) - {None}
@@ -176,7 +179,10 @@ def _previous_revision(first: JournalEntry, past: Sequence[JournalEntry]) -> Rev
 def _absent_failure(
     group: FailureGroup, now: Sequence[JournalEntry], past: Sequence[JournalEntry], expected: Sequence[str]
 ) -> AbsentFailure | None:
-    """Describe a failure's absence. Returns None if the version is unchanged or it was already reported as gone."""
+    """Describes an earlier failure that did not recur.
+
+    Returns None if the tested version is unchanged or the failure was already reported as gone.
+    """
     before = measure_absence(group, _comparable(group, now, past))
     absence = measure_absence(group, _comparable(group, now, distinct_runs([*past, *now])))
     if absence is None or (before is not None and not before.runs_missing):
@@ -193,7 +199,9 @@ def _absent_failure(
 
 
 def _comparable(group: FailureGroup, now: Iterable[JournalEntry], runs: Iterable[JournalEntry]) -> list[JournalEntry]:
-    """Select the runs of all current cells that test the failure's system, since the cell it hit may be chance."""
+    """Selects the runs of all current matrix cells that test the failure's system, since the failure could have
+    occurred in any of them.
+    """
     cells = {run.cell for run in now}
     return [
         run for run in runs if run.cell in cells and run.tested.system == group.primary.system and run.could_show(group)

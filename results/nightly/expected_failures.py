@@ -1,4 +1,4 @@
-"""Match failures against the `expected` patterns of a nightly configuration, such as "etcd: lock held twice"."""
+"""Matches failures against the `expected` patterns of a nightly configuration, such as "etcd: lock held twice"."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ _WORD: Final = re.compile(r"[^\W_]+")
 
 
 def is_expected(failure: Failure, expected: Iterable[str]) -> bool:
-    """Return True if the signature contains all the words of some pattern, in any order."""
+    """Returns True if the signature contains all the words of some pattern, in any order."""
     signature = _words(" ".join((failure.system, failure.workload, failure.checker, failure.kind, failure.rule)))
     return any(words and words <= signature for words in map(_words, expected))
 
 
 def expected_groups(groups: Sequence[FailureGroup], expected: Iterable[str]) -> set[FailureGroup]:
-    """Return the failures that the patterns cover.
+    """Returns the failures that match the expected-failure patterns.
 
-    A pattern covers the failures that it names. Only if it names none does it cover those that have it as secondary
-    evidence. Expecting stale reads thus does not hide a second bug that loses writes and also causes a stale read.
+    A pattern matches a failure's secondary symptoms only if it matches no failure by name. Expecting stale reads
+    therefore does not hide a second bug that loses writes and also causes a stale read.
     """
     covered: set[FailureGroup] = set()
     for pattern in expected:

@@ -1,4 +1,4 @@
-"""Decide whether a failure that no longer occurs has been fixed or is absent by chance."""
+"""Decides whether a failure that no longer occurs has been fixed or is absent by chance."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Absence(NamedTuple):
 
 
 def measure_absence(group: FailureGroup, runs: Sequence[JournalEntry]) -> Absence | None:
-    """Count the evidence for a fix. Returns None if the failure never occurred or no new version has run since."""
+    """Counts the evidence for a fix. Returns None if the failure never occurred or no new version has run since."""
     failing = [index for index, run in enumerate(runs) if run.shows(group)]
     if not failing:
         return None
@@ -39,7 +39,7 @@ def measure_absence(group: FailureGroup, runs: Sequence[JournalEntry]) -> Absenc
 
 
 def distinct_runs(runs: Iterable[JournalEntry]) -> list[JournalEntry]:
-    """Drop repeated simulations of the same seed and source. They are deterministic, so they add no evidence."""
+    """Drops repeated simulations of the same seed and source. They are deterministic, so they add no evidence."""
     distinct: dict[Hashable, JournalEntry] = {}
     for index, run in enumerate(runs):
         version = version_key(run.tested)
@@ -49,7 +49,7 @@ def distinct_runs(runs: Iterable[JournalEntry]) -> list[JournalEntry]:
 
 
 def clean_runs_needed(failing: int, total: int) -> int:
-    """Return how many consecutive clean runs would be unlikely if the failure rate were unchanged.
+    """Returns how many consecutive clean runs would be unlikely if the failure rate were unchanged.
 
     The rate is estimated from `failing` of `total` runs with a Jeffreys prior, giving a beta-binomial probability.
     """

@@ -1,4 +1,4 @@
-"""Aggregate a series of nightly results by cell and by failure signature."""
+"""Aggregates a series of nightly results by cell and by failure signature."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from raftstorm.results.nightly.versions import version_label
 
 
 class CellResult(NamedTuple):
-    """The outcomes of one cell in one nightly run."""
+    """The outcomes of one test matrix cell in one nightly run."""
 
     outcomes: Counter[Outcome]
 
@@ -41,7 +41,7 @@ class CellHistory(NamedTuple):
 
 
 def cell_histories(results: Sequence[NightlyResult]) -> list[CellHistory]:
-    """Return the history of every cell, starting with the cells of the newest result."""
+    """Returns the result history of every test matrix cell, starting with the cells of the newest result."""
     columns = [
         {cell: CellResult(Counter(run.outcome for run in runs)) for cell, runs in result.by_cell().items()}
         for result in results
@@ -69,7 +69,7 @@ class FailureHistory(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def failure_histories(results: Sequence[NightlyResult]) -> list[FailureHistory]:
-    """Return the history of every signature in a chronological series of results, most recently seen first."""
+    """Returns the history of every signature in a chronological series of results, most recently seen first."""
     run_counts = Counter(run.cell for result in results for run in result.conclusive)
     occurrences: dict[Failure, list[tuple[NightlyResult, JournalEntry, str]]] = {}
     for result in results:

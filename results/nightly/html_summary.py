@@ -1,4 +1,4 @@
-"""Render index.html, a self-contained page with the failures, recent results and trends of a nightly run."""
+"""Renders index.html, a self-contained page with the failures, recent results and trends of a nightly run."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class TrendPoint(NamedTuple):
 def render_html(
     result: NightlyResult, earlier: Sequence[NightlyResult], comparison: Comparison, copies: Mapping[str, str]
 ) -> bytes:
-    """Render the page. `copies` maps run directories to their copies under `failures/`."""
+    """Renders the page. `copies` maps run directories to their copies under `failures/`."""
     environment = Environment(
         loader=FileSystemLoader(Path(__file__).parent),
         bytecode_cache=TemplateCache(),
@@ -81,7 +81,10 @@ def render_html(
 def _trend(
     results: Sequence[NightlyResult], runs: Sequence[Sequence[JournalEntry]], metric: str, scale: float
 ) -> list[TrendPoint]:
-    """Plot one cell's median of a metric per result. The y axis starts at zero, so that noise looks flat."""
+    """Plots the median of a metric for one matrix cell across nightly runs.
+
+    The y axis starts at zero to avoid exaggerating noise.
+    """
     medians = {
         index: scale * median(values)
         for index, entries in enumerate(runs)

@@ -45,7 +45,7 @@ class Revision(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
-    """One finished run, identified by its cell and its number within that cell."""
+    """One finished run, identified by its test matrix cell and its number within that cell."""
 
     cell: str
     number: int
@@ -85,7 +85,10 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
         return bool(self.failures) and any(map(group.matches, self.groups))
 
     def could_show(self, group: FailureGroup) -> bool:
-        """Return True if this run is evidence for or against a failure. A node that did not load tests nothing else."""
+        """Returns True if this run could have revealed the given failure.
+
+        A run whose node failed to load can reveal only that failure.
+        """
         return self.has_verdict and (not self.build_failed or self.shows(group))
 
 
@@ -105,12 +108,12 @@ class Bisection(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def is_conclusive(conclusive_runs: int, total_runs: int, min_share: float = 0.5) -> bool:
-    """Return True if enough runs of a batch, and at least one, reached a verdict for the batch to pass."""
+    """Returns True if enough runs of a batch, and at least one, reached a verdict for the batch to pass."""
     return conclusive_runs > 0 and conclusive_runs >= min_share * total_runs
 
 
 def format_counts(entries: Iterable[JournalEntry]) -> str:
-    """Return text such as "12 runs: 10 valid, 2 invalid". Canary runs are not counted."""
+    """Returns text such as "12 runs: 10 valid, 2 invalid". Canary runs are not counted."""
     counts = Counter(entry.outcome for entry in entries if not entry.canary)
     details = ", ".join(f"{counts[outcome]} {outcome}" for outcome in Outcome if counts[outcome])
     return plural(counts.total(), "run") + (f": {details}" if details else "")

@@ -1,4 +1,4 @@
-"""Render the junit.xml of a nightly run. Test names are stable, so CI systems can tell what is new, fixed or flaky.
+"""Renders the junit.xml of a nightly run. Test names are stable, so CI systems can tell what is new, fixed or flaky.
 
 Each cell is a test class. Its `runs` test requires conclusive runs. Every failure that the cell has ever had is another
 test, which passes when the failure does not occur.

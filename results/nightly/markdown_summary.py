@@ -1,4 +1,4 @@
-"""Render summary.md, the nightly summary that CI systems show on the page of a job."""
+"""Renders summary.md, the nightly summary that CI systems show on the page of a job."""
 
 from __future__ import annotations
 
@@ -49,5 +49,5 @@ def _failure_blocks(result: NightlyResult, comparison: Comparison, failure: Curr
 
 
 def _escape(text: str) -> str:
-    """Make text from the system under test safe to embed in one line of Markdown."""
+    """Makes text from the system under test safe to embed in one line of Markdown."""
     return _MARKUP.sub(r"\\\g<0>", " ".join(text.split()))

@@ -1,4 +1,4 @@
-"""Write the outputs of a nightly run: summary.md, night.json, junit.xml, index.html and failures/."""
+"""Writes the outputs of a nightly run: summary.md, night.json, junit.xml, index.html and failures/."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ STEP_SUMMARY: Final = "GITHUB_STEP_SUMMARY"
 def write_outputs(
     result: NightlyResult | Path, earlier: Sequence[Path], expected: Sequence[str], sources: Sequence[Path] = ()
 ) -> str:
-    """Compare a result with the `earlier` ones, write all outputs, and return the text summary.
+    """Compares a result with the `earlier` ones, writes all outputs, and returns the text summary.
 
     `sources` are the git repositories in which commits are counted. Raises StoreError.
     """
@@ -55,7 +55,7 @@ def write_outputs(
 def _annotate(
     failure: CurrentFailure, folder: Path, copies: Mapping[str, str], sources: Sequence[Path]
 ) -> CurrentFailure:
-    """Add the commit count, and point the replay command at the copy of the run that CI uploads."""
+    """Adds the commit count to a failure, and points its replay command at the copy of the run that CI uploads."""
     artifact = next((copies[run] for run in failure.runs if run in copies), None)
     return msgspec.structs.replace(
         failure,

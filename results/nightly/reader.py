@@ -1,4 +1,4 @@
-"""Load the results of nightly runs from their directories."""
+"""Loads the results of nightly runs from their directories."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class NightlyResult:
         return cells
 
     def coverage_gaps(self) -> list[str]:
-        """List the reasons why this result cannot pass even if nothing failed."""
+        """Lists the reasons why this result cannot pass even if nothing failed."""
         gaps = ["the canary was not found"] if self.canary_found is False else []
         cells = self.by_cell()
         for cell, runs in cells.items():
@@ -71,7 +71,7 @@ class NightlyResult:
 
 
 def read_result(folder: Path) -> NightlyResult:
-    """Read the journals in one nightly directory. Raises StoreError."""
+    """Reads the journals in one nightly directory. Raises StoreError."""
     entries = [*read_entries(folder / JOURNAL, JournalEntry), *_read_optional(folder / SHRUNK, JournalEntry)]
     latest = {run_id(entry): entry for entry in entries}.values()
     return NightlyResult(
@@ -84,7 +84,7 @@ def read_result(folder: Path) -> NightlyResult:
 
 
 def read_results(folders: Iterable[Path]) -> list[NightlyResult]:
-    """Read several results, oldest first, skipping those that are empty or unreadable."""
+    """Reads several results, oldest first, skipping those that are empty or unreadable."""
     results = []
     for folder in folders:
         with suppress(StoreError):
@@ -93,7 +93,7 @@ def read_results(folders: Iterable[Path]) -> list[NightlyResult]:
 
 
 def read_entries(path: Path, entry_type: type[E]) -> list[E]:
-    """Read the complete lines of a journal that may still be growing. Raises StoreError."""
+    """Reads the complete lines of a journal that may still be growing. Raises StoreError."""
     try:
         content = path.read_bytes()
         return msgspec.json.Decoder(entry_type).decode_lines(content[: content.rfind(b"\n") + 1])

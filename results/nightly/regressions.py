@@ -1,4 +1,4 @@
-"""Detect performance regressions.
+"""Detects performance regressions.
 
 Timings vary so much from night to night that comparing them directly would raise an alarm almost every time. Such a
 comparison therefore only raises a suspicion. Paired runs confirm it: the old and new versions alternate, with the same
@@ -40,7 +40,7 @@ class Regression(msgspec.Struct, frozen=True):
 
 
 def is_slower(pairs: Iterable[tuple[float, float]], *, more_is_better: bool = False, risk: float = RISK) -> bool:
-    """Return True if the second values are at least 25% worse in the median, and the difference is significant in a
+    """Returns True if the second values are at least 25% worse in the median, and the difference is significant in a
     one-sided Wilcoxon signed-rank test of the log ratios.
     """
     ratios = [old / new if more_is_better else new / old for old, new in pairs if old > 0 and new > 0]
@@ -53,7 +53,7 @@ def is_slower(pairs: Iterable[tuple[float, float]], *, more_is_better: bool = Fa
 
 
 def suspected_regressions(current: NightlyResult, earlier: Sequence[NightlyResult]) -> dict[str, list[str]]:
-    """Map each cell to the metrics that look worse than with the version it tested previously."""
+    """Maps each test matrix cell to the metrics that look worse than with the previously tested version."""
     now, past = _by_cell([current]), _by_cell(earlier)
     suspects = {}
     for cell, runs in now.items():
@@ -67,7 +67,7 @@ def suspected_regressions(current: NightlyResult, earlier: Sequence[NightlyResul
 
 
 def _by_cell(results: Iterable[NightlyResult]) -> dict[str, list[JournalEntry]]:
-    """Group the conclusive runs that have metrics by cell."""
+    """Groups the conclusive runs that have metrics by test matrix cell."""
     runs: dict[str, list[JournalEntry]] = {}
     for result in results:
         for run in result.conclusive:
@@ -77,7 +77,7 @@ def _by_cell(results: Iterable[NightlyResult]) -> dict[str, list[JournalEntry]]:
 
 
 def confirmed_regressions(current: NightlyResult, earlier: Sequence[NightlyResult]) -> list[Regression]:
-    """Return the suspected regressions that the paired runs confirm."""
+    """Returns the suspected regressions that the paired runs confirm."""
     compared = [
         (cell, figure, pairs)
         for cell, figures in suspected_regressions(current, earlier).items()
@@ -96,7 +96,7 @@ def confirmed_regressions(current: NightlyResult, earlier: Sequence[NightlyResul
 
 
 def _pairs(current: NightlyResult, cell: str, figure: str) -> list[tuple[JournalEntry, JournalEntry]]:
-    """Return (old, new) runs that have the same seed."""
+    """Returns (old, new) runs that have the same seed."""
     new = version_keys(run for run in current.runs if run.cell == cell)
     runs = [run for run in current.pairs if run.cell == cell and figure in run.figures]
     by_seed = {run.seed: run for run in runs if version_key(run.tested) not in new}

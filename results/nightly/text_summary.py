@@ -32,7 +32,7 @@ class Row(NamedTuple):
 
 
 def render_text(result: NightlyResult, comparison: Comparison) -> str:
-    """Return the summary, most urgent items first, without a trailing newline."""
+    """Returns the summary, most urgent items first, without a trailing newline."""
     failures, absent, regressions = summary_rows(comparison)
     rows = [
         *_truncate(failures, MAX_FAILURES),
@@ -63,7 +63,7 @@ def headline(result: NightlyResult, comparison: Comparison) -> str:
 
 
 def summary_rows(comparison: Comparison) -> tuple[list[Row], list[Row], list[Row]]:
-    """Return table rows for the current failures, the absent failures and the regressions."""
+    """Returns table rows for the current failures, the absent failures and the regressions."""
     return (
         [
             Row(each.status, f"{title(each.failure, comparison)}, {_cells(each.cells)}", frequency(each), origin(each))
@@ -81,13 +81,13 @@ def summary_rows(comparison: Comparison) -> tuple[list[Row], list[Row], list[Row
 
 
 def inconclusive_reasons(result: NightlyResult) -> list[tuple[str, int]]:
-    """Return why runs were inconclusive and how many each reason affects, most frequent first."""
+    """Returns why runs were inconclusive and how many each reason affects, most frequent first."""
     runs = (run for run in result.runs if not run.has_verdict)
     return Counter(plain(f"{run.cell}: {run.reason or run.outcome}", 400) for run in runs).most_common()
 
 
 def title(failure: Failure, comparison: Comparison) -> str:
-    """Name a failure, adding its system or workload if another failure has the same name."""
+    """Names a failure, adding its system or workload if another failure has the same name."""
     name = failure_title(failure)
     listed = [each.failure for each in comparison.failures] + [each.failure for each in comparison.absent]
     namesakes = [other for other in listed if other != failure and failure_title(other) == name]
@@ -102,7 +102,7 @@ def frequency(failure: CurrentFailure) -> str:
 
 
 def evidence(failure: CurrentFailure) -> str:
-    """List the kinds of anomaly that belong to a failure, each with the checkers that reported it."""
+    """Lists the kinds of anomaly that belong to a failure, each with the checkers that reported it."""
     checkers: dict[str, set[str]] = {}
     for symptom in failure.group.symptoms:
         checkers.setdefault(symptom.kind.replace("-", " "), set()).add(symptom.checker)
@@ -110,7 +110,7 @@ def evidence(failure: CurrentFailure) -> str:
 
 
 def origin(failure: CurrentFailure) -> str:
-    """Say when a failure appeared, as a `good..bad` range if possible."""
+    """Describes when a failure first appeared, as a `good..bad` commit range if possible."""
     bad, good = version_label(failure.since), failure.before and version_label(failure.before)
     if failure.status is Status.FOUND:
         return "no earlier results"
@@ -136,7 +136,7 @@ def describe_bisection(bisection: Bisection) -> str:
 
 
 def format_day(timestamp: str) -> str:
-    """Format an ISO 8601 timestamp as "2 December"."""
+    """Formats an ISO 8601 timestamp as "2 December"."""
     try:
         date = datetime.fromisoformat(timestamp)
     except ValueError:
@@ -145,7 +145,7 @@ def format_day(timestamp: str) -> str:
 
 
 def format_number(value: float) -> str:
-    """Round to two significant digits, as in 0.38, 67 or 2,100."""
+    """Rounds to two significant digits, as in 0.38, 67 or 2,100."""
     return f"{value:.2g}" if value < 99.5 else f"{float(f'{value:.2g}'):,.0f}"
 
 

@@ -1,4 +1,4 @@
-"""Identify and label versions of the system under test."""
+"""Identifies and labels versions of the system under test."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ Version = tuple[str, ...]
 
 
 def version_key(tested: Revision) -> Version | None:
-    """Return a value that is equal for identical sources, or None if the version is unknown."""
+    """Returns a value that is equal for identical sources, or None if the version is unknown."""
     if tested.commit is None:
         return None if tested.version is None else (tested.version,)
     return (tested.sources or tested.commit, "" if tested.clean in (True, None) else "changed", tested.version or "")
 
 
 def version_label(tested: Revision) -> str | None:
-    """Return the abbreviated commit id, or else the version that the server reported."""
+    """Returns the abbreviated commit id, or else the version that the server reported."""
     return tested.version if tested.commit is None else tested.commit[:SHORT]
 
 
@@ -32,7 +32,7 @@ def version_keys(runs: Iterable[JournalEntry]) -> set[Version | None]:
 
 
 def commits_between(old: str | None, new: str | None, repositories: Iterable[Path]) -> int | None:
-    """Count the commits in old..new. Returns None if no repository has both."""
+    """Counts the commits in old..new. Returns None if no repository has both."""
     if not is_commit_id(old) or not is_commit_id(new):
         return None
     for repository in repositories:
@@ -48,5 +48,5 @@ def commits_between(old: str | None, new: str | None, repositories: Iterable[Pat
 
 
 def is_commit_id(text: str | None) -> bool:
-    """Validate a commit id from a stored file before it is passed to git."""
+    """Validates a commit id from a stored file before it is passed to git."""
     return text is not None and len(text) >= SHORT and all(character in "0123456789abcdef" for character in text)

@@ -73,7 +73,7 @@ class OperationIndex:
         return groups
 
     def neighbours(self, operations: Sequence[Operation]) -> Iterable[Operation]:
-        """Returns the operations on the same key or, if several keys are involved, of the same processes."""
+        """Returns the other operations on the anomaly's key or, if several keys are involved, by the same processes."""
         keys = {operation.key for operation in operations}
         if len(keys) == 1:
             return self.by_key.get(keys.pop(), ())
@@ -175,7 +175,7 @@ def _describe(number: int, anomaly: Mapping[str, Any], context: OperationIndex, 
 
 
 def _moments(details: Mapping[str, Any], scene: Scene) -> list[int]:
-    """Returns the relevant times of an anomaly that names a term instead of operations."""
+    """Returns the times to draw for an anomaly that refers to a Raft term rather than to operations."""
     term = whole(details.get("term"))
     spans = [span for span in scene.leaders if term is not None and span.term == term]
     return sorted({moment for span in spans for moment in (span.begin_ns, span.end_ns)})

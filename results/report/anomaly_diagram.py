@@ -57,7 +57,7 @@ class Bar:
 
 @dataclass
 class Band:
-    """A fault: a named bar in a lane at the top, and a shade over the rows."""
+    """A fault in the diagram, drawn as a labelled bar at the top and a shaded area over the rows."""
 
     x: float
     width: float
@@ -91,7 +91,7 @@ class Gap:
 
 @dataclass
 class Arrow:
-    """A message from one row to another; a lost one ends between them."""
+    """An arrow for a message between two rows. The arrow of a lost message stops short of its target."""
 
     x: float
     y: float
@@ -175,7 +175,7 @@ def response_ns(operation: Operation) -> int | None:
 
 
 def window(operations: Sequence[Operation]) -> tuple[int, int]:
-    """Returns the interval from the first invocation to the last invocation or definite response."""
+    """Returns the time interval from the operations' first invocation to their last invocation or definite response."""
     begins = [operation.invoke.time for operation in operations]
     ends = [end for operation in operations if (end := response_ns(operation)) is not None]
     return min(begins), max([*begins, *ends])
@@ -256,7 +256,7 @@ def _draw_operations(picture: Drawing, operations: Sequence[Operation], scale: S
 
 
 def _nearest(neighbours: Iterable[Operation], operations: Sequence[Operation], scale: Scale) -> list[Operation]:
-    """Selects the neighbours within the diagram, preferring those closest to the anomaly's last operation."""
+    """Selects the surrounding operations to draw, preferring those closest to the anomaly's last operation."""
     involved = {operation.invoked for operation in operations}
     last = operations[-1].invoke.time if operations else scale.begin_ns
     inside = [
@@ -272,7 +272,7 @@ def _nearest(neighbours: Iterable[Operation], operations: Sequence[Operation], s
 
 
 def _draw_neighbours(picture: Drawing, neighbours: Sequence[Operation], scale: Scale) -> None:
-    """Operations of a process that is involved stay in its row, others get dimmed rows."""
+    """Draws the surrounding operations. Those of processes not involved in the anomaly get separate, dimmed rows."""
     own = {row.text: row.y - 24 for row in picture.rows}
     row_tops: dict[int, float] = {}
     for other in neighbours:

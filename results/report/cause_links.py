@@ -15,7 +15,7 @@ _PUNCTUATION: Final = re.compile(r"^([\s,;:.]*)(.*?)([\s,;:]*)$", re.DOTALL)
 
 
 class Link(NamedTuple):
-    """The linked `text`, with the unlinked punctuation around it."""
+    """The text of a link, with the unlinked punctuation before and after it."""
 
     before: str
     text: str

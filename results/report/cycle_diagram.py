@@ -28,7 +28,7 @@ TYPES: Final = ("ww", "wr", "rw", "process", "realtime")
 
 @dataclass
 class Box:
-    """A transaction, centred at `x` and `y`."""
+    """The box that represents a transaction in the diagram, centred at (`x`, `y`)."""
 
     name: str
     head: str
@@ -78,7 +78,10 @@ Point = tuple[float, float]
 
 
 def draw_cycle(details: Mapping[str, Any]) -> CycleDiagram | None:
-    """Returns None if the details contain no cycle, or one that is malformed or too large to draw."""
+    """Lays out a dependency cycle.
+
+    Returns None if the details contain no cycle, or one that is malformed or too large to draw.
+    """
     edges = [edge for edge in mappings(details.get("edges")) if edge.get("type") in TYPES]
     boxes = {box.name: box for node in mappings(details.get("nodes")) if (box := _box(node)) is not None}
     order = list(dict.fromkeys(str(edge.get("from")) for edge in edges))
@@ -125,7 +128,10 @@ def _place_boxes(boxes: Sequence[Box]) -> CycleDiagram:
 
 
 def _arrow(edge: Mapping[str, Any], begin: Box, end: Box, centre: Point) -> Arrow:
-    """Bends the arrow away from the diagram's centre or, in a cycle of two, to the left of its direction."""
+    """Lays out a curved arrow.
+
+    It bends away from the diagram's centre or, in a cycle of two transactions, to its own left.
+    """
     kind, key = str(edge["type"]), edge.get("key")
     label = f"{kind} {plain(key, 16)}" if isinstance(key, str) and key else kind
     arrow = Arrow(kind, f"{begin.name} → {end.name}", label, plain(edge.get("text") or "", 1000))
@@ -151,7 +157,7 @@ def _control(begin: Point, end: Point, centre: Point) -> Point:
 
 
 def _border(box: Box, towards: Point) -> Point:
-    """The point slightly outside a box at which the line from its centre to a point leaves it."""
+    """Returns the point just outside a box on the line from its centre to a target point."""
     dx, dy = towards[0] - box.x, towards[1] - box.y
     reach = min(
         (box.width / 2 + 4) / abs(dx) if dx else math.inf,

@@ -9,7 +9,7 @@ from raftstorm.results.report.untrusted_values import plain
 
 
 def probability_track(curve: Curve | None) -> dict[str, Any] | None:
-    """Returns None if no probabilities were measured."""
+    """Returns the timeline track of the failure probability, or None if it was not measured."""
     if curve is None or not curve.points:
         return None
     step = curve.step

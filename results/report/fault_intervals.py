@@ -64,7 +64,7 @@ class Fault:
 
     @property
     def why_not(self) -> str:
-        """Why the fault did not take effect."""
+        """The reason why the fault did not take effect."""
         return plain(self.begun.error or "", 300) if self.begun is not None and not self.effective else ""
 
     @property
@@ -78,7 +78,10 @@ class Fault:
 
 
 def pair(nemesis: Iterable[Event]) -> list[Fault]:
-    """Returns the faults in injection order. Events without a fault id, such as the final healing, are ignored."""
+    """Pairs nemesis events into faults, in injection order.
+
+    Events without a fault id, such as the final heal, are ignored.
+    """
     faults: dict[str, Fault] = {}
     for event in nemesis:
         if event.fault is not None:

@@ -61,7 +61,10 @@ def guarantee(checker: str, details: Mapping[str, Any]) -> str:
 
 
 def outcome(result: Mapping[str, Any]) -> str:
-    """Returns the verdict to display for a checker. It has not passed if it checked nothing or ran out of budget."""
+    """Returns the verdict to display for a checker.
+
+    A checker that checked nothing or ran out of time is not shown as passed.
+    """
     verdict = plain(result.get("verdict"), 20)
     if verdict != Verdict.VALID:
         return verdict
@@ -158,7 +161,9 @@ def _actual(operation: Operation, limit: int) -> str:
 
 
 def _last_value(operation: Operation) -> Any:
-    """A transaction's values are known when it completes; a write's when it is invoked."""
+    """Returns the most complete value of an operation: a transaction's from its completion, and a write's from its
+    invocation.
+    """
     completion = operation.completion
     done = completion is not None and completion.type is EventType.OK and completion.value is not None
     return completion.value if done and completion is not None else operation.value
@@ -173,7 +178,10 @@ def outcome_text(operation: Operation) -> str:
 
 
 def seconds_text(nanoseconds: int, decimals: int = 3) -> str:
-    """Formats run time in seconds. It truncates, since rounding could hide the order of two events."""
+    """Formats a time since the start of the run in seconds.
+
+    Digits are truncated, because rounding could hide the order of two events.
+    """
     scale = 10 ** (9 - decimals)
     seconds, rest = divmod(abs(nanoseconds) // scale, 10**decimals)
     return f"{'-' if nanoseconds < 0 else ''}{seconds}.{rest:0{decimals}d}"

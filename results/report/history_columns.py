@@ -66,7 +66,7 @@ def columns(operations: Sequence[Operation]) -> dict[str, Any]:
 
 
 def delta_encode(values: Sequence[int]) -> list[int]:
-    """Delta-encodes the values."""
+    """Replaces each value with its difference from the previous value."""
     before = 0
     result = []
     for value in values:

@@ -33,7 +33,7 @@ class Sample:
 
 @dataclass(frozen=True)
 class Span:
-    """A node held a role in a term from `begin_ns` to `end_ns`."""
+    """A period, from `begin_ns` to `end_ns`, in which a node held one role in one term."""
 
     node: str
     role: str | None
@@ -57,7 +57,9 @@ def _from_status(status: Mapping[str, Any]) -> Sample | None:
 
 
 def samples_from_traces(data: RunData) -> list[Sample]:
-    """Returns samples from the traces, or none if the traces use another clock than the harness."""
+    """Returns state samples from the node traces, or no samples if the traces use a different clock from
+    the harness.
+    """
     base, wall = whole(data.run.get("mono_base_ns")), whole(data.run.get("wall_base_ns"))
     if base is None:
         return []
@@ -87,7 +89,9 @@ def _from_trace(node: str, record: Mapping[str, Any], base: int, wall_base: int 
 
 
 def load_samples(data: RunData) -> list[Sample]:
-    """Returns samples from the traces if their times can be converted to run time, and otherwise from the polls."""
+    """Returns state samples from the node traces if their clocks can be aligned with the history, and otherwise from
+    the status polls.
+    """
     return samples_from_traces(data) or samples_from_polls(data)
 
 
@@ -97,7 +101,10 @@ def by_node(samples: Iterable[Sample]) -> dict[str, list[Sample]]:
 
 
 def spans(samples: Iterable[Sample]) -> list[Span]:
-    """Returns the periods that each node spent in one role and term. A restart ends one at the preceding sample."""
+    """Returns the periods that each node spent in one role and term.
+
+    A restart ends the period at the preceding sample.
+    """
     return [span for node_samples in by_node(samples).values() for span in _node_spans(node_samples)]
 
 

@@ -30,7 +30,7 @@ IN_FLIGHT, DELIVERED, LOST = range(3)
 
 
 class Record(msgspec.Struct, gc=False):
-    """A line of the file, not validated yet."""
+    """One line of messages.jsonl, before validation."""
 
     time: Any = None
     event: Any = None
@@ -46,7 +46,7 @@ class Record(msgspec.Struct, gc=False):
 
 @dataclass(frozen=True)
 class Interval:
-    """An interval of run time in nanoseconds."""
+    """A time interval, in nanoseconds since the start of the run."""
 
     begin_ns: int
     end_ns: int
@@ -54,7 +54,7 @@ class Interval:
 
 @dataclass(frozen=True)
 class Outline:
-    """The result of the first pass: the sorted send times, the nodes, and the interval that the file covers."""
+    """The result of the first pass over messages.jsonl: the sorted send times, the nodes, and the interval covered."""
 
     sends: Sequence[int]
     nodes: Sequence[str]
@@ -79,7 +79,7 @@ class Message:
 
 @dataclass
 class NodeState:
-    """A node's state during the second pass."""
+    """A node's current state while messages.jsonl is being read."""
 
     role: str | None = None
     term: int | None = None
@@ -93,7 +93,7 @@ class NodeState:
 
 @dataclass
 class MessageDiagram:
-    """The part of the file that the page embeds."""
+    """The part of messages.jsonl that is embedded in the report."""
 
     nodes: Sequence[str]
     interval: Interval
@@ -213,7 +213,7 @@ def _embedded_interval(outline: Outline, first: Interval) -> Interval:
 
 
 class _Reader:
-    """The second pass, which fills a MessageDiagram."""
+    """The second pass over messages.jsonl, which builds a MessageDiagram."""
 
     def __init__(self, diagram: MessageDiagram) -> None:
         self._diagram = diagram
@@ -270,7 +270,7 @@ class _Reader:
             (state.role, state.term), state.role_ns = state.paused_as, drawn_ns
 
     def _begin_role(self, node: int, time: int, record: Record, *, restarted: bool) -> None:
-        """Ignores records that repeat the current role and term."""
+        """Starts a new role period for a node, unless the record repeats its current role and term."""
         state = self._states[node]
         role, term = None if record.role is None else plain(record.role, 24), whole(record.term)
         if not restarted and (role, term) == (state.role, state.term):

@@ -41,7 +41,7 @@ class Bar:
 
 @dataclass(frozen=True)
 class Explanation:
-    """A titled sentence about the operations whose event indexes are in `jump`."""
+    """A titled explanation that links to the operations whose event indexes are in `jump`."""
 
     title: str
     text: str
@@ -50,7 +50,7 @@ class Explanation:
 
 @dataclass(frozen=True)
 class Mode:
-    """One read mode of one workload."""
+    """The consistency and staleness results for one read mode of one workload."""
 
     name: str
     verdict: str

@@ -29,7 +29,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Log:
-    """The end of a log file; `left_out` counts the bytes before it."""
+    """The tail of a log file. `left_out` is the number of bytes omitted before it."""
 
     node: str
     file: str
@@ -65,7 +65,7 @@ class RunData:
 
     @property
     def end_ns(self) -> int:
-        """The run time at which the last event was recorded; 0 for an empty history."""
+        """The time of the last event, in nanoseconds since the start of the run, or 0 for an empty history."""
         return self.events[-1].time if self.events else 0
 
 
@@ -122,7 +122,10 @@ def _or_note(load: Callable[[], T], default: T, missing: list[str]) -> T:
 
 
 def _note_absent(data: RunData, missing: list[str]) -> None:
-    """Traces and logs are optional, so their absence is worth a note only if the run did not finish."""
+    """Adds a note about missing traces or logs.
+
+    Both are optional, so the note appears only if the run did not finish.
+    """
     if data.run.get("trouble"):
         missing.append(f"Harness error: {plain(data.run['trouble'], 600)}")
     if not data.statuses:

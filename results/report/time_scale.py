@@ -23,7 +23,9 @@ MIN_WIDTH: Final = 1000.0
 
 @dataclass(frozen=True)
 class Scale:
-    """`moments` (ns, increasing) lie at `positions` (px, increasing)."""
+    """A piecewise linear time axis that maps increasing times (`moments`, in ns) to increasing `positions`
+    (in pixels).
+    """
 
     moments: Sequence[int]
     positions: Sequence[float]
@@ -63,7 +65,9 @@ def fit(moments: Sequence[int], needs: Sequence[tuple[int, int, float]], left: f
 
 
 def natural_width(duration_ns: int) -> float:
-    """Returns the pixels for an interval: 34 for 0.1 ms, and 60 more for each factor of 1,000."""
+    """Returns the width in pixels of a time interval on a logarithmic scale: 34 for 0.1 ms, plus 60 for each factor of
+    1,000.
+    """
     return min(170.0, 14.0 + 20.0 * math.log10(1.0 + max(duration_ns, 0) / 10_000))
 
 

@@ -90,7 +90,7 @@ def pretty(value: Any) -> str:
 
 
 def is_flat(value: Any) -> bool:
-    """Whether a value reads well on one line: a scalar, or a short list or mapping of scalars."""
+    """Returns True if a value fits on one line: a scalar, or a short list or mapping of scalars."""
     if isinstance(value, Mapping):
         return all(_is_scalar(item) for item in value.values()) and len(inline(value)) <= MAX_INLINE
     if isinstance(value, list | tuple):

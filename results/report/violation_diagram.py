@@ -79,7 +79,7 @@ def draw_violation(path: Path, nodes: Sequence[str], anomaly: Mapping[str, Any],
 
 
 class _Reader:
-    """Collects the offenders' last messages, the periods in which nodes were down, and the leaders."""
+    """A reader that collects the last messages of the nodes involved in a violation, node downtimes, and leaders."""
 
     def __init__(self, offender: set[str], rule: str, term: int | None) -> None:
         self._offenders, self._term = offender, term
@@ -107,7 +107,7 @@ class _Reader:
                 self._start(time, plain(record.node, 40))
 
     def _role(self, time: int, node: str, role: Any, term: int | None) -> None:
-        """Extends the current span if a leader repeats its role, as it does after each commit."""
+        """Records a node's role. A leader repeats its role after each commit, which only extends the current span."""
         last = next(
             (span for span in reversed(self.leader_spans) if span.node == node and span.end_ns == _OPEN_NS), None
         )
@@ -186,7 +186,7 @@ def _down(down: _Down, scale: Scale, y: float, found_ns: int) -> Bar:
 
 
 def _draw_messages(picture: Drawing, messages: Sequence[_Message], rails: Mapping[str, float], scale: Scale) -> None:
-    """Omits labels that would overlap; the tooltip always has the full text."""
+    """Draws the message arrows, omitting labels that would overlap. The tooltip always has the full text."""
     free: dict[float, float] = {}
     for message in messages:
         x, rail, other = scale.at(message.sent_ns), rails[message.sender], rails[message.receiver]

@@ -52,7 +52,9 @@ class Counterexample:
         )
 
     def _kind(self, proof: Sequence[Edge]) -> str:
-        """Names an anomaly that every version order has, so that it rules out no level that might hold."""
+        """Returns an anomaly name that applies under every version order, so that no isolation level is ruled out
+        wrongly.
+        """
         level = LEVELS[self._violation.model]
         paths = [self._graph.premises(edge) for edge in proof if edge.read is not None]
         single = (
@@ -80,7 +82,7 @@ class Counterexample:
         return {"from": source, "to": target, "type": edge.type, "key": key, "text": self._justify(edge)}
 
     def _justify(self, edge: Edge) -> str:
-        """States an edge and, if it was inferred, the path that it follows from."""
+        """Describes an ordering edge and, if it was inferred, the path from which it follows."""
         statement = self._state(edge)
         if edge.premise is None:
             return statement

@@ -48,7 +48,9 @@ def refute(problem: Problem, level: Level, budget: Budget) -> set[int] | None:
 
 
 def _refute_long_causal(problem: Problem, level: Level, budget: Budget) -> set[int] | None:
-    """Brackets causal consistency between its neighbouring levels, when the transitive closure would not fit."""
+    """Checks causal consistency through the next weaker and stronger levels, for histories whose transitive closure
+    would not fit in memory.
+    """
     txns = refute(problem, Level(Isolation.ATOMIC, level.order), budget)
     if txns is None and refute(problem, Level(Isolation.PREFIX, level.order), budget):
         raise OutOfTime
@@ -105,7 +107,10 @@ def minimize(problem: Problem, model: str, txns: set[int], budget: Budget) -> Vi
 
 
 def _weaker_levels(model: str) -> list[str]:
-    """Violations of snapshot isolation and serializability keep Adya's names, so they are compared among themselves."""
+    """Returns the weaker levels to which a violation may be attributed.
+
+    Snapshot isolation and serializability use Adya's anomaly names, so they are compared only with each other.
+    """
     adya = LEVELS[model].isolation in (Isolation.SNAPSHOT, Isolation.SERIAL)
     kinds = (Isolation.SNAPSHOT, Isolation.SERIAL) if adya else (Isolation.ATOMIC, Isolation.CAUSAL)
     return [

@@ -29,7 +29,7 @@ from raftstorm.checkers.transactions.isolation_levels import REALTIME
 
 
 def infer(problem: Problem, level: Level, graph: Precedence, limit: StepLimit) -> list[Edge] | None:
-    """Fills the empty graph, and returns a cycle as soon as there is one."""
+    """Adds all forced orderings to an empty precedence graph, and returns a cycle as soon as one appears."""
     graph.add(_observed_edges(problem, level), limit)
     rules = [_later_writers, _earlier_writers]
     if level.isolation is Isolation.SNAPSHOT:

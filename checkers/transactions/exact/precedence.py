@@ -40,7 +40,7 @@ class Precedence:
         self.incoming: list[list[int]] = [[] for _ in self.outgoing]
 
     def add(self, edges: Iterable[Edge], limit: StepLimit) -> int:
-        """Adds the edges and returns how many were new."""
+        """Adds ordering edges to the graph, and returns how many were new."""
         added = 0
         for edge in edges:
             limit.spend(1)
@@ -90,7 +90,7 @@ class Precedence:
         return self.path(*edge.premise, edge.round) if edge.premise else []
 
     def proof(self, edges: Iterable[Edge]) -> list[Edge]:
-        """Returns the edges, followed by all edges from which they were inferred."""
+        """Returns the given ordering edges, followed by all edges from which they were inferred."""
         proof = list(edges)
         known = set(proof)
         for edge in proof:
@@ -100,7 +100,7 @@ class Precedence:
         return proof
 
     def support(self, edges: Iterable[Edge]) -> set[int]:
-        """Returns the transactions needed to derive the edges."""
+        """Returns the transactions needed to derive the given ordering edges."""
         return {node // self.width for edge in self.proof(edges) for node in (edge.source, edge.target)}
 
 
@@ -128,7 +128,9 @@ class Closure:
         return bits ^ (bits & 1 << self._position[node])
 
     def nearest(self, bits: int, known: int = 0) -> Iterator[int]:
-        """Yields the nodes of `bits`, except those in `known` and those reached through another one of them."""
+        """Yields the nodes in the bit set `bits`, except those in `known` and those reachable through another node of
+        the set.
+        """
         bits ^= bits & known
         while bits:
             node = self._order[bits.bit_length() - 1]

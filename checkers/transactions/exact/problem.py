@@ -43,7 +43,9 @@ class Level(NamedTuple):
 
     @property
     def width(self) -> int:
-        """Nodes per transaction: two if it reads when it starts and writes when it commits, otherwise one."""
+        """The number of graph nodes per transaction: two if its start and commit are ordered separately,
+        otherwise one.
+        """
         return 2 if self.isolation in (Isolation.PREFIX, Isolation.SNAPSHOT) else 1
 
 
@@ -72,7 +74,7 @@ class StepLimit:
         self._budget = budget
 
     def spend(self, steps: int) -> None:
-        """Raises OutOfTime when the steps, or the checker's time, are used up."""
+        """Consumes steps from the limit. Raises OutOfTime if the step limit or the checker's time limit is reached."""
         self._left -= steps
         if self._left < self._next_check:
             if self._left < 0:

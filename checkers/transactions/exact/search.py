@@ -32,7 +32,7 @@ UNSCHEDULED: Final = -1
 
 @dataclass(slots=True, eq=False)
 class Nogood:
-    """No prefix of a valid order contains all of `causes` and none of `waiting`."""
+    """A conflict learned by the search: no prefix of a valid order contains all of `causes` and none of `waiting`."""
 
     causes: Sequence[int]
     waiting: Sequence[int]
@@ -52,7 +52,10 @@ Version: TypeAlias = tuple[Sequence[int], Sequence[int]]
 
 class Search:
     def __init__(self, problem: Problem, level: Level, predecessors: Sequence[Sequence[int]] | None = None) -> None:
-        """`predecessors` adds inferred orderings to those that the history shows directly."""
+        """Prepares the search.
+
+        `predecessors` holds inferred orderings in addition to those that the history shows directly.
+        """
         width, nodes = level.width, problem.size * level.width
         self._realtime_required = level.order == REALTIME
         self._predecessors = [list(each) for each in predecessors or [()] * nodes]

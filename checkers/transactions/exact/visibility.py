@@ -24,7 +24,9 @@ from raftstorm.checkers.transactions.exact.problem import INITIAL, Isolation, Le
 
 
 def check_visibility(problem: Problem, level: Level, graph: Precedence, limit: StepLimit) -> list[Edge] | None:
-    """Fills the empty graph, and returns a cycle exactly if the level is violated."""
+    """Adds the visibility orderings to an empty precedence graph, and returns a cycle if and only if the level is
+    violated.
+    """
     for read in problem.reads:
         graph.add((Edge(writer, read.txn, "wr", read.key, read) for writer in problem.observed(read)), limit)
     if level.order:

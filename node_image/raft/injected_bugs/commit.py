@@ -35,7 +35,7 @@ class SendsCommitPastMatch(Leadership):
 
 @inject(bugs.APPLY_BEFORE_COMMIT, replaces=Log)
 class DeliversUncommitted(Log):
-    """Entries that are truncated later stay applied, since a state machine cannot undo them."""
+    """An injected bug that applies uncommitted entries. They stay applied even if they are truncated later."""
 
     def take_committed(self) -> tuple[Entry, ...]:
         if self.delivered >= self.last_index:

@@ -37,7 +37,9 @@ class CampaignsWhenRemoved(State):
 
 @inject(bugs.REMOVED_NODE_CAMPAIGNS, replaces=Raft)
 class ObeysAnyHigherTerm(Raft):
-    """Obeys a higher term from any sender, as in the paper's figure 2 without section 6 or pre-vote."""
+    """An injected bug that accepts a higher term from any sender, without pre-vote or the disruption guard of the Raft
+    paper's section 6.
+    """
 
     def _withholds_votes(self, request: Message) -> bool:
         return False
@@ -51,8 +53,10 @@ class ObeysAnyHigherTerm(Raft):
 
 @inject(bugs.NEVER_SEND_SNAPSHOT, replaces=Replication)
 class NeverSendsSnapshots(Replication):
-    """Resends its oldest entries, which the follower rejects. It retries at every other heartbeat rather than at every
-    rejection, which would be a busy loop."""
+    """An injected bug in which the leader resends its oldest entries instead of a snapshot.
+
+    The follower rejects them, and the leader retries at every other heartbeat to avoid a busy loop.
+    """
 
     def _start_snapshot(self, follower: NodeId, progress: Progress) -> None:
         progress.probe_from(self._state.log.offset + 1)

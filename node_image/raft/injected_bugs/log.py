@@ -33,7 +33,9 @@ class TruncatesOnEveryAppend(Log):
 
 @inject(bugs.MATCH_FROM_LAST_INDEX, replaces=Follower)
 class AcksLastIndex(Follower):
-    """Acknowledges a heartbeat as if it were an empty append at the end of its log, which may be another leader's."""
+    """An injected bug in which a follower acknowledges its whole log on a heartbeat, even if the entries came from
+    another leader.
+    """
 
     def heartbeat(self, leader: NodeId, message: Heartbeat) -> None:
         super().heartbeat(leader, message)
@@ -57,7 +59,9 @@ class CountsItselfAtOnce(Replication):
 
 @inject(bugs.KEEP_LOG_AFTER_SNAPSHOT, replaces=Follower)
 class KeepsItsLog(Follower):
-    """Omits the term comparison from step 6 of figure 13."""
+    """An injected bug that keeps the log when installing a snapshot, without comparing terms (Raft paper, figure 13,
+    step 6).
+    """
 
     def _install(self, snapshot: Snapshot) -> None:
         if snapshot.index <= self._state.log.last_index:
@@ -68,7 +72,9 @@ class KeepsItsLog(Follower):
 
 @inject(bugs.LOSE_WHAT_REPLACES_A_WRITE, replaces=Follower)
 class SkipsWritingReplacements(Follower):
-    """Treats new entries as stored because a write of the old entries at the same indexes is in flight."""
+    """An injected bug that treats replacement entries as stored because a write of the old entries at the same indexes
+    is in flight.
+    """
 
     def append_entries(self, leader: NodeId, message: AppendEntries) -> None:
         log, is_writing = self._state.log, self._state.durability.is_writing

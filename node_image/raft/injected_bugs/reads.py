@@ -41,7 +41,7 @@ class KeepsItsLease(Rounds):
 
 @inject(bugs.WALL_CLOCK_LEASE, replaces=Rounds)
 class LeaseOnTheWallClock(Rounds):
-    """Measures the lease on a clock that can be set back."""
+    """An injected bug that measures the leader's lease on the wall clock, which can be set back."""
 
     def _clock(self) -> float:
         return self._state.wall

@@ -21,7 +21,7 @@ class ForgetsItsVote(State):
 
 @inject(bugs.FORGET_TERM, replaces=State)
 class ForgetsItsTerm(State):
-    """Derives the term from the log, which loses terms in which nothing was appended."""
+    """An injected bug that restores the term from the log, which loses terms in which nothing was appended."""
 
     def _restore_hard_state(self, hard_state: HardState) -> None:
         self.term, self.vote = self.log.last_term, None
