@@ -4,7 +4,8 @@
 
 Each result is appended to JOURNAL, so the same command resumes an interrupted benchmark. A mutant first gets one short
 run without faults, and then up to `--runs` runs of `raftstorm explore`. Mutants use different seeds, all within the
-first 500. FILE classifies the survivors, like survivors.toml; those without a label count as misses.
+first 500. FILE classifies the survivors, like survivors.toml; those without a label count as misses. Resuming with more
+runs extends the search of the survivors, except those labelled as harmless.
 """
 
 from __future__ import annotations
@@ -23,6 +24,8 @@ from raftstorm.harness.batch.journal import Journal
 from raftstorm.harness.node.bundle import shipped_source
 
 SEEDS: Final = 500
+SEED_STRIDE: Final = 20
+DETECTED: Final = ("found without faults", "found with faults", "hang")
 HARMLESS: Final = ("equivalent", "performance-only")
 
 
@@ -57,19 +60,22 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=20)
     parser.add_argument("--labels", type=Path)
     options = parser.parse_args()
+    labels = {} if options.labels is None else tomllib.loads(options.labels.read_text())
     root = shipped_source()
     sample = draw_sample(root, options.seed, options.size)
     print(f"{len(sample)} of {len(find_mutants(root))} mutants", flush=True)
     with Journal[MutantResult](options.journal, MutantResult) as journal:
         results = {result.mutant: result for result in journal.read()}
         for number, mutant in enumerate(sample):
-            if mutant not in results:
-                seeds = [1 + (number * options.runs + run) % SEEDS for run in range(options.runs)]
-                results[mutant] = search_mutant(root, mutant, seeds)
+            earlier = results.get(mutant)
+            if earlier is None or (
+                classify(earlier, labels) not in (*HARMLESS, *DETECTED) and earlier.runs < options.runs
+            ):
+                seeds = [1 + (number * SEED_STRIDE + run) % SEEDS for run in range(options.runs)]
+                results[mutant] = search_mutant(root, mutant, seeds, earlier)
                 journal.append(results[mutant])
             result = results[mutant]
             print(f"{number + 1:4} {result.status:8} run {result.runs:2}  {mutant.name}  {result.rule}", flush=True)
-    labels = {} if options.labels is None else tomllib.loads(options.labels.read_text())
     print(summarize([results[mutant] for mutant in sample], labels))
     return 0
 

@@ -41,8 +41,22 @@ class MutantResult(msgspec.Struct, frozen=True, omit_defaults=True):
     """The reason for each run that ended as unknown or in a harness error. Such runs do not count as detections."""
 
 
-def search_mutant(root: Path, mutant: Mutant, seeds: Sequence[int]) -> MutantResult:
-    """Stops at the first finding."""
+def search_mutant(
+    root: Path, mutant: Mutant, seeds: Sequence[int], earlier: MutantResult | None = None
+) -> MutantResult:
+    """Stops at the first finding. Skips the seeds that the mutant has survived `earlier`."""
+    if earlier is None:
+        return _search(root, mutant, seeds)
+    result = _search(root, mutant, seeds[earlier.runs :])
+    return msgspec.structs.replace(
+        result,
+        runs=earlier.runs + result.runs,
+        cpu_s=earlier.cpu_s + result.cpu_s,
+        inconclusive=earlier.inconclusive + result.inconclusive,
+    )
+
+
+def _search(root: Path, mutant: Mutant, seeds: Sequence[int]) -> MutantResult:
     experiments = [build_experiment(DEFAULTS, options) for options in (FAULT_FREE, *({"seed": n} for n in seeds))]
     with tempfile.TemporaryDirectory() as directory:
         source = shutil.copytree(root, Path(directory, "node"), ignore=shutil.ignore_patterns("__pycache__"))
