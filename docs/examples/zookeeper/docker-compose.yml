@@ -2,8 +2,10 @@ x-config: &config |
   dataDir=/data
   clientPort=2181
   tickTime=500
-  initLimit=20
+  initLimit=10
   syncLimit=4
+  cnxTimeout=1000
+  fastleader.maxNotificationInterval=1000
   maxClientCnxns=0
   admin.enableServer=false
   server.1=zk1:2888:3888

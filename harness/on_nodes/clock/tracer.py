@@ -120,7 +120,10 @@ class Tracer:
 
 
 def _listens(pid: int) -> bool:
-    files = {os.readlink(entry.path) for entry in list(os.scandir(f"/proc/{pid}/fd"))}
+    files = set()
+    for descriptor in os.listdir(f"/proc/{pid}/fd"):
+        with suppress(FileNotFoundError):  # it has been closed meanwhile
+            files.add(os.readlink(f"/proc/{pid}/fd/{descriptor}"))
     if not any(file.startswith("socket:") for file in files):
         return False  # this avoids the tables below, which take the kernel milliseconds to list
     for table in ("tcp", "tcp6"):

@@ -65,4 +65,6 @@ def test_redis_sentinel_loses_acknowledged_writes(tmp_path: Path, node_image: st
 @pytest.mark.docker
 @pytest.mark.slow
 def test_zookeeper_is_valid(tmp_path: Path, node_image: str) -> None:
-    assert run_example("zookeeper", tmp_path, node_image)["verdict"] == "valid"
+    assert (
+        run_example("zookeeper", tmp_path, node_image, "--nemesis-interval=10", "--time-limit=90")["verdict"] == "valid"
+    )

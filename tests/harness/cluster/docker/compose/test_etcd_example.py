@@ -76,7 +76,7 @@ def test_stale_reads_are_not_linearizable(tmp_path: Path, command: list[str]) ->
 @needs_fuse
 def test_clean_after_sigkill(tmp_path: Path, command: list[str], name: str, engine: docker.DockerClient) -> None:
     # --keep stops concurrent runs from removing the leftovers first.
-    harness = start(tmp_path, *command, "--nemesis", "power", "--keep")
+    harness = start(tmp_path, *command, "--nemesis", "power,clock", "--keep")
     wait(lambda: lines(tmp_path / "runs" / name / "history.jsonl") > 0, "the first operation", harness)
     mounts = Path("/proc/self/mountinfo")
     assert leftovers(engine, name)
