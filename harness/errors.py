@@ -40,7 +40,7 @@ class ServerEnded(ControlError):
     def __init__(self, node: str, output: str) -> None:
         lines = output.strip().splitlines()
         self.last_line = lines[-1].strip() if lines else ""
-        super().__init__(f"Node {node} ended as soon as it was started: {' / '.join(lines) or 'it printed nothing'}")
+        super().__init__(f"Node {node} exited immediately after starting: {' / '.join(lines) or 'it printed nothing'}")
 
 
 class HealFailed(RaftstormError):

@@ -158,12 +158,12 @@ def _escape_unencodable_output() -> None:
 
 def _describe_unexpected(error: Exception) -> str:
     if isinstance(error, OSError) and error.errno == errno.ENOSPC:
-        return "there is no space left where the output goes."
+        return "there is no space left on the output device."
     from raftstorm.harness import plugins
 
     if plugins.raised_by_plugin(error):
         return f"a plug-in raised {plugins.describe(error)}; --debug shows the traceback."
-    return f"this is a bug in raftstorm: {type(error).__name__}: {error} (--debug shows where)."
+    return f"this is a bug in raftstorm: {type(error).__name__}: {error} (--debug shows the traceback)."
 
 
 def _report_error(message: str, debug: bool, code: int) -> int:

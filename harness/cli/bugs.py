@@ -34,9 +34,11 @@ class _Bugs(click.Group):
 
 
 @click.group(cls=_Bugs, invoke_without_command=True, subcommand_metavar="[NAME | COMMAND ...]")
-@click.option("--group", help="Show only this group.")
+@click.option("--group", help="Show only the bugs in this group.")
 @click.option("--system", default="raft", show_default=True, help="Show the bugs of this system.")
-@click.option("--node-source", help="Show the bugs of the node in this folder instead of the bundled one.")
+@click.option(
+    "--node-source", help="Show the bugs of the node sources in this directory instead of the bundled node's."
+)
 @json_option
 @debug_option
 @click.pass_context

@@ -67,18 +67,19 @@ def _seconds(context: click.Context, parameter: click.Parameter, value: float) -
 @click.option(
     "--keyed/--no-keys",
     default=None,
-    help="Whether values are written as [key value].  [default: inferred]",
+    help="Whether each operation's value is a [key value] pair.  [default: inferred]",
 )
 @click.option(
     "--nil-reads",
     type=click.Choice(["value", "nothing"]),
-    help="What a read of nil means: the object was empty (value), or the result was not recorded (nothing).  "
-    "[default: as the file declares; otherwise unknown if it matters]",
+    help="How to interpret a read of nil: 'value' if the object was empty, 'nothing' if the result was not "
+    "recorded.  [default: as the file declares; otherwise the verdict is unknown if it matters]",
 )
 @click.option(
     "--order",
     type=click.Choice(ORDERS),
-    help="What to trust if timestamps contradict the order of the lines.  [default: both must give the same verdict]",
+    help="Which order to trust if the timestamps contradict the order of the lines.  [default: both must give the "
+    "same verdict]",
 )
 @click.option(
     "--time-limit",
@@ -167,7 +168,7 @@ def _check(
     """Only checking a stored run without --model updates its verdict."""
     is_file = _is_history(path)
     if checkers and (is_file or options.model is not None):
-        raise BadInput("--checker applies only to a stored run, without --model.")
+        raise BadInput("--checker applies only to a stored run, and cannot be combined with --model.")
     if not is_file and options.model is not None and not Path(path).exists() and not (results / path).exists():
         raise BadInput(f"There is no file {path}, and no run of that name in {results}.")
     if is_file or options.model is not None:
@@ -213,8 +214,8 @@ def _json(text: str) -> Any:
 @click.command()
 @click.argument("path", metavar="RUN|FILE")
 @click.option("--format", "format_", default=EXPORTED, show_default=True, help="The output format.")
-@click.option("--key", help="Write only the operations on this key, and leave the key out.")
-@click.option("--keyed/--no-keys", default=None, help="Whether values are written as [key value], as for check.")
+@click.option("--key", help="Export only the operations on this key, and omit the key from their values.")
+@click.option("--keyed/--no-keys", default=None, help="Whether each operation's value is a [key value] pair.")
 @click.option("--out", type=click.Path(path_type=Path), help="The file to write.  [default: standard output]")
 @results_option
 @debug_option

@@ -84,7 +84,9 @@ def _rows(results: Path) -> list[Row]:
     try:
         client = connect()
     except CannotRun as error:
-        hint = "start it (or install Docker Engine or Podman) and give this user access; without it, nodes run locally"
+        hint = (
+            "start Docker Engine or Podman and give this user access; without an engine, nodes run as local processes"
+        )
         return [*rows, Row(item="Docker engine", ok=False, found=str(error), hint=hint, place="docker")]
     with closing(client):
         return [*rows, *(replace(row, place="docker") for row in _on_engine(client))]
@@ -157,7 +159,7 @@ def _results_folder(folder: Path) -> Row:
         item="results folder",
         ok=existing.is_dir() and os.access(existing, os.W_OK | os.X_OK),
         found=str(folder.absolute()),
-        hint=f"{existing} is not writable: start from another folder, or use --results",
+        hint=f"{existing} is not writable: change to another directory, or use --results",
     )
 
 
@@ -204,7 +206,9 @@ def _image(client: docker.DockerClient) -> Row:
     return Row(
         item="node image",
         ok=way is not None,
-        found=f"not built yet; the next run builds it, {way}" if way else "not built yet, and nothing to build it on",
+        found=f"not built yet; the next run builds it, {way}"
+        if way
+        else "not built yet, and no base image is available",
         hint=f"run `docker pull {PREFERRED}`, or without a registry `raftstorm image build` as root (debootstrap)",
     )
 
@@ -263,7 +267,7 @@ def _packet_queue(client: docker.DockerClient) -> Row:
         item="packet queue",
         ok=True,
         found="NFQUEUE works inside containers",
-        hint="packets faults need nfnetlink_queue and xt_NFQUEUE in the engine's kernel; all other faults work without",
+        hint="packets faults need nfnetlink_queue and xt_NFQUEUE in the engine's kernel; other faults do not",
     )
     given = shlex.quote(json.dumps({"path": "/run/queue.sock", "impairments": {UNUSED_ADDRESS: {"loss": 1.0}}}))
     install = f"echo {b64encode(archive('packets')).decode()} | base64 -d > /run/packets.pyz"
@@ -277,7 +281,7 @@ def _faulty_disks(client: docker.DockerClient) -> Row:
         item="disks that can fail",
         ok=True,
         found=f"{DEVICE} works inside containers",
-        hint=f"power and disk faults need {DEVICE} on the engine's machine (`modprobe fuse`); all others work without",
+        hint=f"power and disk faults need {DEVICE} on the engine's machine (`modprobe fuse`); other faults do not",
     )
     if is_missing():
         return replace(row, ok=False, found=MISSING)
@@ -311,7 +315,7 @@ def _try_in_container(client: docker.DockerClient, row: Row, command: str, optio
 def _limits(client: docker.DockerClient) -> Row:
     with engine_errors("report its configuration"):
         why = unsupported_reason(client.info())
-    hint = "cpu and memory faults need an engine that can limit containers; all others work without"
+    hint = "cpu and memory faults need an engine that can limit containers; other faults do not"
     return Row(item="limits", ok=not why, found=why or "containers can be limited", hint=hint)
 
 

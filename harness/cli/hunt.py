@@ -80,7 +80,7 @@ def hunt(
     was inconclusive, 3 could not run.
     """
     if bug is not None:
-        raise BadInput(f"Name the bugs to hunt without --bug: raftstorm bugs hunt {bug}.")
+        raise BadInput(f"`bugs hunt` takes bug names as arguments, not with --bug: raftstorm bugs hunt {bug}.")
     require_positive(minutes_per_bug=minutes_per_bug, runs_per_bug=runs_per_bug, jobs=jobs)
     given = {name.replace("_", "-"): value for name, value in options.items() if value is not None}
     experiment = build_experiment(

@@ -68,8 +68,8 @@ def _watch(folder: Path, session: BackgroundRun | None = None) -> NoReturn:
         echo(session.output().splitlines()[-1], err=True)
         raise click.exceptions.Exit(code)
     raise CannotRun(
-        f"{folder.name} ended without a verdict. Its history is stored: raftstorm check {folder.name} checks it, "
-        "and raftstorm clean removes what it left behind."
+        f"{folder.name} ended without a verdict. Check its stored history with raftstorm check {folder.name}, "
+        "and remove its leftovers with raftstorm clean."
     )
 
 

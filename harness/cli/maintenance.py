@@ -39,7 +39,7 @@ def build_image(base: str | None, system: str, debug: bool) -> None:
 
 @click.command()
 @click.option("--force", is_flag=True, help="Also remove clusters that are in use.")
-@click.option("--images", is_flag=True, help="Also remove node images of former versions.")
+@click.option("--images", is_flag=True, help="Also remove the node images of earlier raftstorm versions.")
 @click.option("--inventory", help="Clean the hosts of this inventory instead of this machine.")
 @debug_option
 def clean(force: bool, images: bool, inventory: str | None, debug: bool) -> None:
@@ -52,7 +52,7 @@ def clean(force: bool, images: bool, inventory: str | None, debug: bool) -> None
         return
     cleaned = clean_up(force=force, images=images)
     if cleaned.engine:
-        click.echo(f"Only local clusters were searched. {cleaned.engine}", err=True)
+        click.echo(f"Only local clusters were searched for leftovers. {cleaned.engine}", err=True)
     for line in _describe_cleanup(cleaned):
         click.echo(line)
 
@@ -81,11 +81,14 @@ def _describe_cleanup(cleaned: CleanupResult) -> list[str]:
 @click.command()
 @click.argument("experiment", metavar="[EXPERIMENT.toml]", required=False)
 @click.option("--system", help="Check this system instead of the machine: a name, FILE.py or module:NAME.")
-@click.option("--node-command", help="Check that this adapter of a Raft library conforms and is deterministic.")
+@click.option(
+    "--node-command",
+    help="Check that the Raft library adapter started by this command follows the node protocol and is deterministic.",
+)
 @click.option("--compose", help="The compose file that describes the system's cluster.")
 @click.option("--services", help="The compose services that are cluster nodes, comma-separated.  [default: inferred]")
 @click.option("--cluster", help="The backend: docker, local or ssh.  [default: auto]")
-@click.option("--nodes", type=int, help="Number of nodes.  [default: as for run]")
+@click.option("--nodes", type=int, help="Number of nodes.  [default: the same as for `raftstorm run`]")
 @click.option("--nemesis", help="The faults to try, comma-separated, or none.  [default: all]")
 @json_option
 @debug_option
@@ -100,7 +103,9 @@ def doctor(experiment: str | None, as_json: bool, debug: bool, **flags: Any) -> 
         from raftstorm.harness.cli.adapter_doctor import report_conformance
 
         if experiment or options:
-            raise BadInput("doctor --node-command takes no experiment file and no options of real clusters.")
+            raise BadInput(
+                "doctor --node-command cannot be combined with an experiment file or with options for real clusters."
+            )
         raise click.exceptions.Exit(0 if report_conformance(node_command, as_json=as_json) else EXIT_UNAVAILABLE)
     if experiment or options:
         from raftstorm.harness.cli.system_doctor import check_system

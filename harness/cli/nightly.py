@@ -39,12 +39,14 @@ if TYPE_CHECKING:
 @click.command()
 @click.argument("night", metavar="CONFIG.toml")
 @click.option("--resume", is_flag=True, help="Resume the most recent nightly run of this configuration.")
-@click.option("--shard", default="1/1", help="Run one part of the matrix, such as 2/4.  [default: all of it]")
+@click.option(
+    "--shard", default="1/1", help="Run one shard of the test matrix, such as 2/4.  [default: the whole matrix]"
+)
 @click.option("--budget", help="Time limit, such as 30m.  [default: from the configuration]")
 @click.option(
     "--seed",
     type=int,
-    help="Base for the seeds that change every night; use the same for all shards.  [default: random]",
+    help="Seed from which this night's run seeds are derived; use the same value for all shards.  [default: random]",
 )
 @workers_option
 @click.option(

@@ -46,7 +46,7 @@ def checker_option(command: Command) -> Command:
         "--checker",
         multiple=True,
         callback=_names,
-        help="An additional checker for the run; repeat it or separate names by commas for more.",
+        help="An additional checker to run. Can be repeated or comma-separated.",
     )(command)
 
 
@@ -56,8 +56,17 @@ def _names(context: click.Context, parameter: click.Parameter, given: tuple[str,
 
 
 SEARCH: Final = (
-    ("workload", str, "Workloads, comma-separated, or all.  [default: all; a swarm chooses up to three of them]"),
-    ("nemesis", str, "Kinds of fault, comma-separated, or all, or none.  [default: all; docker: the usual four]"),
+    (
+        "workload",
+        str,
+        "Comma-separated workloads to run, or 'all'.  [default: all; with --swarm, each run uses up to three]",
+    ),
+    (
+        "nemesis",
+        str,
+        "Comma-separated kinds of fault to inject, 'all' or 'none'.  [default: all; on Docker, partition, kill, "
+        "pause and clock]",
+    ),
     (
         "nemesis-interval",
         float,
@@ -66,19 +75,20 @@ SEARCH: Final = (
     (
         "schedule-shape",
         str,
-        "random, or swizzled: faults hit one node after another and end in another order.  [default: random]",
+        "Fault schedule: 'random', or 'swizzled' to hit nodes one after another and heal them in a different "
+        "order.  [default: random]",
     ),
-    ("read-mode", str, "linearizable, lease, sequential or stale.  [default: each workload's own]"),
+    ("read-mode", str, "Read mode: linearizable, lease, sequential or stale.  [default: depends on the workload]"),
     ("nodes", int, "Number of nodes.  [default: 5]"),
     ("concurrency", str, "Client processes for each workload; 3n means three per node.  [default: 2n, or random]"),
     ("rate", float, "Operations per second, in total.  [default: 60]"),
-    ("keys", int, "Keys that each workload uses at a time.  [default: 5]"),
-    ("ops-per-key", int, "Operations on a key before a new one replaces it.  [default: 300]"),
+    ("keys", int, "Number of keys that each workload uses at a time.  [default: 5]"),
+    ("ops-per-key", int, "Number of operations on a key before the workload moves to a new key.  [default: 300]"),
     ("time-limit", float, "Length of each run's main phase in virtual seconds.  [default: 20]"),
     ("call-timeout", float, "How long a client waits for a response, in virtual seconds.  [default: 3]"),
     ("bug", str, "Start the nodes with a deliberate bug."),
     ("node-settings", str, "Fixed node settings: NAME=VALUE, comma-separated.  [default: random]"),
-    ("node-source", str, "Run the node from this folder instead of the bundled one."),
+    ("node-source", str, "Run the Raft node from this source directory instead of the bundled one."),
     ("node-command", str, "Simulate another Raft library through this adapter command (raftstorm docs node-protocol)."),
 )
 """Options of `raftstorm run` that searches in the simulator share."""
@@ -90,5 +100,5 @@ def search_options(command: Command) -> Command:
     return click.option(
         "--swarm/--no-swarm",
         default=None,
-        help="Give each run a random subset of faults.  [default: on with all kinds]",
+        help="Give each run a random subset of the faults.  [default: on if all kinds of fault are selected]",
     )(command)

@@ -29,7 +29,7 @@ from raftstorm.results.store import find
     type=click.IntRange(min=10),
     default=TRIES,
     show_default=True,
-    help="Number of forks at each point in time.",
+    help="Number of alternative continuations to simulate from each point in time.",
 )
 @jobs_option
 @results_option

@@ -63,7 +63,7 @@ def runs(text: tuple[str, ...], results: Path, as_json: bool, debug: bool, **fil
     elif wanted == Filters():
         echo(f"There are no runs in {results} yet. `raftstorm run` starts one.")
     else:
-        echo(f"No run in {results} matches.")
+        echo(f"No run in {results} matches the filters.")
 
 
 def _find_runs(results: Path, filters: Filters) -> list[Entry]:

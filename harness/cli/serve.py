@@ -15,9 +15,22 @@ PROGRESS_THRESHOLD: Final = 200
 
 
 @click.command()
-@click.option("--host", default="127.0.0.1", show_default=True, help="The address to listen on; 0.0.0.0 for all.")
-@click.option("--port", type=click.IntRange(0, 65535), default=8787, show_default=True, help="0 picks a free port.")
-@click.option("--name", "names", multiple=True, help="An additional HOST[:PORT] that browsers use, such as a proxy's.")
+@click.option(
+    "--host", default="127.0.0.1", show_default=True, help="The address to listen on; 0.0.0.0 for all interfaces."
+)
+@click.option(
+    "--port",
+    type=click.IntRange(0, 65535),
+    default=8787,
+    show_default=True,
+    help="The port to listen on; 0 picks a free port.",
+)
+@click.option(
+    "--name",
+    "names",
+    multiple=True,
+    help="An additional HOST[:PORT] under which browsers may reach the server, such as that of a proxy.",
+)
 @click.option(
     "--token",
     envvar="RAFTSTORM_TOKEN",

@@ -33,7 +33,11 @@ from raftstorm.results.store import RunFolder, create, find
 @click.command()
 @click.argument("run", metavar="RUN", default="latest")
 @click.option(
-    "--minutes", type=float, default=10.0, show_default=True, help="Time limit; the smallest run so far is kept."
+    "--minutes",
+    type=float,
+    default=10.0,
+    show_default=True,
+    help="Time limit; when it expires, the smallest failing run so far is kept.",
 )
 @jobs_option
 @click.option("--name", help="Name of the shrunk run.  [default: RUN-small]")

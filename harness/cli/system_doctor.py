@@ -30,7 +30,7 @@ def check_system(options: Mapping[str, Any], *, as_json: bool) -> bool:
     """Run all checks with these options of `raftstorm run`, and return True if none failed."""
     plan, _ = prepare_plan({"nemesis": "all", **options})
     if plan.experiment.cluster == "sim":
-        raise BadInput("doctor checks real nodes: choose another backend than --cluster sim.")
+        raise BadInput("doctor checks real nodes, so it does not support --cluster sim: use docker, local or ssh.")
     checks: list[Check] = []
 
     def report(check: Check) -> None:

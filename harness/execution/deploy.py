@@ -85,7 +85,7 @@ def choose_backend(requested: str, *, image: str | None = None) -> tuple[str, st
     try:
         connect().close()
     except CannotRun as error:
-        return "local", f"{error} Nodes are local processes instead (--cluster local)."
+        return "local", f"{error} Falling back to local processes (--cluster local)."
     return "docker", ""
 
 
@@ -211,7 +211,7 @@ async def _build_in_thread(build: Callable[[Callable[[str], None]], T], progress
 
     def note(detail: str) -> None:
         if cancelled.is_set():
-            raise CannotRun("The node image was not built: interrupted.")
+            raise CannotRun("Building the node image was interrupted.")
         progress.note(detail)
 
     try:
@@ -252,7 +252,9 @@ def _check_limits(faults: Sequence[str], client: DockerClient) -> None:
         reason = unsupported_reason(client.info())
     if reason:
         others = ",".join(kind for kind in faults if kind not in limiting) or "usual"
-        raise BadInput(f"There are no {' and '.join(limiting)} faults here, since {reason}: give --nemesis {others}.")
+        raise BadInput(
+            f"This backend cannot inject {' and '.join(limiting)} faults, because {reason}: use --nemesis {others}."
+        )
 
 
 def _report_removed(names: Sequence[str], display: Display) -> None:
@@ -261,6 +263,6 @@ def _report_removed(names: Sequence[str], display: Display) -> None:
 
 
 def _report_kept(cluster: Cluster, display: Display) -> None:
-    display.echo("the cluster stays up (`raftstorm clean` removes it); a shell on each node:")
+    display.echo("the cluster stays up (`raftstorm clean` removes it); to open a shell on each node:")
     for node in cluster.nodes:
         display.echo(f"  {node.name}: {cluster.shell_command(node)}    client port {node.host}:{node.port}")

@@ -91,7 +91,8 @@ class HuntStore:
             self.settings = msgspec.structs.replace(self.settings, options=self.settings.options | expanded)
         if not (isinstance(stored, HuntSettings) and stored.is_compatible(self.settings)):
             raise BadInput(
-                f"{self.journal.path} is a hunt with other settings: use another --store, or --fresh to start over."
+                f"The journal {self.journal.path} belongs to a hunt with other settings: use another --store, or "
+                "--fresh to start over."
             )
         for entry in entries:
             if isinstance(entry, HuntEntry):

@@ -46,7 +46,9 @@ def create_search(folder: Path, settings: SearchSettings) -> SearchStore:
     try:
         folder.mkdir(parents=True)
     except FileExistsError as error:
-        raise BadInput(f"{folder} exists: choose another --name, or continue it with --resume {folder}.") from error
+        raise BadInput(
+            f"{folder} exists: choose another --name, or continue that search with --resume {folder}."
+        ) from error
     except OSError as error:
         raise CannotRun(f"{folder} cannot be created: {error.strerror}.") from error
     settings = msgspec.structs.replace(settings, format=FORMAT)

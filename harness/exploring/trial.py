@@ -193,7 +193,7 @@ def load_simulation_plan(folder: RunFolder) -> Plan:
     if isinstance(simulation, dict) and simulation.get("by_hand"):
         raise BadInput(f"{folder.name} was an interactive run: open it with `raftstorm live {folder.name}` instead.")
     if not isinstance(simulation, dict) or "asked" not in simulation:
-        raise BadInput(f"run.json of {folder.name} does not contain the options needed to repeat the run.")
+        raise BadInput(f"{folder.name} cannot be repeated: its run.json does not contain the options.")
     experiment = stored_experiment(run | {"options": simulation["asked"]})
     if experiment.schedule is not None:
         experiment = msgspec.structs.replace(experiment, schedule=str(folder.path / "schedule.toml"))

@@ -51,7 +51,10 @@ class BackgroundRun:
     def output(self) -> str:
         """Returns everything that the process has printed."""
         self._output.seek(0)
-        return self._output.read().decode("utf-8", "replace").strip() or "The run exited without output."
+        return (
+            self._output.read().decode("utf-8", "replace").strip()
+            or "The run's process exited without printing anything."
+        )
 
     def wait(self) -> int:
         """Waits for the process and returns its exit code."""

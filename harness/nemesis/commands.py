@@ -84,7 +84,9 @@ def check_kinds(kinds: Mapping[str, FaultKind], capabilities: Capabilities) -> N
     """Raise BadInput if the cluster does not support one of these kinds."""
     for kind in kinds.values():
         if getattr(capabilities, kind.needs, None) is None:
-            raise BadInput(f"This cluster cannot do {kind.name} faults: it offers no control over its {kind.needs}.")
+            raise BadInput(
+                f"This cluster cannot do {kind.name} faults: the backend has no control over its {kind.needs}."
+            )
 
 
 def check_command(command: Command, kinds: Mapping[str, FaultKind], nodes: Sequence[str] = ()) -> None:

@@ -45,12 +45,12 @@ def node_list(value: Any, name: str, view: ClusterView) -> tuple[str, ...]:
         raise BadInput(f'{name!r} takes a list of nodes, like ["{view.nodes[0]}"]')
     for node in value:
         if node not in view.nodes and node not in roles(view.nodes):
-            raise BadInput(f"there is no node {node!r}: there are {', '.join(view.nodes)}")
+            raise BadInput(f"there is no node {node!r}: the nodes are {', '.join(view.nodes)}")
     if len(set(value)) < len(value):
         raise BadInput(f"{name!r} names a node twice")
     named = tuple(node if node in view.nodes else _node_in_role(node, view) for node in value)
     if len(set(named)) < len(named):
-        raise NoTarget(f"{name!r} names a node and the role that it has")
+        raise NoTarget(f"{name!r} names the same node both by name and by role")
     return named
 
 
@@ -95,7 +95,7 @@ def fraction(details: Mapping[str, Any], name: str) -> float:
 def bytes_per_s(details: Mapping[str, Any]) -> float:
     value = details.get("bytes_per_s")
     if isinstance(value, bool) or not isinstance(value, int | float) or not MIN_BYTES_PER_S <= value < inf:
-        raise BadInput(f"'bytes_per_s' takes bytes a second, {MIN_BYTES_PER_S} or more, not {value!r}")
+        raise BadInput(f"'bytes_per_s' must be at least {MIN_BYTES_PER_S} bytes per second, not {value!r}")
     return float(value)
 
 

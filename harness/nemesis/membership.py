@@ -85,13 +85,13 @@ class MembershipFault:
         """Accept either `nodes` to remove or `to`, the next leader."""
         check_names(details, ["nodes", "to"], "a membership fault")
         if len(details) != 1:
-            raise BadInput("a membership fault takes either 'nodes', which leave, or 'to', the next leader")
+            raise BadInput("a membership fault takes either 'nodes' (the nodes to remove) or 'to' (the next leader)")
         if "to" in details:
             (to,) = node_set({"to": [details["to"]]}, "to", view)
             return LeadershipTransfer(to)
         nodes = node_set(details, "nodes", view)
         if len(nodes) == len(view.nodes):
-            raise BadInput("at least one node has to stay: 'nodes' names all of them")
+            raise BadInput("'nodes' lists every node, but at least one must remain in the cluster")
         return _removal(nodes, view)
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:

@@ -126,14 +126,14 @@ class Nemesis:
 
     def _begin(self, command: Begin) -> None:
         if command.fault in self._lifecycles:
-            raise BadInput(f"There already was a fault {command.fault!r}: each needs its own id.")
+            raise BadInput(f"The fault id {command.fault!r} is already in use: each fault needs its own id.")
         lifecycle = FaultLifecycle(self._context, self._kinds[command.kind], command)
         self._lifecycles[command.fault] = lifecycle
         self._tasks[command.fault] = self._world.spawn(lifecycle.run(), name=f"fault-{command.fault}")
 
     def _lifecycle(self, fault: str) -> FaultLifecycle:
         if fault not in self._lifecycles:
-            raise BadInput(f"There is no fault {fault!r} to end.")
+            raise BadInput(f"There is no fault {fault!r} to end: only an active fault can be ended.")
         return self._lifecycles[fault]
 
     async def heal_all(self, *, deadline_s: float | None = None) -> None:

@@ -76,7 +76,7 @@ class PowerFault:
         if torn and after is not None:
             raise BadInput("a power fault takes 'after_effects' or 'torn', not both")
         if after is not None and (isinstance(after, bool) or not isinstance(after, int) or after < 0):
-            raise BadInput(f"'after_effects' takes a whole number from 0, not {after!r}")
+            raise BadInput(f"'after_effects' must be a non-negative integer, not {after!r}")
         return Outage(require_free(node_set(details, "nodes", view), view), after, torn)
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:

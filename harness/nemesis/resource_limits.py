@@ -72,7 +72,7 @@ class CpuFault:
         check_names(details, ["nodes", "share"], "a cpu fault")
         nodes = node_set(details, "nodes", view)
         if (share := fraction(details, "share")) < MIN_CPU_SHARE:
-            raise BadInput(f"'share' takes {MIN_CPU_SHARE:g} to 1 of a processor, not {share:g}")
+            raise BadInput(f"'share' must be a fraction of one CPU, from {MIN_CPU_SHARE:g} to 1, not {share:g}")
         return CpuLimit(require_free(nodes, view), share)
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:

@@ -85,7 +85,7 @@ def create_store(root: Path, file: str, text: str, seed: int | None, shard: Shar
         write_atomically(folder / CONFIG_FILE, text.encode())
         point_latest(root, folder.name)
     except FileExistsError as error:
-        raise CannotRun(f"{folder} already exists: try again in a second.") from error
+        raise CannotRun(f"The results directory {folder} already exists: try again in a second.") from error
     except OSError as error:
         raise CannotRun(f"The results directory {root} cannot be written: {error.strerror}.") from error
     manifest = Manifest(file=file, folder=str(Path(file).parent), seed=seed, shard=shard, version=version("raftstorm"))

@@ -19,7 +19,7 @@ def shipped_source() -> Path:
     """Return the installed node_image directory. Raises CannotRun."""
     spec = find_spec("raftstorm.node_image")
     if spec is None or not spec.submodule_search_locations:
-        raise CannotRun("The node's sources are missing from this installation: install raftstorm again.")
+        raise CannotRun("The bundled node's sources are missing from this installation: reinstall raftstorm.")
     return Path(spec.submodule_search_locations[0])
 
 

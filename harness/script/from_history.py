@@ -83,7 +83,9 @@ def _details(event: Event, names: Mapping[str, str]) -> Mapping[str, Any]:
     try:
         return {name: _substitute_roles(value, names) for name, value in kind.details_of(event.value).items()}
     except (KeyError, TypeError, ValueError) as error:
-        raise BadInput(f"Event {event.index} does not say what the {event.f} hit: it cannot be replayed.") from error
+        raise BadInput(
+            f"Event {event.index} cannot be replayed: it does not record the targets of the {event.f} fault."
+        ) from error
 
 
 def _substitute_roles(value: Any, names: Mapping[str, str]) -> Any:

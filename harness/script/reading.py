@@ -93,7 +93,7 @@ def _tables(path: str) -> tuple[dict[str, list[dict[str, Any]]], dict[str, list[
         raise BadInput(with_final_period(str(error))) from error
     tables = {name: file.tables(name) for name in _TABLES}
     if not any(tables.values()):
-        raise BadInput(f"{file} is empty: it takes [[fault]], [[operation]], [[load]] and [[note]] tables.")
+        raise BadInput(f"{file} is empty: add [[fault]], [[operation]], [[load]] or [[note]] tables.")
     return tables, {name: [_Heading(file, words) for words in file.table_locations(name)] for name in _TABLES}
 
 
@@ -181,7 +181,9 @@ def _load(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> TimedC
         check_names(table, ("at", "per_second"), "a load")
         rate = table.get("per_second")
         if rate != MAX and (isinstance(rate, bool) or not isinstance(rate, int | float) or not 0 <= rate <= MAX_LOAD):
-            raise BadInput(f"'per_second' takes operations a second, 0 for none, or \"{MAX}\", not {rate!r}")
+            raise BadInput(
+                f"'per_second' must be a number of operations per second, 0 for none, or \"{MAX}\", not {rate!r}"
+            )
         return TimedCommand(_start_time(table, bounds), Load(None if isinstance(rate, str) else rate))
 
 

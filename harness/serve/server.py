@@ -26,7 +26,7 @@ def listen(host: str, port: int) -> socket.socket:
         return socket.create_server(address, family=family)
     except (OSError, UnicodeError, OverflowError) as error:
         if getattr(error, "errno", None) == errno.EADDRINUSE:
-            raise CannotRun(f"Port {port} of {host} is in use: choose another one with --port.") from error
+            raise CannotRun(f"Port {port} on {host} is in use: choose another one with --port.") from error
         raise CannotRun(f"Cannot listen on {host}, port {port}: {error}.") from error
 
 

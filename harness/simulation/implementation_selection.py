@@ -47,7 +47,8 @@ def restrict_faults(plan: Plan, features: Set[str]) -> Plan:
     missing = plan.kinds.keys() - kinds.keys()
     if missing and not (plan.experiment.swarm and kinds):
         raise BadInput(
-            f"The adapter does not declare the features that {min(missing)} faults need: name others with --nemesis."
+            f"The adapter does not declare the features that {min(missing)} faults need: choose other faults "
+            "with --nemesis."
         )
     return replace(plan, kinds=kinds)
 

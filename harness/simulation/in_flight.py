@@ -100,7 +100,7 @@ class InFlightMessages(MessageLog):
     def get(self, number: int) -> InFlightMessage:
         """Returns an in-flight message. Raises BadInput for an unknown number."""
         if number not in self.pending:
-            raise BadInput(f"No message {number} is on its way: `messages` lists those that are.")
+            raise BadInput(f"No message {number} is in flight: `messages` lists the messages that are.")
         return self.pending[number]
 
     def hold(self, number: int) -> None:

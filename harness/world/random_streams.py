@@ -48,9 +48,9 @@ def parse_fork(text: str) -> Fork:
     """Parse `SECONDS:SALT[:STREAM+...]`, such as "12.5:7" or "0:7:network+machine". Raises ValueError."""
     match = _FORK.fullmatch(text.strip())
     if match is None or not isfinite(float(match["at"])):
-        raise ValueError(f"{text!r} is not a fork: write SECONDS:SALT, or add :STREAM+STREAM, as in 12.5:7:network")
+        raise ValueError(f"{text!r} is not a fork: use SECONDS:SALT[:STREAM+...], such as 12.5:7:network")
     streams = tuple(match["streams"].split("+")) if match["streams"] else ()
     for name in streams:
         if name not in STREAMS:
-            raise ValueError(f"{text!r} forks a stream {name!r} that does not exist: there are {', '.join(STREAMS)}")
+            raise ValueError(f"{text!r} forks the unknown random stream {name!r}: choose from {', '.join(STREAMS)}")
     return Fork(float(match["at"]), int(match["salt"]), streams)

@@ -81,12 +81,12 @@ class RealFuture(Generic[T]):
         return self._done
 
     def set_result(self, value: T, /) -> None:
-        assert not self._done, "a future is set once"
+        assert not self._done, "the future is already resolved"
         self._result = value
         self._settle()
 
     def set_exception(self, error: BaseException, /) -> None:
-        assert not self._done, "a future is set once"
+        assert not self._done, "the future is already resolved"
         self._error = error
         self._settle()
 
@@ -164,7 +164,7 @@ class LineConnection(asyncio.Protocol):
             self._transport.abort()
 
     async def _wait_for_data(self) -> None:
-        assert self._reader is None, "one coroutine at a time receives"
+        assert self._reader is None, "another coroutine is already receiving"
         self._reader = asyncio.get_running_loop().create_future()
         try:
             await self._reader

@@ -101,6 +101,6 @@ class Lock:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        assert self._held, "a lock is released by whoever holds it"
+        assert self._held, "the lock is not held"
         self._held = False
         self._waiters.wake_one()

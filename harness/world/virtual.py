@@ -235,12 +235,12 @@ class VirtualFuture(Generic[T]):
         return self._done
 
     def set_result(self, value: T, /) -> None:
-        assert not self._done, "a future is set once"
+        assert not self._done, "the future is already resolved"
         self._result = value
         self._settle()
 
     def set_exception(self, error: BaseException, /) -> None:
-        assert not self._done, "a future is set once"
+        assert not self._done, "the future is already resolved"
         self._error = error
         self._settle()
 
@@ -435,7 +435,7 @@ class VirtualConnection:
         self.broken("closed")
 
     async def _wait_for_data(self) -> None:
-        assert self._reader is None, "one coroutine at a time receives"
+        assert self._reader is None, "another coroutine is already receiving"
         self._reader = VirtualFuture(self._world)
         try:
             await self._reader

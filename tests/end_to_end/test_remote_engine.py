@@ -122,7 +122,7 @@ def test_forwarded_engine_fails_fast(tmp_path: Path, name: str, elsewhere: Elsew
         code, _, err = finish(start(tmp_path, *arguments, through=elsewhere.through, environment=environment))
         forwarder.kill()
     assert code == 3, err
-    assert f"The engine is reached at {HERE}, a forwarded address" in err
+    assert f"engine's address {HERE} is forwarded" in err
     with closing(docker.DockerClient(elsewhere.daemon.url)) as engine:
         assert leftovers(engine, name) == []
 

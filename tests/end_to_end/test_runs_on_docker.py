@@ -99,5 +99,5 @@ def test_missing_image_is_reported(name: str, engine: docker.DockerClient, capsy
     code = command("run", *QUICK, "--image", "raftstorm/node:no-such-tag", "--name", name)
     err = capsys.readouterr().err
     assert code == 3
-    assert "There is no image raftstorm/node:no-such-tag" in err
+    assert "The image raftstorm/node:no-such-tag was not found" in err
     assert leftovers(engine, name) == []

@@ -50,14 +50,14 @@ class Machine:
 def connect(address: str) -> Iterator[DaskCluster]:
     """Connect to the scheduler at `address` and verify its workers. Raises BadInput and CannotRun."""
     if not re.fullmatch(r"[a-z]+://[^/\s]+:\d+", address):
-        raise BadInput(f"--workers takes the address of a Dask scheduler, such as tcp://HOST:8786, not {address!r}.")
+        raise BadInput(f"--workers must be the address of a Dask scheduler, such as tcp://HOST:8786, not {address!r}.")
     for name in ("distributed", "distributed.client"):  # we report the errors that matter ourselves
         logging.getLogger(name).setLevel(logging.CRITICAL)
     try:
         asyncio.run(_verify_scheduler(address))
         client = Client(address, timeout=CONNECT_TIMEOUT_S, set_as_default=False)
     except (OSError, ValueError) as error:
-        raise CannotRun(f"No Dask scheduler responds at {address}.") from error
+        raise CannotRun(f"No Dask scheduler responds at {address}: start one, or correct --workers.") from error
     try:
         yield DaskCluster(client, address, _discover_machines(client, address))
     finally:
@@ -86,7 +86,7 @@ def _discover_machines(client: Any, scheduler: str) -> Mapping[str, Machine]:
         known = machines.get(_host(address), Machine(0, response.backends))
         machines[_host(address)] = Machine(known.threads + threads.get(address, 1), known.backends & response.backends)
     if not machines:
-        raise CannotRun(f"The Dask scheduler at {scheduler} has no workers.")
+        raise CannotRun(f"The Dask scheduler at {scheduler} has no workers: start some with `dask worker`.")
     return machines
 
 
@@ -150,7 +150,9 @@ class DaskCluster:
         except Exception as error:
             if self._client.status != "closed":
                 raise
-            raise CannotRun(f"Lost the Dask scheduler at {self._address}: use --resume once it is back.") from error
+            raise CannotRun(
+                f"Lost the Dask scheduler at {self._address}: use --resume when it is reachable again."
+            ) from error
 
     def _hosts_with(self, backend: str) -> list[str]:
         return [host for host, machine in self._machines.items() if backend in machine.backends]

@@ -205,8 +205,8 @@ class DockerCluster(Cluster):
         except CannotRun as error:
             if isinstance(error.__cause__, docker.errors.APIError) and error.__cause__.status_code == 409:
                 raise CannotRun(
-                    f"There is already a cluster of a run named {self._name!r}: choose another --name, or remove that "
-                    "one with `raftstorm clean`."
+                    f"A cluster for a run named {self._name!r} already exists: choose another --name, or remove "
+                    "the cluster with `raftstorm clean`."
                 ) from error
             raise
         self._owns_name = True

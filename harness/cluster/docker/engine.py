@@ -133,11 +133,11 @@ def reason(error: docker.errors.DockerException) -> str:
 def _unreachable(engine: EngineAddress, error: BaseException) -> str:
     cause = _root_cause(error)
     if isinstance(cause, PermissionError):
-        return f"Docker at {engine.url} refuses this user: add the user to the group docker, or run as root."
+        return f"Docker at {engine.url} refuses this user: add the user to the docker group, or run as root."
     detail = (isinstance(cause, OSError) and cause.strerror) or str(error).rstrip(".")
     if engine.url.startswith("ssh://"):
         detail = "the command ssh " + ("is missing" if isinstance(cause, FileNotFoundError) else "got no response")
-    named = f", which {engine.named_by} names: start it, or name another"
+    named = f", which {engine.named_by} names: start the engine, or select another one"
     usual = ": install Docker Engine, or Podman, and start it"
     return f"No Docker engine answers at {engine.url} ({detail}){named if engine.named_by else usual}."
 

@@ -60,9 +60,9 @@ def explain_bind_errors(host: str) -> Iterator[None]:
         if "cannot assign requested address" not in str(error):
             raise
         raise CannotRun(
-            f"The engine is reached at {host}, a forwarded address that its machine does not have, so "
-            "nodes cannot be reached: set DOCKER_HOST to that machine's own address, run raftstorm there, or "
-            "use --cluster local."
+            f"Nodes cannot be reached, because the Docker engine's address {host} is forwarded from another "
+            "machine: set DOCKER_HOST to the address of the engine's machine, run raftstorm there, or use "
+            "--cluster local."
         ) from error
 
 
@@ -78,9 +78,9 @@ def check_reachable(client: docker.DockerClient, inspected: dict[str, Any], node
     except OSError as error:
         if _listens(client, inspected["Id"], port):
             raise CannotRun(
-                f"Node {node} is up, but its port that the engine published on {host} cannot be reached "
-                f"({error.strerror or error}): run raftstorm on the engine's machine, name the engine by that "
-                "machine's own address (DOCKER_HOST), or use --cluster local."
+                f"Node {node} is up, but its published port on {host} cannot be reached "
+                f"({error.strerror or error}): run raftstorm on the engine's machine, set DOCKER_HOST to that "
+                "machine's own address, or use --cluster local."
             ) from error
 
 
@@ -137,8 +137,8 @@ def _gateway(container: dict[str, Any]) -> str:
         if network.get("Gateway"):
             return str(network["Gateway"])
     raise CannotRun(
-        "raftstorm runs in a container that cannot reach the engine's machine, nor any nodes there: give the "
-        "container a network, or use --cluster local."
+        "raftstorm runs in a container that cannot reach the Docker host or its nodes: give the container a "
+        "network, or use --cluster local."
     )
 
 

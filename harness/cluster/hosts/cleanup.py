@@ -50,7 +50,9 @@ async def _clean_host(control: SshControl, host: Host, force: bool, cleaned: Cle
             return
         claim = read_claim(text)
         if claim is None:
-            cleaned.errors.append(f"{host.name} has a claim in {base} that raftstorm did not write: check it yourself.")
+            cleaned.errors.append(
+                f"{host.name} has a lock file in {base} that raftstorm did not write: inspect and remove it manually."
+            )
         elif not (claim.abandoned or force):
             cleaned.in_use.append(f"{host.name}, by {claim.description}")
         else:

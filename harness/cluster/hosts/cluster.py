@@ -203,8 +203,8 @@ class HostsCluster(Cluster):
             await self._create_queueing().self_test(state.host.name)
         except FaultError as error:
             raise CannotRun(
-                f"{state.label} cannot queue packets, which packet faults need ({error}): have its kernel load "
-                "xt_NFQUEUE and nfnetlink_queue, or name other kinds of fault with --nemesis."
+                f"{state.label} cannot queue packets, which packet faults need ({error}): load the kernel "
+                "modules xt_NFQUEUE and nfnetlink_queue, or choose other faults with --nemesis."
             ) from error
 
     async def _preflight(self, state: _HostState) -> None:
@@ -283,8 +283,9 @@ async def _ipv4(host: Host) -> str:
         found = await loop.getaddrinfo(host.peer_address, None, family=socket.AF_INET, type=socket.SOCK_STREAM)
     except OSError as error:
         raise CannotRun(
-            f"Host {host.name} has no IPv4 address by the name {host.peer_address} ({error.strerror or error}): give "
-            "the address that other hosts reach it at as 'peer-address' in the inventory."
+            f"Host {host.name}: {host.peer_address} does not resolve to an IPv4 address "
+            f"({error.strerror or error}): set 'peer-address' in the inventory to an address that the other "
+            "hosts can reach."
         ) from error
     return str(found[0][4][0])
 
@@ -307,7 +308,7 @@ async def _install(state: _HostState, node: Node) -> None:
 
 
 def _claim_of(state: _HostState) -> Claim:
-    assert state.claim is not None, "a host is claimed before it is used"
+    assert state.claim is not None, "the host has not been locked"
     return state.claim
 
 
@@ -328,8 +329,8 @@ async def _check_client_port(state: _HostState, node: Node) -> None:
             else str(error.strerror or error)
         )
         raise CannotRun(
-            f"{state.label} is unreachable for clients at {node.host} port {node.port} ({reason}): open it, or give "
-            "the address at which it can be reached from here as 'client-address' in the inventory."
+            f"{state.label} is unreachable for clients at {node.host} port {node.port} ({reason}): open the "
+            "port, or set 'client-address' in the inventory to an address that this machine can reach."
         ) from error
     writer.close()
     with suppress(OSError):
@@ -345,8 +346,8 @@ async def _check_peer_ports(node: Node, nodes: Sequence[Node]) -> None:
     for name, outcome in outcomes.items():
         if outcome not in REACHED:
             raise CannotRun(
-                f"Host {node.name} does not reach {name} at {others[name].peer_address} ({outcome}): open that port "
-                "between the hosts, or give an address that works there as 'peer-address' in the inventory."
+                f"Host {node.name} cannot reach {name} at {others[name].peer_address} ({outcome}): open that "
+                "port between the hosts, or set 'peer-address' in the inventory to a reachable address."
             )
 
 

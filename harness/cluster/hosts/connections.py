@@ -54,10 +54,10 @@ class HostConnections:
         if keys:
             return keys
         if named is not None:
-            raise CannotRun(f"Host {host.name}: no SSH agent holds the 'key' {host.key_path}: add it (ssh-add).")
+            raise CannotRun(f"Host {host.name}: no SSH agent holds the 'key' {host.key_path}: add it with ssh-add.")
         raise CannotRun(
-            f"Host {host.name} names no 'key' in the inventory, and there is no SSH agent that holds one: name a "
-            "key, or add one to an agent (ssh-add)."
+            f"Host {host.name} has no 'key' in the inventory, and no SSH agent holds one: set 'key', or add a "
+            "key with ssh-add."
         )
 
     def _agent_keys(self) -> tuple[paramiko.PKey, ...]:
@@ -68,7 +68,7 @@ class HostConnections:
         except (paramiko.SSHException, OSError) as error:
             reason = error.strerror if isinstance(error, OSError) else error
             raise CannotRun(
-                f"The SSH agent does not respond ({reason}): start it, or name a 'key' in the inventory."
+                f"The SSH agent does not respond ({reason}): start it, or set a 'key' in the inventory."
             ) from error
         self._agents.append(agent)
         return agent.get_keys()

@@ -109,7 +109,7 @@ def read_inventory(path: str) -> Inventory:
         raise BadInput(with_final_period(str(error))) from error
     tables = file.tables("host")
     if not tables:
-        raise BadInput(f"{file} names no hosts: add a [[host]] table for each, with 'name' and 'address'.")
+        raise BadInput(f"{file} lists no hosts: add a [[host]] table with 'name' and 'address' for each host.")
     locations = file.table_locations("host")
     hosts = [_host(file, location, shared, table) for location, table in zip(locations, tables, strict=True)]
     _check_distinct(file, locations, hosts)
@@ -133,7 +133,7 @@ def _host(file: TomlFile, location: str, shared: Mapping[str, Any], table: Mappi
 def _check_entry(entry: _Entry) -> None:
     """Validate an entry. Raises BadInput with a clause, to which the caller adds the location."""
     if not _NAME.fullmatch(entry.name):
-        raise BadInput(f"'name' takes letters, digits, '.', '_' and '-', not {entry.name!r}")
+        raise BadInput(f"'name' may contain only letters, digits, '.', '_' and '-', not {entry.name!r}")
     for name, address in (("address", entry.address), ("peer-address", entry.peer_address)):
         if address is not None and not _ADDRESS.fullmatch(address):
             raise BadInput(f"{name!r} takes a host's name or its IP address, not {address!r}")
@@ -142,7 +142,7 @@ def _check_entry(entry: _Entry) -> None:
         if not 1 <= port <= 65535:
             raise BadInput(f"{name!r} takes 1 to 65535, not {port}")
     if entry.client_port == entry.peer_port:
-        raise BadInput(f"'client-port' and 'peer-port' are both {entry.peer_port}: the server listens on each")
+        raise BadInput(f"'client-port' and 'peer-port' are both {entry.peer_port}, but must differ")
     if entry.become not in (NONE, SUDO):
         raise BadInput(f"'become' takes {SUDO!r} or {NONE!r}, not {entry.become!r}")
     if not entry.user.strip() or entry.user.startswith("-"):

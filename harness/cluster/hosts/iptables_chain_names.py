@@ -18,7 +18,7 @@ class RunChains(Chains):
 
     def __init__(self, prefix: str, *, exempt_ports: Iterable[int], probes: ProbePorts) -> None:
         super().__init__(exempt_ports=exempt_ports, probes=probes)
-        assert prefix.startswith(PREFIX), "only such chains are ours"
+        assert prefix.startswith(PREFIX), "the chain does not belong to raftstorm"
         self._prefix = prefix
 
     def of(self, fault: str) -> str:

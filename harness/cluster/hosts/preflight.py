@@ -68,8 +68,8 @@ def base_directory(facts: HostFacts, host: Host) -> str:
     base = host.folder or (ROOT_BASE if facts.uid == 0 else f"{facts.home}/{_USER_BASE}")
     if not FOLDER.fullmatch(base):
         raise CannotRun(
-            f"{_describe(host)} has the home folder {facts.home!r}, which is not valid in LD_PRELOAD: set a "
-            "'folder' in the inventory."
+            f"{_describe(host)} has the home directory {facts.home!r}, which is not valid in LD_PRELOAD: set "
+            "another 'folder' in the inventory."
         )
     return base
 

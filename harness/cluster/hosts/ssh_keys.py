@@ -42,8 +42,8 @@ def known_host_keys(address: str, port: int, known_hosts: str | None, folder: Pa
     keys = known_keys(text, address, port)
     if not keys:
         raise BadInput(
-            f"there is no host key of {address} port {port} in {path}: log in once with ssh and look at the key that "
-            "it shows, or give it as 'host-key'"
+            f"there is no host key of {address} port {port} in {path}: log in once with ssh to verify and save "
+            "the key, or set 'host-key'"
         )
     return tuple(keys)
 

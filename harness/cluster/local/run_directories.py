@@ -60,8 +60,8 @@ def claim(name: str, *, keep: bool) -> Path:
     except OSError as error:
         shutil.rmtree(new, ignore_errors=True)
         raise CannotRun(
-            f"There is already a cluster of a run named {name!r}: choose another --name, or remove that one with "
-            "`raftstorm clean`."
+            f"A cluster for a run named {name!r} already exists: choose another --name, or remove the cluster "
+            "with `raftstorm clean`."
         ) from error
     return folder
 

@@ -83,7 +83,7 @@ async def _run_script(world: World, system: System, client: Any, script: list[St
     value = None
     for step in script:
         if step.method in traits(system).omitted_operations:
-            yield Check(step.method, None, "not implemented; workloads do without it")
+            yield Check(step.method, None, "not implemented; workloads can run without it")
             return
         arguments = [value if argument == TOKEN else argument for argument in step.arguments]
         for keywords in _keywords(step.method, system):

@@ -45,7 +45,7 @@ def locate_run(reference: str, results: Path, scratch: Path) -> LocatedRun:
         candidates = [] if is_run(results / path) else _search(path, scratch)
         if len(candidates) > 1:
             listed = "".join(f"\n  {run.path}  {', '.join(_failure_titles(run))}" for run in candidates[:MAX_LISTED])
-            raise BadInput(f"{reference} matches {len(candidates)} runs. Name one of them:{listed}")
+            raise BadInput(f"{reference} matches {len(candidates)} runs. Specify one of them:{listed}")
         if candidates:
             return _unpack(candidates[0])
     folder = find(results, reference)
@@ -56,7 +56,7 @@ def _search(path: Path, scratch: Path) -> list[LocatedRun]:
     if path.exists():
         runs = list(_runs_below(path)) if path.is_dir() else _runs_in_archive(path, scratch)
         if not runs:
-            raise BadInput(f"{path} contains no run: there is no run.json in it.")
+            raise BadInput(f"{path} contains no run: it has no run.json.")
         return _one_per_failure(runs) or runs
     if container := next((parent for parent in path.parents if parent.is_file()), None):
         return _best_matches(_runs_in_archive(container, scratch), path)

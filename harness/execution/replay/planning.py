@@ -77,7 +77,9 @@ def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
     }
     if script is not None and not overrides.keys() & {"nemesis", "schedule"}:
         if unused := sorted(overrides.keys() & _RANDOM_FAULT_OPTIONS):
-            raise BadInput(f"--{unused[0]} does not apply to recorded faults: add --nemesis for random ones.")
+            raise BadInput(
+                f"--{unused[0]} does not apply to recorded faults: add --nemesis to replay with random faults."
+            )
         options |= _schedule_options(_truncate(script, options["time-limit"]), scratch)
     return _prepare(options, overrides, commands)
 
@@ -101,8 +103,8 @@ def _inherited_options(experiment: Experiment, overrides: Mapping[str, Any]) -> 
     if missing:
         flags = " ".join(f"--{name} {shlex.quote(value)}" for name, value in missing.items())
         raise BadInput(
-            f"A replay only uses code and hosts that you name, and this run was recorded with {flags}: "
-            "add that to the command, or point it at your own copy."
+            f"This run was recorded with {flags}, and a replay only uses code and hosts that you name: add that "
+            "to the command, with your own paths if they differ."
         )
     return options
 

@@ -299,7 +299,7 @@ class Debugger:
     def _back(self, rest: Sequence[str]) -> Response:
         if not rest:
             if not self._commands:
-                raise BadInput("There is no command to take back. To rewind by time, use back 1s.")
+                raise BadInput("There is no command to take back. To rewind by time, use `back 1s`.")
             last = self._commands[-1]
             self._undo_last_command({"text": f"rewound to {last.at_ns / NS:.3f} s, just before: {' '.join(last.do)}"})
         seconds = parser.duration(rest[0])

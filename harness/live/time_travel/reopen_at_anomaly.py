@@ -33,7 +33,7 @@ def reopen_request(folder: RunFolder, into: RunFolder, command: str) -> StartReq
     """Builds the request that replays `folder` as the new run `into`. Raises BadInput."""
     run = folder.run()
     if "simulation" not in run:
-        raise BadInput(f"{folder.name} was not simulated: only a run in virtual time (--cluster sim) can be opened.")
+        raise BadInput(f"{folder.name} was not simulated: only runs with --cluster sim can be reopened.")
     try:
         stored = msgspec.convert(run["simulation"], _StoredSimulation)
     except msgspec.ValidationError as error:

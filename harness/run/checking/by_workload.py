@@ -22,8 +22,8 @@ def check_by_workload(source: str, history: History, time_limit_s: float, jobs: 
     used = [workload for workload in workloads if any(map(workload.owns, history.operations))]
     if not used:
         raise BadInput(
-            f"{source} has no operations of a known workload ({', '.join(plugins.names('workload'))}); "
-            "use --model to say what kind of object they are about."
+            f"{source} has no operations of a known workload ({', '.join(plugins.names('workload'))}); use "
+            "--model to specify the data type to check against."
         )
     with budgets(time_limit_s, len(history.operations), jobs) as budget:
         return [result for workload in used for result in _by_workload(workload, history, budget)]

@@ -51,7 +51,9 @@ class CheckOptions:
             "--order": stored_run and self.order == "time",
         }
         for option in filter(given.get, given):
-            raise BadInput(f"{option} needs --model here: without it, the history is checked by its workloads.")
+            raise BadInput(
+                f"{option} needs --model: without a model, the history is checked by its workloads' own checkers."
+            )
 
 
 def check_file(

@@ -91,7 +91,7 @@ def parse_metadata(run: Mapping[str, Any]) -> RunMetadata:
     try:
         return msgspec.convert(run, RunMetadata)
     except msgspec.ValidationError as error:
-        raise BadInput(f"run.json is not what raftstorm wrote: {error}.") from error
+        raise BadInput(f"run.json is corrupt: {error}.") from error
 
 
 def file_sizes(folder: RunFolder, files: Iterable[str]) -> dict[str, int | None]:

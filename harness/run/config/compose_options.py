@@ -18,7 +18,9 @@ def load_project(experiment: Experiment, *, nodes_given: bool) -> Project | None
     declared = traits(plugins.load("system", experiment.system))
     if experiment.compose is None:
         if declared.client_only:
-            raise BadInput(f"--system {experiment.system} is only a client: name its servers with --compose FILE.")
+            raise BadInput(
+                f"--system {experiment.system} defines only a client: add --compose FILE to provide its servers."
+            )
         if experiment.services:
             raise BadInput("--services selects services of a compose file: add --compose FILE.")
         return None

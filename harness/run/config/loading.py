@@ -63,7 +63,7 @@ def _known_option(name: str, path: str) -> str:
         return kebab
     nearest = get_close_matches(kebab, OPTION_NAMES, n=1)
     hint = f"did you mean {nearest[0]!r}?" if nearest else f"there are: {', '.join(OPTION_NAMES)}."
-    raise BadInput(f"The experiment {path} has an option {name!r} that does not exist: {hint}")
+    raise BadInput(f"The experiment {path} has an unknown option {name!r}: {hint}")
 
 
 def build_experiment(*layers: Mapping[str, Any]) -> Experiment:

@@ -43,18 +43,20 @@ def resolve_workloads(requested: Sequence[str], system: str = "raft") -> tuple[s
     """Returns workload names. "all" selects those the system supports, except opt-in ones. Raises BadInput."""
     known = plugins.names("workload")
     if not requested:
-        raise BadInput(f"No workload is named: there are {', '.join(known)}.")
+        raise BadInput(f"No workload is selected: choose from {', '.join(known)}.")
     if list(requested) == [ALL]:
         return tuple(
             name for name in known if included_in_all(plugins.load("workload", name), plugins.load("system", system))
         )
     if ALL in requested:
-        raise BadInput(f"--workload takes {ALL!r} or workloads, not both: {', '.join(known)}.")
+        raise BadInput(
+            f"--workload takes either {ALL!r} or a list of workloads, not both. Available: {', '.join(known)}."
+        )
     for name in requested:
         if name not in known:
             raise plugins.unknown("workload", name, [*known, ALL])
     if len(set(requested)) < len(requested):
-        raise BadInput("A workload is named twice: name each once.")
+        raise BadInput("A workload is named twice in --workload: remove the duplicate.")
     return tuple(requested)
 
 
@@ -69,7 +71,10 @@ def resolve_faults(
     known = plugins.names("fault")
     keywords = (ALL, USUAL, NONE)
     if len(requested) > 1 and set(requested) & set(keywords):
-        raise BadInput(f"--nemesis takes one of {', '.join(keywords)}, or kinds of fault: {', '.join(known)}.")
+        raise BadInput(
+            f"--nemesis takes either one of {', '.join(keywords)}, or a list of these kinds of fault: "
+            f"{', '.join(known)}."
+        )
     if list(requested) == [NONE]:
         return ()
     if list(requested) in ([ALL], [USUAL]):

@@ -34,14 +34,14 @@ def read_program(path: str) -> bytes:
     except OSError as error:
         raise BadInput(f"The server {path} cannot be read: {error.strerror}.") from error
     if not program.startswith(_MAGIC_BYTES):
-        raise BadInput(f"The server {path} is not a program: give the executable itself, not an archive of it.")
+        raise BadInput(f"The server {path} is not a program: pass the executable itself, not an archive.")
     return program
 
 
 async def upload(program: bytes, nodes: Sequence[Node], system: System) -> None:
     """Uploads the executable to one node at a time, since they share the bandwidth. Raises ControlError."""
     installed = traits(system).program
-    assert installed is not None, "an experiment with a server has a system that takes one"
+    assert installed is not None, "the system does not support --server"
     packed = await asyncio.to_thread(gzip.compress, program, 1)
     for node in nodes:
         folder = f"{node.layout.code}/{PROGRAMS}"

@@ -41,7 +41,7 @@ def check(experiment: Experiment, inventory: Inventory | None) -> None:
 
 def _check_node_command(experiment: Experiment) -> None:
     if experiment.cluster != "sim":
-        raise BadInput("--node-command runs in the simulator: give --cluster sim.")
+        raise BadInput("--node-command only works in the simulator: add --cluster sim.")
     for option, given in {
         "--node-source": experiment.node_source is not None,
         "--bug": experiment.bug is not None,
@@ -80,28 +80,28 @@ def _check_numbers(experiment: Experiment) -> None:
     if experiment.drift_bound is not None and not 0 <= experiment.drift_bound < 100:
         raise BadInput(f"--drift-bound takes 0 to less than 100 percent, not {experiment.drift_bound:g}.")
     if experiment.drift_bound is not None and experiment.drift is None:
-        raise BadInput("--drift-bound only applies to drifting clocks: give --drift too.")
+        raise BadInput("--drift-bound only applies to drifting clocks: add --drift.")
     parse_concurrency(experiment.concurrency or DEFAULT_CONCURRENCY, experiment.nodes)
     for name in ("keys", "ops-per-key", "runs"):
         if getattr(experiment, name.replace("-", "_")) < 1:
             raise BadInput(f"--{name} takes 1 or more.")
     if not 0 <= experiment.rate < 1e7:
-        raise BadInput("--rate takes operations per second, or 0 for no limit.")
+        raise BadInput("--rate must be a positive number of operations per second, or 0 for no limit.")
 
 
 def _check_choices(experiment: Experiment, inventory: Inventory | None) -> None:
     if experiment.cluster not in BACKEND_CAPABILITIES:
         raise plugins.unknown("cluster", experiment.cluster, list(BACKEND_CAPABILITIES))
     if experiment.image is not None and experiment.cluster != "docker":
-        raise BadInput(f"--image only applies to containers: --cluster {experiment.cluster} has none.")
+        raise BadInput(f"--image only applies to containers, which --cluster {experiment.cluster} does not use.")
     _check_hosts(experiment, inventory)
     if experiment.steered and experiment.runs > 1:
-        raise BadInput("--steered is for one run: leave --runs out.")
+        raise BadInput("--steered controls a single run, so it cannot be combined with --runs.")
     if experiment.cluster == "sim":
         _check_simulated(experiment)
     elif experiment.swarm or experiment.fork or experiment.node_settings:
         name = "swarm" if experiment.swarm else "fork" if experiment.fork else "node-settings"
-        raise BadInput(f"--{name} is for simulated runs: give --cluster sim too.")
+        raise BadInput(f"--{name} only applies to simulated runs: add --cluster sim.")
     if experiment.tcpdump:
         _check_traffic(experiment, inventory)
     system = plugins.load("system", experiment.system)
@@ -117,21 +117,23 @@ def _check_choices(experiment: Experiment, inventory: Inventory | None) -> None:
         if mode is not None and mode not in READ_MODES:
             raise plugins.unknown("read mode", mode, list(READ_MODES))
     if experiment.node_source is not None and not Path(experiment.node_source).is_dir():
-        raise BadInput(f"--node-source {experiment.node_source} is not a folder.")
+        raise BadInput(f"--node-source {experiment.node_source} is not a directory.")
 
 
 def _check_hosts(experiment: Experiment, inventory: Inventory | None) -> None:
     if experiment.cluster != "ssh":
         if inventory is not None:
-            raise BadInput("--inventory names hosts: give --cluster ssh too.")
+            raise BadInput("--inventory only applies to SSH hosts: add --cluster ssh.")
         return
     if inventory is None:
         raise BadInput(
-            "--cluster ssh takes its hosts from an inventory: give --inventory hosts.toml (raftstorm docs backends)."
+            "--cluster ssh needs a list of hosts: add --inventory hosts.toml (see `raftstorm docs backends`)."
         )
     host_count = len(inventory.hosts)
     if experiment.nodes > host_count:
-        raise BadInput(f"{experiment.nodes} nodes need as many hosts: the inventory {inventory.path} has {host_count}.")
+        raise BadInput(
+            f"{experiment.nodes} nodes need one host each, but the inventory {inventory.path} has only {host_count}."
+        )
 
 
 def _check_traffic(experiment: Experiment, inventory: Inventory | None) -> None:
@@ -150,9 +152,12 @@ def _check_simulated(experiment: Experiment) -> None:
     except ValueError as error:
         raise BadInput(f"--fork {error}.") from error
     if not traits(plugins.load("system", experiment.system)).simulated:
-        raise BadInput(f"Only the bundled node can be simulated: --cluster sim takes no --system {experiment.system}.")
+        raise BadInput(
+            f"Only the bundled node can be simulated: --system {experiment.system} cannot be combined with --cluster "
+            "sim."
+        )
     if experiment.keep:
-        raise BadInput("--keep only applies to real nodes: --cluster sim has none.")
+        raise BadInput("--keep only applies to real nodes, so it cannot be combined with --cluster sim.")
 
 
 def check_faults(faults: Sequence[str], experiment: Experiment, limitations: Mapping[str, Limitation]) -> None:
@@ -170,4 +175,4 @@ def check_faults(faults: Sequence[str], experiment: Experiment, limitations: Map
 
 
 def _suggest_backend(backends: Sequence[str]) -> str:
-    return f"give --cluster {backends[0]}." if backends else "no cluster offers that."
+    return f"give --cluster {backends[0]}." if backends else "no backend supports that."

@@ -219,7 +219,7 @@ class Controller:
 
     async def _set_random_faults(self, rest: Sequence[str]) -> dict[str, Any]:
         if list(rest) not in (["on"], ["off"]):
-            raise BadInput("drawn takes on or off.")
+            raise BadInput("`drawn` switches random faults on or off: use `drawn on` or `drawn off`.")
         self.drawn = rest[0] == "on"
         return {"text": "random faults are on" if self.drawn else "random faults are off; active ones remain"}
 

@@ -43,7 +43,7 @@ class ClientSystem(BaseSystem):
         """Copy configuration files to the nodes. By default there are none."""
 
     async def start(self, node: Node) -> int:
-        raise BadInput(f"The system {self.name} is only a client: name its servers with --compose FILE.")
+        raise BadInput(f"The system {self.name} defines only a client: add --compose FILE to provide its servers.")
 
     def connect(self, world: World, node: Node, *, timeout_s: float, session: str) -> ClientSession:
         self._enter(world)

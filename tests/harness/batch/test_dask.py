@@ -230,7 +230,10 @@ def test_unresponsive_scheduler(
             other.listen()
         address = f"tcp://127.0.0.1:{other.getsockname()[1]}"
         assert command("nightly", "night.toml", "--workers", address) == 3
-    assert capsys.readouterr().err == f"raftstorm: No Dask scheduler responds at {address}.\n"
+    assert (
+        capsys.readouterr().err
+        == f"raftstorm: No Dask scheduler responds at {address}: start one, or correct --workers.\n"
+    )
     assert not Path("results").exists()
 
 
@@ -238,7 +241,7 @@ def test_unresponsive_scheduler(
 def test_invalid_address(capsys: pytest.CaptureFixture[str]) -> None:
     assert command("nightly", "night.toml", "--workers", "here") == 3
     assert capsys.readouterr().err == (
-        "raftstorm: --workers takes the address of a Dask scheduler, such as tcp://HOST:8786, not 'here'.\n"
+        "raftstorm: --workers must be the address of a Dask scheduler, such as tcp://HOST:8786, not 'here'.\n"
     )
 
 

@@ -30,7 +30,7 @@ def test_auto_falls_back_to_local_processes(monkeypatch: pytest.MonkeyPatch) -> 
     cluster, sentence = choose_backend(AUTO)
     assert cluster == "local"
     assert sentence == (
-        "No Docker engine answers at x: install one. Nodes are local processes instead (--cluster local)."
+        "No Docker engine answers at x: install one. Falling back to local processes (--cluster local)."
     )
     assert choose_backend(AUTO, image="mine") == ("docker", ""), "who names an image means containers"
     assert choose_backend("sim") == ("sim", "")
@@ -41,5 +41,5 @@ def test_limit_faults_are_rejected_without_engine_support() -> None:
     """They are refused before anything is made, with what to ask for instead."""
     client: Any = SimpleNamespace(info=lambda: {"CpuCfsQuota": False, "MemoryLimit": False})
     _check_limits(("kill", "pause"), client)
-    with pytest.raises(BadInput, match=r"no cpu and memory faults here.*: give --nemesis kill,pause\.$"):
+    with pytest.raises(BadInput, match=r"cannot inject cpu and memory faults.*: use --nemesis kill,pause\.$"):
         _check_limits(("cpu", "kill", "memory", "pause"), client)

@@ -64,8 +64,8 @@ def test_exact(details: Mapping[str, Any], planned: Any) -> None:
 @pytest.mark.parametrize(
     ("details", "message"),
     [
-        ({}, "either 'nodes', which leave, or 'to'"),
-        ({"nodes": list(NODES)}, "at least one node has to stay"),
+        ({}, "either 'nodes' .* or 'to'"),
+        ({"nodes": list(NODES)}, "at least one must remain"),
         ({"to": "n9"}, "there is no node 'n9'"),
         ({"node": ["n1"]}, "did you mean 'nodes'"),
     ],

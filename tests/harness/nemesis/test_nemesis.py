@@ -304,7 +304,7 @@ def test_heal_all_as_a_command() -> None:
 def test_unsupported_kind_is_rejected() -> None:
     world = VirtualWorld(0)
     cluster = FakeCluster(world)
-    with pytest.raises(BadInput, match="cannot do kill faults: it offers no control over its processes"):
+    with pytest.raises(BadInput, match="cannot do kill faults: the backend has no control over its processes"):
         Nemesis(world, KINDS, Capabilities(network=cluster), FakeRecorder(world), cluster.statuses)
 
 

@@ -52,7 +52,7 @@ def record(run: dict[str, Any], events: list[dict[str, Any]]) -> None:
     ("text", "options", "sentence"),
     [
         ('kind = "kill"\nnodes = ["n6"]', [], "at [[fault]] 1 (line 1): there is no node 'n6'"),
-        ('kind = "kill"\nnodes = ["n5"]', ["--nodes", "3"], "there is no node 'n5': there are n1, n2, n3."),
+        ('kind = "kill"\nnodes = ["n5"]', ["--nodes", "3"], "there is no node 'n5': the nodes are n1, n2, n3."),
         ('kind = "kill"\nvariant = "all"', ["--time-limit", "2"], "it ends at 3 s, but the main phase at 2 s"),
         (
             'kind = "kill"\nvariant = "all"\n[[operation]]\nat = 1\nprocess = 0\nf = "read"\nkey = "f0"',

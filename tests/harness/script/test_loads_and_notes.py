@@ -48,8 +48,8 @@ def test_commands_are_sorted_and_round_trip(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("[[load]]\nat = 1\nper_second = -1", "'per_second' takes operations a second"),
-        ("[[load]]\nat = 1\nper_second = true", "'per_second' takes operations a second"),
+        ("[[load]]\nat = 1\nper_second = -1", "'per_second' must be a number of operations"),
+        ("[[load]]\nat = 1\nper_second = true", "'per_second' must be a number of operations"),
         ("[[load]]\nat = 31\nper_second = 1", "the main phase ends at 30 s"),
         ("[[note]]\nat = 1", "it has no 'text'"),
         ("[[note]]\nat = 1\ntxt = 'a'", "did you mean 'text'"),

@@ -104,7 +104,7 @@ GOOD = fault('kind = "kill"\nnodes = ["n1"]')
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        ("", "is empty: it takes [[fault]], [[operation]], [[load]] and [[note]] tables."),
+        ("", "is empty: add [[fault]], [[operation]], [[load]] or [[note]] tables."),
         ("fault = = 1", "is not TOML: "),
         ("[[faults]]\nat = 1", "s.toml has no 'faults': did you mean 'fault'?"),
         ("[fault]\nat = 1", "write [[fault]], with two brackets, above each fault."),
@@ -118,7 +118,7 @@ GOOD = fault('kind = "kill"\nnodes = ["n1"]')
         (fault('kind = "kill"\nvariant = "lead"'), "no variant of kill named 'lead': did you mean 'leader'?"),
         (fault('kind = "kill"\nvariant = 3'), "'variant' takes a name, not 3."),
         (fault('kind = "kill"\nvariant = "all"\nnodes = ["n1"]'), "it has a 'variant' and 'nodes'"),
-        (fault('kind = "kill"\nnodes = ["n4"]'), "there is no node 'n4': there are n1, n2, n3."),
+        (fault('kind = "kill"\nnodes = ["n4"]'), "there is no node 'n4': the nodes are n1, n2, n3."),
         (fault('kind = "kill"\nnodes = ["n1", "n1"]'), "'nodes' names a node twice."),
         (fault('kind = "kill"\nnodes = []'), "'nodes' takes a list of nodes, like [\"n1\"]."),
         (fault('kind = "kill"\nnodes = "n1"'), "'nodes' takes a list of nodes"),

@@ -177,5 +177,5 @@ def test_a_kind_that_is_not_installed() -> None:
 
 
 def test_a_begin_event_without_targets() -> None:
-    with pytest.raises(BadInput, match="Event 0 does not say what the partition hit"):
+    with pytest.raises(BadInput, match="Event 0 cannot be replayed: it does not record the targets of the partition"):
         replay(nemesis(0, EventType.OK, "begin", 2.5, f="partition"))

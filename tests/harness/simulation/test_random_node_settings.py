@@ -42,8 +42,8 @@ def test_given_settings_are_kept_and_random_ones_are_recorded() -> None:
     [
         ("max_inflite=1", "did you mean 'max_inflight'"),
         ("bug=x", "no node setting named 'bug'"),
-        ("max_inflight", "takes a whole number"),
-        ("read_timeout_s=nan", "takes a number"),
+        ("max_inflight", "must be a non-negative whole number"),
+        ("read_timeout_s=nan", "must be a non-negative number"),
         ("max_inflight=0", "must be positive"),
     ],
 )

@@ -140,15 +140,15 @@ def test_a_finding_of_the_simulator_makes_the_run_invalid(capsys: pytest.Capture
         (["--cluster", "sin"], "There is no cluster named 'sin': did you mean 'sim'?"),
         (
             ["--cluster", "sim", "--keep"],
-            "--keep only applies to real nodes: --cluster sim has none.",
+            "--keep only applies to real nodes, so it cannot be combined with --cluster sim.",
         ),
-        (["--cluster", "sim", "--image", "x"], "--image only applies to containers: --cluster sim has none."),
+        (["--cluster", "sim", "--image", "x"], "--image only applies to containers, which --cluster sim does not use."),
         (
             ["--cluster", "sim", "--tcpdump"],
             "--cluster sim cannot do --tcpdump, which captures the nodes' traffic: give --clust",
         ),
         (["--cluster", "sim", "--system", "etcd"], "Only the bundled node can be simulated"),
-        (["--swarm"], "--swarm is for simulated runs: give --cluster sim too."),
+        (["--swarm"], "--swarm only applies to simulated runs: add --cluster sim."),
         (["--cluster", "sim", "--nemesis", "packet"], "There is no fault named 'packet': did you mean 'packets'?"),
         (["--cluster", "sim", "--bug", "no-such-bug"], "no-such-bug"),
     ],

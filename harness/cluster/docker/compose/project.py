@@ -124,6 +124,6 @@ def _infer_nodes(path: str, services: Mapping[str, Service]) -> list[str]:
         return largest
     example = ",".join(groups[0] if groups else services)
     raise BadInput(
-        f"It is not clear which services in {path} are the cluster's nodes ({', '.join(services)}): "
-        f"name them, for example with --services {example}."
+        f"It is not clear which services in {path} are the cluster's nodes ({', '.join(services)}): select them, "
+        f"for example with --services {example}."
     )

@@ -42,16 +42,16 @@ def check_machine() -> None:
     """Raises CannotRun if this machine cannot bootstrap a Debian."""
     if os.geteuid() != 0:
         raise CannotRun(
-            "No registry answers, so the base image must be bootstrapped from Debian's packages, which needs root: run "
-            f"`DOCKER_HOST={find_engine().url} raftstorm image build` once as root, or "
-            "`docker pull debian:bookworm-slim` on a machine that reaches a registry."
+            "No image registry is reachable, and bootstrapping the base image from Debian packages needs root: "
+            f"run `DOCKER_HOST={find_engine().url} raftstorm image build` once as root, or `docker pull "
+            "debian:bookworm-slim` on a machine that reaches a registry."
         )
     wanted = ("wget", "gpgv", "tar", "dpkg-deb") if _installed() else ("wget", "gpgv", "tar", "dpkg-deb", "apt-get")
     missing = [program for program in wanted if shutil.which(program) is None]
     if missing:
         raise CannotRun(
-            "No registry answers, and bootstrapping the base image from Debian's packages needs "
-            f"{', '.join(missing)}, which this machine lacks: install it, or load a debian:bookworm-slim image by hand."
+            "No image registry is reachable, and bootstrapping the base image from Debian packages needs "
+            f"{', '.join(missing)}: install what is missing, or load a debian:bookworm-slim image manually."
         )
 
 
@@ -115,7 +115,7 @@ def _run(command: Sequence[str], environment: dict[str, str], progress: Progress
     if process.returncode != 0:
         output = " / ".join(line for line in lines[-_LAST_LINES:] if line) or "no output"
         raise CannotRun(
-            f"Bootstrapping the base image failed: `{command[0]}` ended with {process.returncode}: {output}."
+            f"Bootstrapping the base image failed: `{command[0]}` exited with code {process.returncode}: {output}."
         )
 
 
@@ -166,4 +166,4 @@ def _tar_of(root: Path) -> Iterator[IO[bytes]]:
         assert process.stdout is not None
         yield process.stdout
     if process.returncode != 0:
-        raise CannotRun(f"Packing the bootstrapped base image failed: tar ended with {process.returncode}.")
+        raise CannotRun(f"Packing the bootstrapped base image failed: tar exited with code {process.returncode}.")

@@ -49,7 +49,7 @@ def build(progress: Progress, *, base: str | None = None, packages: Sequence[str
     tag = _tag(context, packages)
     with _client(None) as client, _build_lock(progress):
         if base is not None and not present(client, base):
-            raise BadInput(f"There is no image {base} here to build on: pull or import it first.")
+            raise BadInput(f"The base image {base} was not found: pull or import it first.")
         _build(client, context, _tag(context), base or find_base(client, progress), progress)
         if packages:
             _build(client, variant_context(packages), tag, _tag(context), progress)
@@ -61,9 +61,7 @@ def require(tag: str, client: docker.DockerClient | None = None) -> str:
     with _client(client) as engine:
         if present(engine, tag):
             return tag
-    raise BadInput(
-        f"There is no image {tag} here: leave --image out to use the project's own, or build or pull that one."
-    )
+    raise BadInput(f"The image {tag} was not found: build or pull it, or omit --image to use raftstorm's own.")
 
 
 @contextmanager

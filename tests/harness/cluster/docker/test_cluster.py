@@ -95,7 +95,7 @@ def test_concurrent_clusters_need_distinct_names(name: str, node_image: str, cli
         first, second = (DockerCluster(name + suffix, ["n1"], image=node_image) for suffix in ("-a", "-b"))
         try:
             await asyncio.gather(first.up(), second.up())
-            with pytest.raises(CannotRun, match=r"There is already a cluster of a run named"):
+            with pytest.raises(CannotRun, match=r"A cluster for a run named"):
                 await DockerCluster(name + "-a", ["n1"], image=node_image).up()
             await second.down()
             assert (await first.nodes[0].control.run("echo still here")).stdout == "still here\n"
@@ -136,7 +136,7 @@ def test_the_node_runs_is_killed_and_comes_back(name: str, node_image: str) -> N
 
             await kill(node, await SYSTEM.pid(node))
             await node.control.write_file("/etc/raftstorm/node.json", b"{")
-            with pytest.raises(CannotRun, match=r"n1 ended as soon as it was started.*is not JSON"):
+            with pytest.raises(CannotRun, match=r"n1 exited immediately after starting.*is not JSON"):
                 await SYSTEM.start(node)
         finally:
             await cluster.down()

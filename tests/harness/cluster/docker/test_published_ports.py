@@ -60,7 +60,7 @@ def test_from_inside_a_container(
 
 
 def test_from_inside_a_container_without_a_network(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    with pytest.raises(CannotRun, match="cannot reach the engine's machine, nor any nodes there: give"):
+    with pytest.raises(CannotRun, match="cannot reach the Docker host or its nodes: give"):
         address_for(monkeypatch, tmp_path, "docker", {OURS: container("none")})
 
 

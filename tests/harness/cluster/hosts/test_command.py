@@ -46,10 +46,13 @@ def test_all_omits_network_faults_without_root() -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["--cluster", "ssh"], "--cluster ssh takes its hosts from an inventory: give --inventory hosts.toml"),
-        (["--inventory", "hosts.toml", "--cluster", "docker"], "--inventory names hosts: give --cluster ssh too."),
-        ([*HERE, "--nodes", "4"], "4 nodes need as many hosts: the inventory hosts.toml has 3."),
-        ([*HERE, "--image", "x"], "--image only applies to containers: --cluster ssh has none."),
+        (["--cluster", "ssh"], "--cluster ssh needs a list of hosts: add --inventory hosts.toml"),
+        (
+            ["--inventory", "hosts.toml", "--cluster", "docker"],
+            "--inventory only applies to SSH hosts: add --cluster ssh.",
+        ),
+        ([*HERE, "--nodes", "4"], "4 nodes need one host each, but the inventory hosts.toml has only 3."),
+        ([*HERE, "--image", "x"], "--image only applies to containers, which --cluster ssh does not use."),
         ([*HERE, "--nemesis", "power"], "--cluster ssh cannot do power faults"),
         (
             ["--cluster", "ssh", "--inventory", "nowhere.toml"],
@@ -57,7 +60,7 @@ def test_all_omits_network_faults_without_root() -> None:
         ),
         (
             [*HERE, "--schedule", "s.toml"],
-            r"at \[\[fault\]\] 1 \(line 1\): there is no node 'n1': there are h1, h2, h3\.",
+            r"at \[\[fault\]\] 1 \(line 1\): there is no node 'n1': the nodes are h1, h2, h3\.",
         ),
         (HERE, r"Node h\d could not be controlled: the SSH connection broke \(.*refused\)\."),
     ],
@@ -100,9 +103,7 @@ def test_keys_come_from_an_agent_or_from_the_inventory(
     path.write_text(path.read_text().replace('key = "id"\n', ""))
     monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
     assert command("run", *HERE, "--name", "x") == 3
-    assert (
-        "Host h1 names no 'key' in the inventory, and there is no SSH agent that holds one" in capsys.readouterr().err
-    )
+    assert "Host h1 has no 'key' in the inventory, and no SSH agent holds one" in capsys.readouterr().err
 
 
 def test_clean_visits_every_host(capsys: pytest.CaptureFixture[str]) -> None:

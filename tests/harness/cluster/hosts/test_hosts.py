@@ -261,7 +261,7 @@ def test_hosts_that_do_not_reach_each_other(machines: Hosts, name: str) -> None:
     nobody = f"{network}.250"
     path.write_text(path.read_text().replace(machines.machines[1].address, nobody))
     before = machines.states()
-    message = rf"Host h1 does not reach h2 at {re.escape(nobody)}:7000 \(\w+\): open that port between"
+    message = rf"Host h1 cannot reach h2 at {re.escape(nobody)}:7000 \(\w+\): open that port between"
     with pytest.raises(CannotRun, match=message):
         asyncio.run(HostsCluster(name, read_inventory(str(path))).up())
     assert machines.changes(before) == []
@@ -351,14 +351,14 @@ def test_ssh_agent_keys(machines: Hosts, name: str, tmp_path: Path, monkeypatch:
 
     before = machines.states()
     monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
-    with pytest.raises(CannotRun, match="there is no SSH agent that holds one"):
+    with pytest.raises(CannotRun, match="no SSH agent holds one"):
         asyncio.run(main())
     monkeypatch.setenv("SSH_AUTH_SOCK", str(tmp_path / "gone"))
     with pytest.raises(CannotRun, match=r"The SSH agent does not respond \(No such file or directory\): start it, or"):
         asyncio.run(main())
     with ssh_agent(tmp_path) as address:
         monkeypatch.setenv("SSH_AUTH_SOCK", address)
-        with pytest.raises(CannotRun, match="there is no SSH agent that holds one"):
+        with pytest.raises(CannotRun, match="no SSH agent holds one"):
             asyncio.run(main())
         for number in range(7):  # more keys than sshd accepts per connection
             add_key(tmp_path / f"other{number}", private_text(generate()))

@@ -102,7 +102,7 @@ def test_known_hosts_as_openssh_reads_them(tmp_path: Path, line: str, known: boo
     ("text", "message"),
     [
         ("host = = 1", "is not TOML: "),
-        ("", "names no hosts: add a [[host]] table"),
+        ("", "lists no hosts: add a [[host]] table"),
         ('[host]\nname = "n1"', "write [[host]], with two brackets, above each host."),
         (f'usr = "ann"\n{N1}', "has no 'usr': did you mean 'user'?"),
         (f"{N1}{PINNED}adress = 1", "at [[host]] 1 (line 1): a host has no 'adress': did you mean 'address'?"),
@@ -112,7 +112,10 @@ def test_known_hosts_as_openssh_reads_them(tmp_path: Path, line: str, known: boo
         ),
         ('[[host]]\nname = "n1"', "at [[host]] 1 (line 1): the field 'address' is missing."),
         ('[[host]]\naddress = "10.0.0.1"', "the field 'name' is missing."),
-        ('[[host]]\nname = "a b"\naddress = "x"', "'name' takes letters, digits, '.', '_' and '-', not 'a b'."),
+        (
+            '[[host]]\nname = "a b"\naddress = "x"',
+            "'name' may contain only letters, digits, '.', '_' and '-', not 'a b'.",
+        ),
         ('[[host]]\nname = "n1"\naddress = "-oProxyCommand"', "'address' takes a host's name or its IP address"),
         (f"{N1}{PINNED}peer-port = 65536", "'peer-port' takes 1 to 65535, not 65536."),
         (f"{N1}{PINNED}peer-port = 8000", "'client-port' and 'peer-port' are both 8000"),

@@ -76,7 +76,7 @@ def test_complete_host_passes() -> None:
         (printed(kernel="Darwin"), host(), "it runs Darwin, and faults need Linux."),
         (printed(uid="1000"), host("ann", "sudo"), "root by sudo of ann is not root there (uid 1000)."),
         (printed(python="3.9", uid="7"), host(), "root is not root there (uid 7); it needs python3 3.11 or newer"),
-        (printed(uid="1000", home="/home/an n"), host("ann"), "set a 'folder' in the inventory."),
+        (printed(uid="1000", home="/home/an n"), host("ann"), "set another 'folder' in the inventory."),
     ],
 )
 def test_all_missing_prerequisites_are_reported(out: str, there: Host, message: str) -> None:

@@ -47,7 +47,7 @@ def process(tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
 
 def test_run_names_are_exclusive() -> None:
     folder = run_directories.claim("same", keep=False)
-    with pytest.raises(CannotRun, match="already a cluster of a run named 'same'"):
+    with pytest.raises(CannotRun, match="cluster for a run named 'same' already exists"):
         run_directories.claim("same", keep=False)
     assert run_directories.claim("a/b c", keep=False) == folder.with_name("a-b-c")
     run_directories.remove(folder)

@@ -109,7 +109,7 @@ def test_a_failed_run_reopens_just_before_its_anomaly(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("run", "sentence"),
-    [("real", "real was not simulated: only a run in virtual time (--cluster sim) can be opened."), ("none", "No run")],
+    [("real", "real was not simulated: only runs with --cluster sim can be reopened."), ("none", "No run")],
 )
 def test_what_cannot_be_opened_is_refused(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], run: str, sentence: str

@@ -96,9 +96,9 @@ def test_nemesis(asked: str, kinds: tuple[str, ...]) -> None:
     [
         ({"workload": "registre"}, r"no workload named 'registre': did you mean 'register'\?"),
         ({"nemesis": "partitions"}, r"no fault named 'partitions': did you mean 'partition'\?"),
-        ({"nemesis": "all,kill"}, "takes one of all, usual, none, or kinds of fault"),
+        ({"nemesis": "all,kill"}, "takes either one of all, usual, none, or a list of these kinds"),
         ({"workload": "all,register"}, "not both"),
-        ({"workload": ""}, "No workload is named"),
+        ({"workload": ""}, "No workload is selected"),
         ({"schedule-shape": "swizzle"}, r"did you mean 'swizzled'\?"),
         ({"read-mode": "linear"}, "no read mode named 'linear'"),
         ({"judge-reads": "linear"}, "no read mode named 'linear'"),
@@ -112,11 +112,11 @@ def test_nemesis(asked: str, kinds: tuple[str, ...]) -> None:
         ({"time-limit": float("nan")}, "--time-limit takes 1 s or more"),
         ({"time-limit": 1e9}, "--time-limit takes less than 10,000,000 s"),
         ({"longest-gap": 1e9}, "--longest-gap takes less than 10,000,000 s"),
-        ({"rate": -1}, "--rate takes"),
+        ({"rate": -1}, "--rate must be"),
         ({"longest-gap": 0}, "--longest-gap takes more than 0 s"),
         ({"longest-recovery": float("nan")}, "--longest-recovery takes more than 0 s"),
         ({"least-served": 101}, "--least-served takes 0 to 100 percent"),
-        ({"drift-bound": 20}, "--drift-bound only applies to drifting clocks: give --drift too"),
+        ({"drift-bound": 20}, "--drift-bound only applies to drifting clocks: add --drift"),
         ({"drift": 30, "drift-bound": 100}, "--drift-bound takes 0 to less than 100 percent"),
         ({"drift": 0.5}, "--drift takes 0, or 1 to 50 percent"),
         (
@@ -125,7 +125,7 @@ def test_nemesis(asked: str, kinds: tuple[str, ...]) -> None:
         ),
         ({"drift": 5, "system": "etcd"}, "--system etcd does not support --drift"),
         ({"keys": 0}, "--keys takes 1 or more"),
-        ({"node-source": "/nowhere/at/all"}, "is not a folder"),
+        ({"node-source": "/nowhere/at/all"}, "is not a directory"),
         ({"workload": ["register", "register"]}, "named twice"),
     ],
 )
@@ -139,7 +139,7 @@ def test_invalid_options(options: dict[str, Any], sentence: str) -> None:
     [
         ("nodes = \nkeys = 3\n", "line 1"),
         ("keys = 3\nnodes = = 3\n", "line 2"),
-        ("node = 3\n", r"'node' that does not exist: did you mean 'nodes'\?"),
+        ("node = 3\n", r"unknown option 'node': did you mean 'nodes'\?"),
     ],
 )
 def test_invalid_files(tmp_path: Path, text: str, sentence: str) -> None:

@@ -24,7 +24,7 @@ needs_etcd = pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is no
         ({"cluster": "sim"}, "--system raft does not support --server (give --node-source)."),
         ({"system": "etcd", "server": "nowhere"}, "The server nowhere cannot be read: No such file or directory."),
         ({"system": "etcd", "server": "."}, "The server . cannot be read: Is a directory."),
-        ({"system": "etcd"}, "is not a program: give the executable itself, not an archive of it."),
+        ({"system": "etcd"}, "is not a program: pass the executable itself, not an archive."),
     ],
     ids=["a system without one", "sim", "no file", "a folder", "no program"],
 )

@@ -192,7 +192,7 @@ def test_a_fault_on_an_unreachable_node_counts_as_active() -> None:
         ("load -1", "not '-1'"),
         ("load nan", "not 'nan'"),
         ("note", "note takes a text"),
-        ("drawn", "drawn takes on or off"),
+        ("drawn", "switches random faults on or off"),
         ("again", "no earlier fault"),
         ("heal n1", "heal does not take the argument 'n1'"),
         ("clock n1", "offset_s"),

@@ -63,7 +63,7 @@ def test_bug_is_explained_and_replayed(bug: str, rule: str, text: str) -> None:
     [
         ("malformed", (), "unknown field `comitted`"),
         ("minimal", ("--nemesis", "membership"), "does not declare the features"),
-        ("correct", ("--cluster", "local"), "runs in the simulator"),
+        ("correct", ("--cluster", "local"), "only works in the simulator"),
         ("correct", ("--bug", "forget-vote"), "cannot be combined"),
         ("correct", ("--read-mode", "lease"), "cannot be combined"),
     ],

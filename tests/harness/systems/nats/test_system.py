@@ -41,7 +41,7 @@ def test_default_workload() -> None:
 
 
 def test_replica_limit() -> None:
-    with pytest.raises(BadInput, match="at most 5 replicas: give --nodes 5"):
+    with pytest.raises(BadInput, match="at most 5 replicas: use --nodes 5"):
         VirtualWorld().run(SYSTEM.install([*NODES, *NODES], {}))
 
 

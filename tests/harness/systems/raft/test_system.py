@@ -189,7 +189,7 @@ def test_a_clock_that_drifts_does_so_from_the_start() -> None:
 
 def test_an_immediate_exit_is_reported_with_its_output() -> None:
     control = FakeControl(CommandResult(1, "", "starting\nthe configuration is not JSON\n"))
-    with pytest.raises(ControlError, match="n3 ended as soon as it was started: starting / the configuration is not"):
+    with pytest.raises(ControlError, match="n3 exited immediately after starting: starting / the configuration is not"):
         run(SYSTEM.start(node("n3", control)))
 
 

@@ -83,7 +83,7 @@ def test_missing_package_lists_are_fetched_once(log: Path, monkeypatch: pytest.M
 
 def test_failure_reports_the_last_output(log: Path, tmp_path: Path) -> None:
     (tmp_path / "tools" / "debootstrap.sh").write_text("echo E: no route to mirror; exit 3\n")
-    with pytest.raises(CannotRun, match=r"ended with 3: E: no route to mirror\.$"):
+    with pytest.raises(CannotRun, match=r"exited with code 3: E: no route to mirror\.$"):
         base([])
 
 
@@ -96,7 +96,7 @@ def test_needs_root(log: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_names_the_programs_that_are_missing(log: Path, tmp_path: Path) -> None:
     for name in ("wget", "apt-get"):
         (tmp_path / "tools" / name).unlink()
-    with pytest.raises(CannotRun, match="needs wget, apt-get, which this machine lacks"):
+    with pytest.raises(CannotRun, match="needs wget, apt-get: install what is missing"):
         check_machine()
 
 
