@@ -29,18 +29,20 @@ class BaseSystem(ABC):
 
     @abstractmethod
     async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None:
-        """Copy the server's files to every node, for example with `upload_code`."""
+        """Copies the server's files to every node, for example with `upload_code`."""
 
     @abstractmethod
     async def start(self, node: Node) -> int:
-        """Start the server with `start_server` and return its pid."""
+        """Starts the server with `start_server` and returns its pid."""
 
     @abstractmethod
     def connect(self, world: World, node: Node, *, timeout_s: float, session: str) -> Session:
-        """Return a session with one node. The annotated return type determines the supported workloads."""
+        """Returns a session with one node. The annotated return type determines the supported workloads."""
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
-        """Report a node as ready if an operation succeeds. Override this so that faults can target the leader."""
+        """Reports a node as ready if an operation on it succeeds.
+
+        Override this method to report roles, so that faults can target the leader."""
         try:
             with closing(self.connect(world, node, timeout_s=timeout_s, session="")) as session:
                 await try_operation(session, self.read_modes[0])
@@ -49,13 +51,13 @@ class BaseSystem(ABC):
         return Status(id=node.name, role=READY)
 
     async def upload_code(self, node: Node, files: Mapping[str, bytes]) -> None:
-        """Upload files to the node's code directory, where the server starts. Raises ControlError."""
+        """Uploads files to the node's code directory, where the server starts. Raises ControlError."""
         code = node.layout.code.lstrip("/")
         archive = pack({f"{code}/{path}": content for path, content in files.items()})
         await run_checked(node, f"install {self.name}", "tar -x -C /", archive)
 
     def check(self, options: Mapping[str, Any]) -> None:
-        """Raise BadInput for `--node-source` or an unknown bug."""
+        """Validates the system's options. Raises BadInput for `--node-source` or an unknown bug."""
         if options.get("source") is not None:
             raise BadInput(f"--system {self.name} does not support --node-source: it does not run from source.")
         bug, bugs = options.get("bug"), self.bugs(options)

@@ -44,12 +44,12 @@ READ_ONLY: Final = ("read", "get", "contains", "watch", "catch-up")
 
 
 def is_read_only(f: str, value: Any) -> bool:
-    """Return whether an operation only reads, so that it has no effect even if its response is lost."""
+    """Returns whether an operation only reads, so that it has no effect even if its response is lost."""
     return f in READ_ONLY or (f == "txn" and all(step[0] == "r" for step in value))
 
 
 def keys_of(f: str, key: str | None, value: Any) -> Sequence[str]:
-    """Return the operation's key, or all keys that a transaction touches."""
+    """Returns the operation's key, or all keys that a transaction touches."""
     if key is not None:
         return (key,)
     return tuple(dict.fromkeys(step[1] for step in value)) if f == "txn" else ()

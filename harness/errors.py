@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 
 class RaftstormError(Exception):
-    """`str(error)` is one sentence that states the problem and its remedy."""
+    """The base class of raftstorm's errors. The message is one sentence that states the problem and its remedy."""
 
 
 class BadInput(RaftstormError):

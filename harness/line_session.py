@@ -18,7 +18,9 @@ T = TypeVar("T")
 
 
 class LineSession:
-    """Manages the connection. Subclasses implement `read`, `write` and `cas` with `exchange`."""
+    """A session for a line-based protocol.
+
+    It manages the connection, and subclasses implement `read`, `write` and `cas` with `exchange`."""
 
     hello: bytes = b""
     """A harmless request that proves the server is alive, for servers that send no greeting."""
@@ -30,7 +32,7 @@ class LineSession:
         self._guard = RequestGuard(world, self.close, lambda error, sent: type(error).__name__.lower())
 
     async def exchange(self, request: bytes, parse: Callable[[bytes], T]) -> T:
-        """Send a line, without its newline, and return the parsed response.
+        """Sends a line, without its newline, and return the parsed response.
 
         Raises Definite if nothing was sent, and Indefinite after later failures, including a ValueError from `parse`.
         """

@@ -135,7 +135,8 @@ class _SourceOnlyLoader(SourceFileLoader):
 
 @lru_cache(maxsize=500)
 def _compile(source: bytes, path: str) -> CodeType:
-    """Caches compiled code, because a node is loaded repeatedly: to validate it, to run it and to compare versions."""
+    """Compiles a module's source, with caching, because a node is loaded repeatedly: to validate it, to run it and
+    to compare versions."""
     return compile(source, path, "exec", dont_inherit=True)
 
 

@@ -1,4 +1,4 @@
-"""Find workloads, systems, faults and checkers, and attribute exceptions to them.
+"""Finds workloads, systems, faults and checkers, and attribute exceptions to them.
 
 Installed packages register plug-ins in the entry point groups raftstorm.workloads, raftstorm.systems, raftstorm.faults
 and raftstorm.checkers. A system can also be named by its location: `FILE.py`, `FILE.py:NAME` or `module:NAME`.
@@ -32,7 +32,7 @@ def _entry_points(kind: str) -> Iterable[EntryPoint]:
 
 @cache
 def _installed(path: tuple[str, ...]) -> list[EntryPoint]:
-    """Scan all installed packages for our entry points. This is slow, so the result is cached per import path."""
+    """Scans all installed packages for our entry points. This is slow, so the result is cached per import path."""
     from importlib.metadata import entry_points  # importing it would double the start-up time of a short check
 
     points = entry_points()
@@ -40,12 +40,12 @@ def _installed(path: tuple[str, ...]) -> list[EntryPoint]:
 
 
 def names(kind: str) -> list[str]:
-    """List the installed plug-ins of a kind: "workload", "system", "fault" or "checker"."""
+    """Lists the installed plug-ins of a kind: "workload", "system", "fault" or "checker"."""
     return sorted({point.name for point in _entry_points(kind)})
 
 
 def load(kind: str, name: str) -> Any:
-    """Return a plug-in. Raises BadInput if it does not exist or fails to import."""
+    """Returns a plug-in. Raises BadInput if it does not exist or fails to import."""
     try:
         if kind == "system" and system_loader.is_location(name):
             return _load_system(name)
@@ -70,7 +70,7 @@ def _load_system(location: str) -> Any:
 
 
 def register_system(system: Any) -> str:
-    """Return the value of `--system` for a name, path, client class or system object. Raises BadInput."""
+    """Returns the value of `--system` for a name, path, client class or system object. Raises BadInput."""
     if isinstance(system, str) or hasattr(system, "__fspath__"):
         return str(system)
     location = system_loader.locate(system)
@@ -80,7 +80,8 @@ def register_system(system: Any) -> str:
 
 
 def is_available(system: str) -> bool:
-    """Return False if loading this system would import a file or module that this process has not been given."""
+    """Returns whether the system can be loaded without importing a file or module that the user has not named in
+    this process."""
     return not system_loader.is_location(system) or system_loader.absolute(system) in _systems
 
 
@@ -89,7 +90,7 @@ def _remember(module: str) -> None:
 
 
 def describe(error: BaseException) -> str:
-    """Describe an exception in one line, pointing at plug-in code if any was involved."""
+    """Describes an exception in one line, pointing at plug-in code if any was involved."""
     return describe_exception(error, _packages)
 
 
@@ -98,7 +99,7 @@ def raised_by_plugin(error: BaseException) -> bool:
 
 
 def unknown(kind: str, name: str, known: list[str]) -> BadInput:
-    """Build the error for an unknown name, suggesting the closest known one."""
+    """Builds the error for an unknown name, suggesting the closest known one."""
     nearest = get_close_matches(name, known, n=1)
     hint = f"did you mean {nearest[0]!r}?" if nearest else f"there are: {', '.join(known) or 'none'}."
     return BadInput(f"There is no {kind} named {name!r}: {hint}")

@@ -1,4 +1,4 @@
-"""Find out whether a node serves requests, for systems that do not report a status."""
+"""Finds out whether a node serves requests, for systems that do not report a status."""
 
 from __future__ import annotations
 
@@ -17,7 +17,9 @@ LINGER_S: Final = 0.1
 
 
 async def try_operation(session: Any, mode: str) -> None:
-    """Perform one operation that does not affect any workload. Raises Definite or Indefinite."""
+    """Performs one operation that does not affect any workload.
+
+    Raises Definite (no effect) or Indefinite (unknown outcome)."""
     for name in ("read", "set_read", "counter_read", "published", "owners", "read_together"):
         if hasattr(session, name):
             await getattr(session, name)([KEY] if name == "read_together" else KEY, mode=mode, min_index=0)
@@ -31,7 +33,7 @@ async def try_operation(session: Any, mode: str) -> None:
 
 
 async def unavailable(world: World, node: Node, detail: str) -> Status | None:
-    """Return the status of a node whose probe failed, or None if its server is not even listening.
+    """Returns the status of a node whose probe failed, or None if its server is not even listening.
 
     A server that restarts during a partition cannot serve requests, but the restart has succeeded.
     """

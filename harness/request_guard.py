@@ -1,4 +1,4 @@
-"""Classify timeouts and broken connections by whether the request had been sent."""
+"""Classifies timeouts and broken connections by whether the request had been sent."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ MALFORMED: Final = "malformed-answer"
 
 
 def failure_reason(error: Exception, sent: bool) -> str:
-    """Return the name under which the history records a timeout or connection failure."""
+    """Returns the name under which the history records a timeout or connection failure."""
     if isinstance(error, TimeoutError):
         return TIMEOUT if sent else NO_HELLO
     return BROKEN if sent else REFUSED
 
 
 class RequestGuard:
-    """Runs a session's calls, one at a time. A call sets `sent` once it has sent something that may change state.
+    """Runs a session's calls one at a time, and classifies their failures.
 
-    `close` drops the connection after any interrupted call, so that a late response is not matched to the next request.
-    """
+    A call sets `sent` once it has sent something that may change state. `close` drops the connection after any
+    interrupted call, so that a late response is not matched to the next request."""
 
     def __init__(
         self, world: World, close: Callable[[], None], reason: Callable[[Exception, bool], str] = failure_reason
@@ -44,7 +44,7 @@ class RequestGuard:
         self.sent = False
 
     async def run(self, call: Awaitable[T], timeout_s: float) -> T:
-        """Await `call`. A timeout or connection failure raises Indefinite if `sent` was set, otherwise Definite."""
+        """Awaits `call`. A timeout or connection failure raises Indefinite if `sent` was set, otherwise Definite."""
         self.sent = False
         try:
             async with self._world.timeout(timeout_s):

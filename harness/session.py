@@ -25,10 +25,10 @@ class Sets(Protocol):
     async def set_remove(self, key: str, element: Any) -> Response: ...
 
     async def set_contains(self, key: str, element: Any, *, mode: str, min_index: int = 0) -> Response:
-        """Return whether the element is in the set."""
+        """Returns whether the element is in the set."""
 
     async def set_read(self, key: str, *, mode: str, min_index: int = 0) -> Response:
-        """Return a list of all elements."""
+        """Returns a list of all elements."""
 
 
 @runtime_checkable
@@ -46,10 +46,10 @@ class Queues(Protocol):
     async def enqueue(self, key: str, element: Any) -> Response: ...
 
     async def dequeue(self, key: str) -> Response:
-        """Remove and return the oldest element, or None if the queue is empty."""
+        """Removes and returns the oldest element, or None if the queue is empty."""
 
     async def drain(self, key: str) -> Response:
-        """Remove all elements and return them, oldest first."""
+        """Removes all elements and returns them, oldest first."""
 
 
 @runtime_checkable
@@ -57,19 +57,19 @@ class Streams(Protocol):
     """Append-only message logs."""
 
     async def publish(self, key: str, message: Any, *, name: str | None = None) -> Response:
-        """Append a message and return its position as `log_index`. Messages are deduplicated by `name`."""
+        """Appends a message and returns its position as `log_index`. Messages are deduplicated by `name`."""
 
     async def published(self, key: str, *, mode: str, min_index: int = 0) -> Response:
-        """Return all messages, oldest first."""
+        """Returns all messages, oldest first."""
 
 
 @runtime_checkable
 class Locks(Protocol):
     async def acquire(self, key: str) -> Response:
-        """Take the lock and return its fencing token. Raises Refused if the lock is held."""
+        """Takes the lock and returns its fencing token. Raises Refused if the lock is held."""
 
     async def release(self, key: str, token: int) -> Response:
-        """Release the lock. Raises Refused if it is not held with this token."""
+        """Releases the lock. Raises Refused if it is not held with this token."""
 
 
 @runtime_checkable
@@ -77,7 +77,7 @@ class Leases(Locks, Protocol):
     """Locks that expire by themselves."""
 
     async def acquire_for(self, key: str, seconds: float) -> Response:
-        """Take the lock for at least `seconds` and return its fencing token. Raises Refused if it is held."""
+        """Takes the lock for at least `seconds` and returns its fencing token. Raises Refused if it is held."""
 
 
 @runtime_checkable
@@ -85,7 +85,7 @@ class KeptLocks(Locks, Protocol):
     """Locks that expire when their holder stops renewing them."""
 
     async def acquire_kept(self, key: str, seconds: float) -> Response:
-        """Take the lock and return its fencing token. Raises Refused if it is held.
+        """Takes the lock and returns its fencing token. Raises Refused if it is held.
 
         The session renews the lock until it is released or the session closes. It expires no sooner than `seconds`
         after the last renewal.
@@ -95,31 +95,33 @@ class KeptLocks(Locks, Protocol):
 @runtime_checkable
 class Ids(Protocol):
     async def generate(self) -> Response:
-        """Return an id that has never been issued before."""
+        """Returns an id that has never been issued before."""
 
 
 @runtime_checkable
 class Transactions(Protocol):
     async def transact(self, steps: Sequence[Sequence[Any]]) -> Response:
-        """Execute the steps atomically and return them with the results of reads filled in.
+        """Executes the steps atomically and returns them with the results of reads filled in.
 
         A step is `["r", key, None]`, `["w", key, value]`, `["append", key, element]`, `["add", key, amount]` or the
         condition `["at-least", key, number]`. Raises Refused if a condition is false.
         """
 
     async def read_together(self, keys: Sequence[str], *, mode: str, min_index: int = 0) -> Response:
-        """Return the values of the keys from a single snapshot."""
+        """Returns the values of the keys from a single snapshot."""
 
 
 @runtime_checkable
 class Claims(Protocol):
-    """Names that can be claimed once. Each owner has its own key, so a claim must check a whole key range."""
+    """Operations on names that can be claimed only once.
+
+    Each owner has its own key, so a claim must check a whole key range."""
 
     async def claim(self, key: str, owner: int) -> Response:
-        """Record the owner. Raises Refused if the name already has one."""
+        """Records the owner. Raises Refused if the name already has one."""
 
     async def owners(self, key: str, *, mode: str, min_index: int = 0) -> Response:
-        """Return a list of the name's owners, which should have at most one entry."""
+        """Returns a list of the name's owners, which should have at most one entry."""
 
 
 @runtime_checkable
@@ -127,10 +129,10 @@ class Watches(Protocol):
     """Change notifications, returned as ordered lists of `[index, key, value]`."""
 
     async def watch(self, prefix: str, *, after: int, seconds: float) -> Response:
-        """Return the writes under `prefix` after index `after`, waiting up to `seconds` for the first one."""
+        """Returns the writes under `prefix` after index `after`, waiting up to `seconds` for the first one."""
 
     async def watch_to_newest(self, prefix: str) -> Response:
-        """Return all writes under `prefix`, from the first to the most recent."""
+        """Returns all writes under `prefix`, from the first to the most recent."""
 
 
 class CommandId(msgspec.Struct, frozen=True, gc=False):
@@ -146,13 +148,13 @@ class Retries(Protocol):
     """Deduplicated commands: of all commands with the same id, from any session, only one takes effect."""
 
     async def next_number(self, session: str | None = None) -> CommandId:
-        """Allocate a command id without sending the command. Raises Definite.
+        """Allocates a command id without sending the command.
 
-        With `session`, return the first id of that separate session, which later commands cannot make stale.
-        """
+        Raises Definite on failure. If `session` is given, returns the first id of that separate session, which later
+        commands cannot make stale."""
 
     def numbered(self, number: CommandId) -> Any:
-        """Return a view of this session that sends its command with the given id."""
+        """Returns a view of this session that sends its command with the given id."""
 
 
 _DESCRIPTIONS: Final[dict[type, str]] = {
@@ -184,13 +186,15 @@ _BASIC_WORKLOADS: Final[dict[type, str]] = {
 
 
 def supports(system: System, capability: type) -> bool:
-    """Return whether the system's session class has all methods of a protocol."""
+    """Returns whether the system's session class has all methods of a protocol."""
     session = getattr(system, "session_class", None) or get_type_hints(type(system).connect).get("return", KeyValue)
     return isinstance(session, type) and issubclass(session, capability)
 
 
 def supported_workloads(system: System, read_mode: str | None = None, *, every_type: bool = False) -> list[str]:
-    """Choose default workloads: the register ones if possible, otherwise (or with `every_type`) one per data type."""
+    """Chooses a system's default workloads: the register workloads if it supports them.
+
+    Otherwise, or if `every_type` is set, it chooses one workload per supported data type."""
     names = [name for protocol, name in _BASIC_WORKLOADS.items() if supports(system, protocol)]
     if "register" not in names:
         return names
@@ -199,7 +203,7 @@ def supported_workloads(system: System, read_mode: str | None = None, *, every_t
 
 
 def unsupported_capabilities(system: System) -> Mapping[str, str]:
-    """Return the capabilities that a system does not support, each with the reason."""
+    """Returns the capabilities that a system does not support, each with the reason."""
     membership = {} if isinstance(system, ChangesMembers) else {"membership": "it does not support membership changes"}
     replacements = (
         {}
@@ -210,13 +214,13 @@ def unsupported_capabilities(system: System) -> Mapping[str, str]:
 
 
 def included_in_all(workload: Workload, system: System) -> bool:
-    """Return whether `--workload all` includes this workload for the system."""
+    """Returns whether `--workload all` includes this workload for the system."""
     supported = all(supports(system, need) for need in getattr(workload, "needs", ()))
     return supported and not getattr(workload, "by_name", False)
 
 
 def check(workloads: Sequence[Workload], system: System, read_mode: str | None = None) -> None:
-    """Raise BadInput if the system does not support a workload. A `read_mode` of None means each one's default."""
+    """Raises BadInput if the system does not support a workload. A `read_mode` of None means each one's default."""
     for workload in workloads:
         mode = read_mode or getattr(workload, "reads", READ_MODES[0])
         if mode not in system.read_modes:

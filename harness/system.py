@@ -103,7 +103,7 @@ class HasPrerequisites(Protocol):
     """A system with prerequisites that SSH hosts or the local machine may be missing."""
 
     def demands(self) -> Mapping[str, str]:
-        """Map a description of each prerequisite to a shell command that succeeds if it is met."""
+        """Maps a description of each prerequisite to a shell command that succeeds if it is met."""
 
 
 class Program(msgspec.Struct, frozen=True):
@@ -119,7 +119,7 @@ class Program(msgspec.Struct, frozen=True):
 
 
 class System(Protocol):
-    """The required members of a system. `Traits` lists the optional attributes."""
+    """The interface that every system under test implements. `Traits` lists the optional attributes."""
 
     @property
     def name(self) -> str: ...
@@ -137,40 +137,40 @@ class System(Protocol):
         """Unsupported capabilities (fields of `Capabilities`), each with a lower-case reason for error messages."""
 
     def checkers(self) -> Sequence[Checker]:
-        """Return the checkers for the nodes' logs and traces."""
+        """Returns the checkers for the nodes' logs and traces."""
 
     def check(self, options: Mapping[str, Any]) -> None:
-        """Raise BadInput if the options are invalid. This runs before any node is started."""
+        """Raises BadInput if the options are invalid. This runs before any node is started."""
 
     async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None:
-        """Copy the configuration to every node. Raises BadInput or ControlError.
+        """Copies the configuration to every node. Raises BadInput or ControlError.
 
         `options["source"]` is a directory with modified server code, and `options["bug"]` names a deliberate bug.
         """
 
     async def start(self, node: Node) -> int:
-        """Start the server and return its pid, without waiting until it is ready.
+        """Starts the server and returns its pid, without waiting until it is ready.
 
         Raises ServerEnded if it exits immediately, for example over corrupt data, or ControlError.
         """
 
     async def pid(self, node: Node) -> int | None:
-        """Return the pid of the running or paused server, or None if there is none."""
+        """Returns the pid of the running or paused server, or None if there is none."""
 
     def connect(self, world: World, node: Node, *, timeout_s: float, session: str) -> Session:
-        """Return a session that connects on first use and limits each call to `timeout_s`.
+        """Returns a session that connects on first use and limits each call to `timeout_s`.
 
         Annotate the return type: that class determines which workloads the system supports.
         """
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
-        """Return the node's status, or None if it does not respond in time."""
+        """Returns the node's status, or None if it does not respond in time."""
 
     def log_files(self, node: Node) -> Mapping[str, str]:
-        """Map file names in the run's nodes/NAME/ directory to the paths on the node to collect them from."""
+        """Maps file names in the run's nodes/NAME/ directory to the paths on the node to collect them from."""
 
     def bugs(self, options: Mapping[str, Any]) -> Mapping[str, Bug]:
-        """Return the deliberate bugs by name, taken from `options["source"]` if it is set. Raises BadInput."""
+        """Returns the deliberate bugs by name, taken from `options["source"]` if it is set. Raises BadInput."""
 
 
 @runtime_checkable
@@ -178,7 +178,7 @@ class ReportsVersion(Protocol):
     """A system whose servers report their version, which each run records."""
 
     async def version(self, world: World, node: Node, *, timeout_s: float) -> str | None:
-        """Return the server's version, or None if it does not respond in time."""
+        """Returns the server's version, or None if it does not respond in time."""
 
 
 class ReplicaSummary(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -197,7 +197,7 @@ class ReportsState(Protocol):
     """A system whose nodes can be compared with each other."""
 
     async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, ReplicaSummary] | None:
-        """Return one summary per replicated log, or None if the node is unresponsive or still applying entries."""
+        """Returns one summary per replicated log, or None if the node is unresponsive or still applying entries."""
 
 
 @runtime_checkable
@@ -214,7 +214,7 @@ class ReplacesNodes(Protocol):
     def replacements(
         self, world: World, nodes: Sequence[Node], processes: Processes, membership: Membership
     ) -> Replacements:
-        """Return the replacement capability. `membership` is shared with membership faults."""
+        """Returns the replacement capability. `membership` is shared with membership faults."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -258,5 +258,5 @@ class Traits:
 
 
 def traits(system: object) -> Traits:
-    """Read a system's optional attributes. Systems need no base class, so the defaults are filled in here."""
+    """Reads a system's optional attributes. Systems need no base class, so the defaults are filled in here."""
     return Traits(**{item.name: getattr(system, item.name) for item in fields(Traits) if hasattr(system, item.name)})

@@ -1,4 +1,4 @@
-"""Import a system from its location: `FILE.py`, `FILE.py:NAME` or `module:NAME`."""
+"""Imports a system from its location: `FILE.py`, `FILE.py:NAME` or `module:NAME`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def is_location(name: str) -> bool:
 
 
 def split(location: str) -> tuple[str, str]:
-    """Return the file or module, and the name within it, which may be empty."""
+    """Splits a system location into its file or module and the name within it, which may be empty."""
     if location.endswith(".py") or ":" not in location:
         return location, ""
     source, _, name = location.rpartition(":")
@@ -30,18 +30,18 @@ def split(location: str) -> tuple[str, str]:
 
 
 def absolute(location: str, directory: str | Path = ".") -> str:
-    """Resolve a file location against `directory`. Other system names are returned unchanged."""
+    """Resolves a file location against `directory`. Other system names are returned unchanged."""
     return os.path.abspath(Path(directory, location)) if split(location)[0].endswith(".py") else location
 
 
 def module_name(location: str) -> str:
-    """Return the module's name. Files get a unique one, so that a user's redis.py does not shadow the library."""
+    """Returns the module's name. Files get a unique one, so that a user's redis.py does not shadow the library."""
     source = split(absolute(location))[0]
     return f"raftstorm_system_{crc32(os.fsencode(source)):08x}" if source.endswith(".py") else source
 
 
 def import_object(location: str) -> Any:
-    """Import the object at a location. Raises BadInput, or whatever the user's module raises."""
+    """Imports the object at a location. Raises BadInput, or whatever the user's module raises."""
     source, name = split(location)
     module = _import(source)
     if name or hasattr(module, "SYSTEM"):
@@ -83,7 +83,7 @@ def _is_system(candidate: object) -> bool:
 
 
 def to_system(candidate: Any, label: str) -> Any:
-    """Turn a client class, system class or system object into a system object. Raises BadInput."""
+    """Turns a client class, system class or system object into a system object. Raises BadInput."""
     if hasattr(candidate, "as_system"):
         return candidate.as_system()
     system = candidate() if isinstance(candidate, type) and hasattr(candidate, "start") else candidate
@@ -93,7 +93,7 @@ def to_system(candidate: Any, label: str) -> Any:
 
 
 def locate(system: object) -> str:
-    """Return the location from which another process can import this object, or else an in-memory placeholder."""
+    """Returns the location from which another process can import this object, or else an in-memory placeholder."""
     module = sys.modules.get(getattr(system, "__module__", ""))
     if module is not None and (file := getattr(module, "__file__", None)):
         in_package = module.__package__ and module.__name__ != "__main__"

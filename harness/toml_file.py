@@ -1,4 +1,4 @@
-"""Read hand-written TOML files, and report errors with their line numbers."""
+"""Reads hand-written TOML files, and report errors with their line numbers."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _TOKEN: Final = re.compile(
 
 
 def check_names(table: Mapping[str, Any], allowed: Iterable[str], what: str) -> None:
-    """Raise BadInput for an unknown key in a table. The message has no full stop, so callers can embed it."""
+    """Raises BadInput for an unknown key in a table. The message has no full stop, so callers can embed it."""
     known = list(allowed)
     for name in table:
         if name not in known:
@@ -47,14 +47,14 @@ class TomlFile:
     content: dict[str, Any]
 
     def tables(self, name: str) -> list[dict[str, Any]]:
-        """Return the [[name]] tables. Raises BadInput if the key has another type."""
+        """Returns the [[name]] tables. Raises BadInput if the key has another type."""
         value = self.content.get(name, [])
         if not isinstance(value, list) or not all(isinstance(item, dict) for item in value):
             raise BadInput(f"{self} is invalid: write [[{name}]], with two brackets, above each {name}.")
         return value
 
     def table_locations(self, name: str) -> list[str]:
-        """Describe the position of each [[name]] table for error messages.
+        """Describes the position of each [[name]] table for error messages.
 
         The TOML parser does not report lines, so headers are counted instead. Lines are omitted if that count is off,
         as with inline tables.
@@ -68,7 +68,7 @@ class TomlFile:
         ]
 
     def line_suffix(self, header: str, number: int, keys: Sequence[str]) -> str:
-        """Return " (line N)" for the first of `keys` in the `number`-th table with this header.
+        """Returns " (line N)" for the first of `keys` in the `number`-th table with this header.
 
         An empty header means the top level. Falls back to the table's own line, or to "" if the table is not found.
         """
@@ -81,7 +81,7 @@ class TomlFile:
         return f" (line {self.text.count(chr(10), 0, next((at for at in found if at >= 0), begin)) + 1})"
 
     def error(self, location: str, reason: str) -> BadInput:
-        """Build the error for one location in the file."""
+        """Builds the error for one location in the file."""
         return BadInput(f"{self} is invalid at {location}: {reason[0].lower()}{with_final_period(reason[1:])}")
 
     def __str__(self) -> str:
@@ -89,7 +89,7 @@ class TomlFile:
 
 
 def read_toml(what: str, path: str, max_mb: int = MAX_MB) -> TomlFile:
-    """Read and parse a file. `what` describes it in errors, as in "The schedule". Raises BadInput."""
+    """Reads and parses a file. `what` describes it in errors, as in "The schedule". Raises BadInput."""
     try:
         text = _normalize_newlines(decode_text(_read_limited(Path(path), max_mb)))
         if deep := next((match for match in _TOKEN.finditer(text) if match["deep"]), None):
@@ -111,7 +111,9 @@ def read_toml(what: str, path: str, max_mb: int = MAX_MB) -> TomlFile:
 
 
 def _normalize_newlines(text: str) -> str:
-    """Some programs end lines with only a carriage return, which TOML does not allow."""
+    """Converts line endings to newlines.
+
+    Some programs end lines with only a carriage return, which TOML does not allow."""
     return text if "\n" in text else text.replace("\r", "\n")
 
 
@@ -131,7 +133,7 @@ class _TooLong(Exception):
 
 
 def _read_limited(path: Path, max_mb: int) -> bytes:
-    """Stop at the size limit, since the path may be a device or an endless pipe."""
+    """Reads a file up to the size limit, since the path may be a device or an endless pipe."""
     with path.open("rb") as file:
         data = file.read(max_mb * MB + 1)
     if len(data) > max_mb * MB:
@@ -140,5 +142,5 @@ def _read_limited(path: Path, max_mb: int) -> bytes:
 
 
 def with_final_period(sentence: str) -> str:
-    """Add a full stop unless the sentence already ends with punctuation."""
+    """Adds a full stop unless the sentence already ends with punctuation."""
     return sentence if sentence.endswith((".", "?")) else f"{sentence}."

@@ -56,20 +56,20 @@ class Workload(Protocol):
     def client(self, system: System, nodes: Sequence[Node], options: WorkloadOptions) -> ClientFactory: ...
 
     def generator(self, options: WorkloadOptions, processes: int) -> Generator:
-        """Return the operations of the main phase. The runner adds the rate and the time limit."""
+        """Returns the operations of the main phase. The runner adds the rate and the time limit."""
 
     def final_generator(self, options: WorkloadOptions, processes: int, keys: Sequence[str]) -> Generator | None:
-        """Return the final reads, which run after healing. `keys` has the keys of all workloads, oldest first."""
+        """Returns the final reads, which run after healing. `keys` has the keys of all workloads, oldest first."""
 
     def owns(self, operation: Operation) -> bool:
-        """Return True if an operation's key belongs to this workload."""
+        """Returns True if an operation's key belongs to this workload."""
 
     def checkers(self, options: WorkloadOptions) -> Sequence[Checker]:
-        """Return the checkers, which see only this workload's operations."""
+        """Returns the checkers, which see only this workload's operations."""
 
 
 def owner(workloads: Sequence[Workload], invocation: Invocation) -> int | None:
-    """Return the index of the workload that owns an invocation's key, or None."""
+    """Returns the index of the workload that owns an invocation's key, or None."""
     event = Event(
         index=0,
         time=0,

@@ -1,4 +1,4 @@
-"""Parse and format durations such as 90s, 30m, 1h30m and 90d."""
+"""Parses and format durations such as 90s, 30m, 1h30m and 90d."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _DURATION: Final = re.compile("".join(rf"(?:(?P<{unit}>{_PART}){unit})?" for uni
 
 
 def parse_duration(text: str) -> float:
-    """Return the duration in seconds. Raises ValueError."""
+    """Returns the duration in seconds. Raises ValueError."""
     match = _DURATION.fullmatch(text.replace(" ", ""))
     total = sum(float(part) * UNITS[unit] for unit, part in match.groupdict().items() if part) if match else 0.0
     if not total:
@@ -20,7 +20,7 @@ def parse_duration(text: str) -> float:
 
 
 def format_duration(length_s: float) -> str:
-    """Format a duration with its two largest units, as in "1h30m"."""
+    """Formats a duration with its two largest units, as in "1h30m"."""
     left, parts = round(length_s), []
     for unit, size in UNITS.items():
         count, left = divmod(left, size)

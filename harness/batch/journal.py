@@ -22,7 +22,9 @@ E = TypeVar("E")
 
 
 class Journal(Generic[E]):
-    """Entries of one msgspec type or tagged union. Entering the context locks and repairs the file."""
+    """An append-only file of entries of one msgspec type or tagged union.
+
+    Entering the context locks and repairs the file."""
 
     def __init__(self, path: Path, entry_type: Any, *, sync: bool = True) -> None:
         self.path = path
@@ -45,7 +47,7 @@ class Journal(Generic[E]):
         self._lock.close()
 
     def read(self) -> Iterator[E]:
-        """Yield all complete entries; a missing file has none. Raises BadInput."""
+        """Yields all complete entries; a missing file has none. Raises BadInput."""
         for number, line in enumerate(self._complete_lines().splitlines(), start=1):
             try:
                 if line.strip():
@@ -54,7 +56,7 @@ class Journal(Generic[E]):
                 raise BadInput(f"{self.path}, line {number} is corrupt: {error}.") from error
 
     def append(self, entry: E) -> None:
-        """Write one entry completely or not at all. Raises CannotRun."""
+        """Writes one entry completely or not at all. Raises CannotRun."""
         line = msgspec.json.encode(entry) + b"\n"
         with self._writing(), self.path.open("ab", buffering=0) as file:
             size = file.tell()
@@ -80,7 +82,7 @@ class Journal(Generic[E]):
 
 
 def read_settings(path: Path, settings_type: type[E], newest_format: int) -> E:
-    """Read the JSON file that records how a batch was started. Raises BadInput."""
+    """Reads the JSON file that records how a batch was started. Raises BadInput."""
     try:
         content = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
         check_format(path, content, newest_format)
@@ -92,6 +94,6 @@ def read_settings(path: Path, settings_type: type[E], newest_format: int) -> E:
 
 
 def check_format(path: Path, settings: Mapping[str, Any], newest_format: int) -> None:
-    """Raise BadInput if the settings are in a format that only a newer version can read."""
+    """Raises BadInput if the settings are in a format that only a newer version can read."""
     if reason := unsupported_format(str(path), settings.get("format"), newest_format, settings.get("version")):
         raise BadInput(reason)

@@ -31,7 +31,7 @@ _LOADED_NODE: Final = ExitStack()
 
 
 def local_executor(jobs: int | None) -> Executor:
-    """Return an executor for simulations. A single job runs inline, so the caller must have loaded the node source."""
+    """Returns an executor for simulations. A single job runs inline, so the caller must have loaded the node source."""
     return InlineExecutor() if (jobs or available_cpus()) == 1 else ProcessExecutor(jobs)
 
 
@@ -110,7 +110,7 @@ def _initialize_worker() -> None:
 
 
 def _exit_with_parent() -> None:
-    """Exit when the parent does. An idle worker would otherwise wait for tasks forever."""
+    """Exits when the parent does. An idle worker would otherwise wait for tasks forever."""
     parent = parent_process()
     assert parent is not None
     connection.wait([parent.sentinel])
@@ -118,7 +118,7 @@ def _exit_with_parent() -> None:
 
 
 def _call_with_node_source(function: Callable[[T], R], task: T) -> R:
-    """Load the task's node source if necessary, then run the task. Raises BadInput if the source does not load."""
+    """Loads the task's node source if necessary, then run the task. Raises BadInput if the source does not load."""
     source = task.experiment.node_source
     if node_loader.active_node_source() != (source and str(Path(source).resolve())):
         _LOADED_NODE.close()

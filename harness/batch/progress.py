@@ -21,7 +21,9 @@ LINE_EVERY_S: Final = 5.0
 
 @dataclass
 class BatchProgress(Progress):
-    """The state of a running batch. With the defaults it shows nothing and never stops."""
+    """The progress and time budget of a running batch.
+
+    With the default values, it displays nothing and has no time limit."""
 
     budget_s: float = inf
     status: Callable[[], Sequence[str]] = tuple
@@ -49,7 +51,7 @@ class BatchProgress(Progress):
 
 @contextmanager
 def show_progress(phase: str, budget_s: float | None = None, *, used_s: float = 0.0) -> Iterator[BatchProgress]:
-    """Display a batch on stderr and catch the first Ctrl-C. `used_s` is the time spent before it was resumed."""
+    """Displays a batch on stderr and catch the first Ctrl-C. `used_s` is the time spent before it was resumed."""
     started_s = time.monotonic() - used_s
     progress = BatchProgress(
         phase=phase,

@@ -1,4 +1,4 @@
-"""Build the command line that repeats one run of a batch."""
+"""Builds the command line that repeats one run of a batch."""
 
 from __future__ import annotations
 

@@ -17,7 +17,9 @@ IS_CANCELLED: Final[ContextVar[Callable[[], bool]]] = ContextVar("is_cancelled",
 
 
 class Task(Protocol):
-    """A picklable dataclass. Executors read its experiment to find the files and node source that it needs."""
+    """A unit of work in a batch, implemented as a picklable dataclass.
+
+    Executors read its experiment to find the files and node source that it needs."""
 
     @property
     def experiment(self) -> Experiment: ...
@@ -42,7 +44,7 @@ class Executor(ABC):
     def submit(self, function: Callable[[T], R], task: T) -> Future[R]: ...
 
     def close(self, *, abort: bool) -> None:  # noqa: B027 - not every executor holds resources
-        """Release the workers. With `abort`, running tasks are abandoned."""
+        """Releases the workers. With `abort`, running tasks are abandoned."""
 
     def __enter__(self) -> Self:
         return self
@@ -67,7 +69,7 @@ class BatchRunner(Generic[T, R]):
         self._on_error = on_error
 
     def run(self, tasks: Iterable[T], tick: Callable[[], object] = lambda: None) -> Iterator[tuple[T, R]]:
-        """Yield each task with its result, in order of completion, calling `tick` while waiting.
+        """Yields each task with its result, in order of completion, calling `tick` while waiting.
 
         A task is taken only when a worker is free, so a generator can stop the batch depending on earlier results.
         Tasks that have already started are always awaited.

@@ -1,4 +1,4 @@
-"""Execute the runs of `--runs N` one after another in this process. Each is stored, so no journal is needed."""
+"""Executes the runs of `--runs N` one after another in this process. Each is stored, so no journal is needed."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class SeriesRun(NamedTuple):
 
 
 def run_series(plan: Plan) -> Iterator[tuple[RunFolder, dict[str, Any]]]:
-    """Yield the directory and verdict of each run. A run that the user interrupts is the last."""
+    """Yields the directory and verdict of each run. A run that the user interrupts is the last."""
     interrupted = False
     numbers = takewhile(lambda _: not interrupted, range(plan.experiment.runs))
     runs = (SeriesRun(*dispatch.create_run(plan, number)) for number in numbers)
@@ -36,7 +36,7 @@ def run_series(plan: Plan) -> Iterator[tuple[RunFolder, dict[str, Any]]]:
 
 
 def execute_with_display(run: SeriesRun) -> tuple[dict[str, Any], bool]:
-    """Execute a run with its own progress display. Returns its verdict and whether it was interrupted."""
+    """Executes a run with its own progress display. Returns its verdict and whether it was interrupted."""
     started_s = time.monotonic()
     progress = Progress(now_s=lambda: time.monotonic() - started_s)
     with display(progress) as output:

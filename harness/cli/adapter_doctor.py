@@ -9,7 +9,7 @@ from raftstorm.harness.simulation.external.conformance import check_adapter
 
 
 def report_conformance(command: str, *, as_json: bool) -> bool:
-    """Returns True if all checks pass."""
+    """Prints the adapter's conformance checks and returns True if all of them pass."""
     checks = []
     for check in check_adapter(command):
         checks.append(check)

@@ -72,7 +72,7 @@ COMMANDS: Final = {name: entry for group in COMMAND_GROUPS.values() for name, en
 
 
 class _BrokenPipe(Exception):
-    """The reader of stdout closed the pipe."""
+    """Raised when the reader of stdout has closed the pipe."""
 
 
 class _Commands(click.Group):
@@ -102,7 +102,9 @@ class _Commands(click.Group):
                 formatter.write_dl([(name.ljust(width), entry.summary) for name, entry in group.items()])
 
     def invoke(self, ctx: click.Context) -> Any:
-        """Hides a broken pipe from click, which would exit with 1: here that means invalid."""
+        """Runs the command, hiding a broken pipe from click.
+
+        click would exit with code 1, which raftstorm reserves for an invalid verdict."""
         try:
             return super().invoke(ctx)
         except BrokenPipeError as error:

@@ -22,7 +22,7 @@ workers_option: Final = click.option(
 
 
 def connect_workers(address: str | None) -> DaskCluster | None:
-    """Connect to the scheduler given by --workers, for the duration of the command."""
+    """Connects to the scheduler given by --workers, for the duration of the command."""
     if address is None:
         return None
     from raftstorm.harness.batch.dask.executor import connect  # Dask is an optional dependency

@@ -24,7 +24,7 @@ LABEL_WIDTH: Final = 14
 
 
 class _Bugs(click.Group):
-    """A word that is not a command is the name of a bug."""
+    """The `bugs` command group, which treats an argument that is not a subcommand as the name of a bug."""
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

@@ -43,7 +43,7 @@ EXPORTED = "jepsen-edn"
 
 
 def _seconds(context: click.Context, parameter: click.Parameter, value: float) -> float:
-    """Refuses nan, which click accepts as a number in range."""
+    """Validates a number of seconds, rejecting NaN, which passes click's range check."""
     if math.isnan(value):
         raise click.BadParameter("nan is not a number of seconds.")
     return value
@@ -165,7 +165,7 @@ def check(
 def _check(
     path: str, options: CheckOptions, results: Path, checkers: Sequence[str]
 ) -> tuple[dict[str, Any], History, Path | None]:
-    """Only checking a stored run without --model updates its verdict."""
+    """Checks a stored run or a history file. Only checking a stored run without --model updates its verdict."""
     is_file = _is_history(path)
     if checkers and (is_file or options.model is not None):
         raise BadInput("--checker applies only to a stored run, and cannot be combined with --model.")
@@ -183,7 +183,7 @@ def _check(
 
 
 def _stored_history(folder: RunFolder) -> History:
-    """Returns an empty history if the file is missing or corrupt; the verdict reports that."""
+    """Loads a stored run's history, or returns an empty one if the file is missing or corrupt."""
     try:
         return folder.history()
     except (StoreError, HistoryError):

@@ -1,4 +1,4 @@
-"""Run a raftstorm command as a child process that exits when its parent does.
+"""Runs a raftstorm command as a child process that exits when its parent does.
 
     python -m raftstorm.harness.cli.child_process run --seed 7 ...
 

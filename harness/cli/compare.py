@@ -56,7 +56,7 @@ def _table(section: Section, names: Sequence[str], columns: int) -> str:
 
 
 def _widths(rows: Sequence[Sequence[str]], columns: int) -> list[int]:
-    """Splits the width evenly between the runs; either may use space that the other does not need."""
+    """Returns the column widths of the two runs: equal halves, unless one run needs less space."""
     what, one, other, *change = (max(map(len, column)) for column in zip(*rows, strict=True))
     what = min(what, max(columns // 3, MIN_WIDTH))
     available = max(columns - what - sum(change) - GAP * (len(rows[0]) - 1) - GAP * len(rows[0]), 2 * MIN_WIDTH)

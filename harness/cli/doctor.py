@@ -1,4 +1,4 @@
-"""Check this machine's prerequisites for the Docker and local backends, with a hint for each that is missing.
+"""Checks this machine's prerequisites for the Docker and local backends, with a hint for each that is missing.
 
 Every check really exercises the feature, for example by adding a firewall rule in a container. Nothing is built or
 downloaded.
@@ -58,7 +58,9 @@ _NO_IMAGE: Final = "not tried: there is no node image yet"
 
 
 class Row(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of one check. `place` names the backend that needs it, and is empty if all do."""
+    """The result of one prerequisite check.
+
+    `place` names the backend that needs the prerequisite, and is empty if all backends do."""
 
     item: str
     ok: bool
@@ -68,12 +70,12 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def examine(*, results: Path = Path("results/runs")) -> list[Row]:
-    """Run all checks, in the order in which problems should be fixed. Failures become rows, not exceptions."""
+    """Runs all checks, in the order in which problems should be fixed. Failures become rows, not exceptions."""
     return [replace(row, hint="") if row.ok else row for row in _rows(results)]
 
 
 def can_run(rows: Sequence[Row]) -> bool:
-    """Return whether the common prerequisites and those of at least one backend are met."""
+    """Returns whether the common prerequisites and those of at least one backend are met."""
     failing = {row.place for row in rows if not row.ok}
     return "" not in failing and not {"docker", "local"} <= failing
 
@@ -138,7 +140,7 @@ def _ports() -> Row:
 
 
 def _processes() -> Row:
-    """Check that both methods of clock skew work for local processes."""
+    """Checks that both methods of clock skew work for local processes."""
     item = "local processes"
     try:
         check_platform()
@@ -169,7 +171,7 @@ def _disk(item: str, folder: Path, least_gb: float = _RESULTS_DISK_GB) -> Row:
 
 
 def _nearest(folder: Path) -> Path:
-    """The folder itself, or the nearest one above it that exists."""
+    """Returns the directory if it exists, or else its nearest existing ancestor."""
     return next(above for above in (folder.absolute(), *folder.absolute().parents) if above.exists())
 
 
@@ -188,7 +190,7 @@ def _engine(client: docker.DockerClient) -> Row:
 
 
 def _engine_disk(client: docker.DockerClient) -> Row:
-    """Check the engine's free disk space, if its data directory is on this machine."""
+    """Checks the engine's free disk space, if its data directory is on this machine."""
     with engine_errors("report its configuration"):
         folder = Path(client.info()["DockerRootDir"])
     with suppress(OSError):
@@ -235,7 +237,7 @@ def _network(client: docker.DockerClient) -> Row:
 
 
 def _published(client: docker.DockerClient) -> Row:
-    """Check that the harness can reach a container's published port."""
+    """Checks that the harness can reach a container's published port."""
     item, tag = "published ports", default_tag()
     if not present(client, tag):
         return Row(item=item, ok=True, found=_NO_IMAGE)
@@ -262,7 +264,7 @@ def _packet_filter(client: docker.DockerClient) -> Row:
 
 
 def _packet_queue(client: docker.DockerClient) -> Row:
-    """Check that the packet fault agent can bind an NFQUEUE inside a container."""
+    """Checks that the packet fault agent can bind an NFQUEUE inside a container."""
     row = Row(
         item="packet queue",
         ok=True,
@@ -296,7 +298,7 @@ def _faulty_disks(client: docker.DockerClient) -> Row:
 
 
 def _try_in_container(client: docker.DockerClient, row: Row, command: str, options: dict[str, Any]) -> Row:
-    """Run a command in the node image, and mark the row as failed if the command fails."""
+    """Runs a command in the node image, and mark the row as failed if the command fails."""
     tag = default_tag()
     if not present(client, tag):
         return replace(row, found=_NO_IMAGE)
@@ -324,7 +326,9 @@ def _leftovers(client: docker.DockerClient) -> Row:
 
 
 def _leftovers_row(item: str, names: Sequence[str]) -> Row:
-    """Leftovers do not disturb runs, so the row is ok in any case."""
+    """Returns the row that lists the leftovers of earlier runs.
+
+    The row always passes, because leftovers do not disturb new runs."""
     found = f"from {', '.join(names)}: `raftstorm clean` removes them" if names else "none"
     return Row(item=item, ok=True, found=found)
 

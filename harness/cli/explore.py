@@ -127,7 +127,9 @@ def _build_experiment(options: Mapping[str, Any]) -> Experiment:
 
 @dataclass
 class Session:
-    """One invocation of the command. Its reports also cover earlier sessions of the same search."""
+    """One invocation of `raftstorm explore`.
+
+    Its reports include the results of earlier invocations of the same search."""
 
     experiment: Experiment
     store: SearchStore

@@ -110,7 +110,9 @@ def hunt(
 
 
 def _select_bugs(catalogue: Mapping[str, Bug], names: Sequence[str], cluster: str) -> list[str | None]:
-    """Return the bugs to hunt, followed by None for the control. On Docker, simulator-only bugs must be named."""
+    """Returns the bugs to hunt, followed by None for the bug-free control run.
+
+    On Docker, simulator-only bugs are included only if the user names them."""
     for name in names:
         if name not in catalogue:
             raise plugins.unknown("bug", name, sorted(catalogue))
@@ -119,7 +121,7 @@ def _select_bugs(catalogue: Mapping[str, Bug], names: Sequence[str], cluster: st
 
 
 def _run(hunt: Hunt, bugs: Sequence[str | None], jobs: int | None) -> int:
-    """Run the hunt and return the number of bugs whose result is final."""
+    """Runs the hunt and returns the number of bugs whose result is final."""
     on_docker = hunt.experiment.cluster == "docker"
     docker, finished = DockerTrials(), 0
     with (
@@ -138,7 +140,7 @@ def _run(hunt: Hunt, bugs: Sequence[str | None], jobs: int | None) -> int:
 
 @dataclass
 class DockerTrials:
-    """Executes trials as stored runs on Docker. A run handles Ctrl-C itself, which then sets `interrupted`."""
+    """Executes trials as stored runs on Docker. `interrupted` is set if the user presses Ctrl-C during a run."""
 
     interrupted: bool = False
 

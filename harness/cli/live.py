@@ -85,7 +85,7 @@ def _without_screen(folder: Path, session: BackgroundRun | None) -> Mapping[str,
 
 
 def _on_screen(folder: Path, session: BackgroundRun | None) -> Mapping[str, Any] | None:
-    """Shows the screen. If the user detaches, this process exits and the run continues."""
+    """Shows the live screen. If the user detaches, this process exits and the run continues."""
     from raftstorm.harness.live.screen.app import LiveScreen  # Textual starts slowly
 
     screen = LiveScreen(folder, None if session is None else session.interrupt)

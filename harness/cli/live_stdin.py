@@ -33,10 +33,9 @@ def reopen_options(run: str, options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def execute_lines(client: ControlClient, source: TextIO) -> dict[str, Any] | None:
-    """Executes commands until the run ends, and returns its `end` event if it reached a verdict.
+    """Executes commands from standard input until the run ends, and returns its `end` event if it reached a verdict.
 
-    The end of a nonempty input acts as `stop`, since a paused run would never finish. So does the first Ctrl-C.
-    """
+    The end of a nonempty input and the first Ctrl-C both act as `stop`, since a paused run would never finish."""
     previous_handler = signal.signal(signal.SIGINT, signal.default_int_handler)
     end = None
     try:

@@ -137,7 +137,7 @@ def _parse_budget(budget: str | None) -> float | None:
 
 
 def _finish(store: NightlyStore, config: NightlyConfig, planned: Sequence[PlannedRun]) -> tuple[NightlyResult, str]:
-    """Clean up and write the outputs. Returns the result and its summary, even if the outputs cannot be written."""
+    """Cleans up and writes the outputs. Returns the result and its summary, even if the outputs cannot be written."""
     folders = result_folders(store.folder.parent, store.manifest.file)
     remove_unfinished(store.folder, store.entries)
     remove_expired(folders, config.settings.keep)

@@ -181,7 +181,7 @@ def execute_runs(plan: Plan, as_json: bool, verbose: bool = False) -> tuple[list
 
 
 def _execute_series(plan: Plan, as_json: bool, verbose: bool = False) -> tuple[list[dict[str, Any]], bool]:
-    """Execute the runs and print their summaries. Returns the verdicts, and whether the user aborted a later run."""
+    """Executes the runs and prints their summaries. Returns the verdicts, and whether the user aborted a later run."""
     verdicts: list[dict[str, Any]] = []
     try:
         for folder, verdict in run_series(plan):
@@ -201,7 +201,9 @@ def _execute_series(plan: Plan, as_json: bool, verbose: bool = False) -> tuple[l
 
 
 def _combine(verdicts: Sequence[dict[str, Any]], requested: int) -> dict[str, Any]:
-    """Returns the worst run's verdict, extended by a list of all runs. An incomplete series is unknown at best."""
+    """Returns the verdict of the worst run, with a list of all runs added.
+
+    If the series is incomplete, a valid verdict becomes unknown."""
     if requested == 1:
         return verdicts[0]
     worst_first = sorted(verdicts, key=lambda outcome: _ORDER.index(Verdict(outcome["verdict"])))

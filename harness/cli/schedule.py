@@ -70,6 +70,6 @@ def schedule(run: str, operations: bool, roles: bool, out: Path | None, results:
 
 
 def command(experiment: Experiment, out: Path | None) -> str:
-    """The command that replays the schedule with the run's other options."""
+    """Returns the command line that replays the schedule with the run's other options."""
     schedule = "FILE" if out is None else str(out)
     return shlex.join(["raftstorm", "run", "--schedule", schedule, *to_flags(experiment, LEFT_OUT)])

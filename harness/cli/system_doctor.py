@@ -27,7 +27,7 @@ LABELS: Final = {True: "ok", False: "FAILED", None: "skipped"}
 
 
 def check_system(options: Mapping[str, Any], *, as_json: bool) -> bool:
-    """Run all checks with these options of `raftstorm run`, and return True if none failed."""
+    """Checks the system that these `raftstorm run` options select, and returns True if no check failed."""
     plan, _ = prepare_plan({"nemesis": "all", **options})
     if plan.experiment.cluster == "sim":
         raise BadInput("doctor checks real nodes, so it does not support --cluster sim: use docker, local or ssh.")

@@ -57,7 +57,9 @@ class CleanupResult:
 
 
 def clean(*, force: bool = False, images: bool = False) -> CleanupResult:
-    """Remove all leftovers. `force` includes active clusters, and `images` outdated images. Raises CannotRun."""
+    """Removes the leftovers of earlier runs.
+
+    `force` also removes active clusters, and `images` also removes outdated node images. Raises CannotRun."""
     cleaned = CleanupResult(
         local=run_directories.remove_all(run_directories.abandoned() + (run_directories.in_use() if force else []))
     )
@@ -89,7 +91,7 @@ def clean_crashed(client: docker.DockerClient) -> CleanupResult:
 
 
 def leftovers(client: docker.DockerClient) -> list[str]:
-    """Return the names of runs that still have Docker resources but no harness process."""
+    """Returns the names of runs that still have Docker resources but no harness process."""
     with engine_errors("list leftover resources"):
         resources = [
             *client.api.containers(all=True, filters={"label": RUN_LABEL}),
@@ -100,12 +102,12 @@ def leftovers(client: docker.DockerClient) -> list[str]:
 
 
 def remove_run(client: docker.DockerClient, name: str) -> CleanupResult:
-    """Remove all Docker resources of one run. Raises CannotRun."""
+    """Removes all Docker resources of one run. Raises CannotRun."""
     return remove(client, lambda labels: True, run=name)
 
 
 def remove(client: docker.DockerClient, matches: LabelFilter, *, run: str | None = None) -> CleanupResult:
-    """Remove matching resources until none is left. Raises CannotRun.
+    """Removes matching resources until none is left. Raises CannotRun.
 
     One pass is not enough: the engine may still be creating resources for a harness that was killed.
     """
@@ -123,7 +125,7 @@ def remove(client: docker.DockerClient, matches: LabelFilter, *, run: str | None
 
 
 def _sweep(client: docker.DockerClient, matches: LabelFilter, filters: dict[str, Any], cleaned: CleanupResult) -> bool:
-    """Remove containers, then networks and volumes. Return True if any were found."""
+    """Removes containers, then networks and volumes. Returns True if any were found."""
     api = client.api
     containers = _select(api.containers(all=True, filters=filters), matches)
     cleaned.containers += _remove_all(containers, "Names", partial(_remove_container, client))
@@ -140,7 +142,7 @@ def _select(resources: Iterable[Mapping[str, Any]], matches: LabelFilter) -> lis
 
 
 def _remove_all(resources: list[Mapping[str, Any]], key: str, remove_one: Callable[[str], object]) -> list[str]:
-    """Remove resources in parallel and return their names."""
+    """Removes resources in parallel and returns their names."""
 
     def remove_it(resource: Mapping[str, Any]) -> str:
         identity = resource[key]

@@ -26,13 +26,17 @@ _TEST_OFFSET_S: Final = 100_000
 
 @dataclass(frozen=True)
 class ClockSetup:
-    """How a run skews clocks. If that cannot work, the run fails, or with `notify` continues without clock faults."""
+    """The clock skew configuration of a run.
+
+    If clocks cannot be skewed, the run fails, unless `notify` is set: then it continues without clock faults."""
 
     method: ClockSkew | None = "libfaketime"
     notify: Callable[[str], object] | None = None
 
     async def install(self, nodes: Sequence[Node]) -> tuple[Node, ...]:
-        """Return the nodes with the method in their layouts. Raises CannotRun, ControlError."""
+        """Installs clock skew on the nodes, and returns them with the chosen method in their layouts.
+
+        Raises CannotRun or ControlError."""
         method = self.method
         if method is not None:
             try:
@@ -44,7 +48,7 @@ class ClockSetup:
         return tuple(replace(node, layout=replace(node.layout, clock_skew=method)) for node in nodes)
 
     def unavailable(self, reason: str) -> ClockSetup:
-        """Return the setup for a run without clock faults. Raises CannotRun if the run needs them."""
+        """Returns the setup for a run without clock faults. Raises CannotRun if the run needs them."""
         if self.notify is None:
             raise CannotRun(
                 f"Clock skew cannot work here ({reason}): choose other faults, such as --nemesis partition,kill,pause."
@@ -58,13 +62,15 @@ NO_CLOCKS: Final = ClockSetup(None)
 
 
 def choose_method(system: object) -> ClockSkew:
-    """Choose libfaketime, which needs no ptrace, only for servers that read their clocks in libc and report them."""
+    """Chooses how to skew a server's clock.
+
+    libfaketime, which needs no ptrace, is used only for servers that read the time through libc and report it."""
     return "libfaketime" if traits(system).bears_drift else "vdso"
 
 
 @cache
 def compile_stub(machine: str) -> bytes:
-    """Return clock_stub.ll as an object file for Linux on this kind of machine."""
+    """Returns clock_stub.ll as an object file for Linux on this kind of machine."""
     from llvmlite import binding as llvm  # slow to import, and most runs do not need it
 
     llvm.initialize_all_targets()
@@ -100,7 +106,8 @@ async def _install_faketime(node: Node) -> None:
 
 
 async def _copy_faketime(node: Node, purpose: str, target: str) -> None:
-    """Write a trimmed libfaketime, from the node image, the Python package or the node's distribution."""
+    """Copies a trimmed libfaketime to a node, taken from the node image, the Python package or the node's
+    distribution."""
     layout = node.layout
     output = await run(node, f"uname -m && ls {shlex.quote(layout.faketime)} 2>/dev/null; true")
     machine, *source = output.splitlines()

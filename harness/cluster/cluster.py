@@ -22,24 +22,24 @@ class Cluster(Protocol):
         """A description of the platform, for run.json. It is available once the cluster is up."""
 
     async def up(self) -> None:
-        """Create the nodes. Raises CannotRun."""
+        """Creates the nodes. Raises CannotRun."""
 
     async def down(self) -> None:
-        """Remove everything that `up` created. Safe to call twice, and after a failed `up`."""
+        """Removes everything that `up` created. Safe to call twice, and after a failed `up`."""
 
     def detach(self) -> None:
-        """Detach from a cluster that should outlive the run (--keep). Called instead of `down`."""
+        """Detaches from a cluster that should outlive the run (--keep). Called instead of `down`."""
 
     def capabilities(self, world: World, system: System) -> Capabilities:
-        """Return the faults that can be injected, once `system` is installed."""
+        """Returns the fault injection capabilities of the cluster. `system` must already be installed."""
 
     def shell_command(self, node: Node) -> str:
-        """Return the command that opens a shell on the node."""
+        """Returns the command that opens a shell on the node."""
 
     def images(self) -> dict[str, dict[str, Any]]:
-        """Return the name, id and registry digests of the image of each node and supporting service."""
+        """Returns the name, id and registry digests of the image of each node and supporting service."""
         return {}
 
     async def container_logs(self) -> dict[str, bytes]:
-        """Return the output of each service that the backend runs itself."""
+        """Returns the output of each service that the backend runs itself."""
         return {}

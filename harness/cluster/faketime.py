@@ -12,7 +12,7 @@ _MACHINES: Final = {62: "x86_64", 183: "aarch64"}
 
 
 def packaged_library(machine: str) -> Path | None:
-    """Return the package's library if it was built for this machine, as `uname -m` names it.
+    """Returns the package's library if it was built for this machine, as `uname -m` names it.
 
     The wheel claims to suit every platform, but contains an x86-64 Linux library.
     """

@@ -20,12 +20,12 @@ _ENDED: Final = ("Z", "X")
 
 
 def owner() -> str:
-    """Return this process's owner id."""
+    """Returns the id that identifies this process as the owner of a cluster."""
     return f"{_scope()}/{os.getpid()}/{_start_time(os.getpid()) or ''}"
 
 
 def alive(owner_id: str) -> bool:
-    """Return False only if the owner's process has certainly exited."""
+    """Returns whether the owning process may still be running. The result is False only if it has certainly exited."""
     scope, _, rest = owner_id.rpartition("/")[0].rpartition("/")
     start = owner_id.rpartition("/")[2]
     if scope != _scope() or not rest.isdecimal():

@@ -11,12 +11,12 @@ from raftstorm.harness.errors import CannotRun
 
 
 def private_directory_path() -> Path:
-    """Return the directory's path without creating it."""
+    """Returns the directory's path without creating it."""
     return Path(tempfile.gettempdir()) / f"raftstorm-{os.getuid()}"
 
 
 def ensure_private_directory(at: Path | None = None) -> Path:
-    """Create the directory if necessary and return it. `at` overrides its location. Raises CannotRun."""
+    """Creates the directory if necessary and returns it. `at` overrides its location. Raises CannotRun."""
     folder = at or private_directory_path()
     try:
         folder.mkdir(mode=0o700, exist_ok=True)
@@ -27,7 +27,7 @@ def ensure_private_directory(at: Path | None = None) -> Path:
 
 
 def check_private(folder: Path) -> None:
-    """Raise CannotRun if other users can write to the directory, or OSError if it does not exist."""
+    """Raises CannotRun if other users can write to the directory, or OSError if it does not exist."""
     status = folder.lstat()
     if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.getuid() or status.st_mode & 0o022:
         raise CannotRun(f"Other users can write to {folder}: remove it, or set TMPDIR to another directory.")

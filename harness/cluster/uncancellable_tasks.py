@@ -11,7 +11,7 @@ T = TypeVar("T")
 
 
 async def gather_all(awaitables: Sequence[Awaitable[T]]) -> list[T]:
-    """Wait for all awaitables, then return their results or raise the first exception."""
+    """Waits for all awaitables, then return their results or raises the first exception."""
     outcomes = await asyncio.gather(*awaitables, return_exceptions=True)
     for outcome in outcomes:
         if isinstance(outcome, BaseException):
@@ -20,7 +20,7 @@ async def gather_all(awaitables: Sequence[Awaitable[T]]) -> list[T]:
 
 
 async def uninterruptible(work: Awaitable[T]) -> T:
-    """Wait for `work` to finish even when cancelled, so that whatever it creates can be cleaned up."""
+    """Waits for `work` to finish even when cancelled, so that whatever it creates can be cleaned up."""
     task = asyncio.ensure_future(work)
     try:
         return await asyncio.shield(task)
@@ -32,5 +32,5 @@ async def uninterruptible(work: Awaitable[T]) -> T:
 
 
 async def in_thread(function: Callable[..., T], *arguments: Any) -> T:
-    """Call a blocking function in a thread, and wait for it to finish even when cancelled."""
+    """Calls a blocking function in a thread, and wait for it to finish even when cancelled."""
     return await uninterruptible(asyncio.get_running_loop().run_in_executor(None, function, *arguments))

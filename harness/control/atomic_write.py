@@ -6,7 +6,7 @@ import shlex
 
 
 def atomic_write_command(path: str, size_bytes: int, *, mode: int = 0o644) -> str:
-    """Return a command that replaces a file with its stdin. It checks the size, as a disconnect looks like EOF."""
+    """Returns a command that replaces a file with its stdin. It checks the size, as a disconnect looks like EOF."""
     target = shlex.quote(path)
     scratch = f"{target}.$$"
     return (

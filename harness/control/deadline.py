@@ -33,7 +33,7 @@ def abort_at_deadline(abort: Callable[[], object], deadline: float) -> Iterator[
 
 
 def seconds_left(deadline: float) -> float:
-    """Seconds until the deadline. Raises TimeoutError if it has passed."""
+    """Returns the seconds left until the deadline. Raises TimeoutError if it has passed."""
     seconds = deadline - time.monotonic()
     if seconds <= 0:
         raise TimeoutError

@@ -21,7 +21,7 @@ _REVOKED: Final = "@revoked"
 
 
 def known_keys(text: str, host: str, port: int) -> list[paramiko.PKey]:
-    """Return a host's keys from the text of a known_hosts file."""
+    """Returns a host's keys from the text of a known_hosts file."""
     plain = _normalize_host(host)
     revoked: list[paramiko.PKey] = []
     for name in (plain,) if port == SSH_PORT else (f"[{plain}]:{port}", plain):
@@ -33,7 +33,7 @@ def known_keys(text: str, host: str, port: int) -> list[paramiko.PKey]:
 
 
 def parse_key(text: str) -> paramiko.PKey:
-    """Parse `ssh-ed25519 AAAA...`, optionally preceded by a host name. Raises ValueError."""
+    """Parses `ssh-ed25519 AAAA...`, optionally preceded by a host name. Raises ValueError."""
     words = text.split()
     for line in (text.strip(), " ".join(["host", *words])):
         try:
@@ -46,7 +46,7 @@ def parse_key(text: str) -> paramiko.PKey:
 
 
 def _normalize_host(host: str) -> str:
-    """Normalise a host name or address as OpenSSH does before hashing it."""
+    """Normalises a host name or address as OpenSSH does before hashing it."""
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
     except (OSError, UnicodeError):
@@ -55,7 +55,7 @@ def _normalize_host(host: str) -> str:
 
 
 def _entries(text: str) -> Iterator[tuple[str, HostKeyEntry]]:
-    """Yield the marker and entry of each line, skipping malformed ones as OpenSSH does."""
+    """Yields the marker and entry of each line, skipping malformed ones as OpenSSH does."""
     for line in text.splitlines():
         words = line.split()
         if not words or words[0].startswith("#"):

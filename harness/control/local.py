@@ -59,7 +59,7 @@ class LocalControl:
             raise self._error(f"could not read {path}: {error.strerror}") from error
 
     async def write_file(self, path: str, data: bytes, *, mode: int = 0o644) -> None:
-        """Replace the file atomically."""
+        """Replaces the file atomically."""
         scratch = Path(f"{path}.new{next(self._names)}")
 
         def write() -> None:
@@ -77,7 +77,7 @@ class LocalControl:
 
 
 async def _kill(shell: asyncio.subprocess.Process) -> None:
-    """Kill the command's process group if it is still running."""
+    """Kills the command's process group if it is still running."""
     if shell.returncode is None:
         with suppress(ProcessLookupError):
             os.killpg(shell.pid, signal.SIGKILL)

@@ -67,7 +67,7 @@ class SshControl:
         return self._endpoint.name
 
     async def connect(self, *, timeout_s: float = CONNECT_TIMEOUT_S) -> None:
-        """Retry until sshd responds, for a node that is still starting. Raises ControlError."""
+        """Retries until sshd responds, for a node that is still starting. Raises ControlError."""
         await self._in_thread(lambda: self._connect_until(time.monotonic() + timeout_s))
 
     async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
@@ -80,16 +80,16 @@ class SshControl:
         return stdout
 
     async def write_file(self, path: str, data: bytes, *, mode: int = 0o644) -> None:
-        """Replace the file atomically."""
+        """Replaces the file atomically."""
         code, _, stderr = await self._execute(atomic_write_command(path, len(data), mode=mode), data, FILE_TIMEOUT_S)
         self._check_file(f"write {path}", code, stderr)
 
     async def upload(self, path: str, data: bytes) -> None:
-        """Upload a file over SFTP as the login user, without sudo."""
+        """Uploads a file over SFTP as the login user, without sudo."""
         await self._in_thread(lambda: self._upload(path, data))
 
     async def close(self) -> None:
-        """Disconnect, failing any running commands with ControlError. Idempotent."""
+        """Disconnects, failing any running commands with ControlError. Idempotent."""
         self._closed = True
         # Not in the pool, whose threads may all be waiting for the very connection that we close.
         await asyncio.to_thread(self._disconnect)
@@ -102,7 +102,7 @@ class SshControl:
         return await asyncio.get_running_loop().run_in_executor(self._threads, self._translate_errors, work)
 
     def _translate_errors(self, work: Callable[[], T]) -> T:
-        """Call `work`, converting SSH failures into ControlError."""
+        """Calls `work`, converting SSH failures into ControlError."""
         try:
             return work()
         except ControlError:
@@ -161,7 +161,7 @@ class SshControl:
 
     @contextmanager
     def _channel(self, deadline: float) -> Iterator[paramiko.Channel]:
-        """Open a channel that is closed at the deadline, which unblocks its readers."""
+        """Opens a channel that is closed at the deadline, which unblocks its readers."""
         channel = self._open(self._connected(deadline), deadline)
         try:
             with abort_at_deadline(lambda: _close(channel), deadline):
@@ -215,7 +215,7 @@ class SshControl:
 
 
 def _script(command: str, data: bytes) -> str:
-    """Wrap a command so that its channel stays open until all input has been sent."""
+    """Wraps a command so that its channel stays open until all input has been sent."""
     if not data:
         return f"exec < /dev/null\n{command}"
     return f"(\n{command}\n)\ncode=$?\ncat > /dev/null\nexit $code"
@@ -227,13 +227,13 @@ def _close(channel: paramiko.Channel) -> None:
 
 
 def _close_late(opening: Future[paramiko.Channel]) -> None:
-    """Close a channel that opened after its caller timed out."""
+    """Closes a channel that opened after its caller timed out."""
     if not opening.cancelled() and opening.exception() is None:
         _close(opening.result())
 
 
 def _send(channel: paramiko.Channel, data: bytes) -> None:
-    """Send a command's input. Errors are ignored, because the exit code reports the outcome."""
+    """Sends a command's input. Errors are ignored, because the exit code reports the outcome."""
     rest = memoryview(data)
     with suppress(OSError):
         while rest:
@@ -247,7 +247,7 @@ def _read(receive: Callable[[int], bytes]) -> Iterator[bytes]:
 
 
 def _exit_code(channel: paramiko.Channel) -> int:
-    """Raises SSHException if the connection broke before the command reported how it ended."""
+    """Returns the command's exit code. Raises SSHException if the connection broke before the code arrived."""
     channel.status_event.wait()
     if channel.exit_status < 0 and not _signalled(channel):
         raise paramiko.SSHException("it broke before the command ended")
@@ -255,7 +255,7 @@ def _exit_code(channel: paramiko.Channel) -> int:
 
 
 def _signalled(channel: paramiko.Channel) -> bool:
-    """Return True if the connection is alive, in which case exit status -1 means death by signal."""
+    """Returns True if exit status -1 means that a signal killed the command, rather than that the connection broke."""
     transport = channel.get_transport()
     return transport is not None and transport.is_active()
 

@@ -16,12 +16,12 @@ def generate() -> paramiko.PKey:
 
 
 def private_text(key: paramiko.PKey) -> str:
-    """Serialise a private key in the format of an sshd host key."""
+    """Serialises a private key in the format of an sshd host key."""
     text = io.StringIO()
     key.write_private_key(text)
     return text.getvalue()
 
 
 def public_text(key: paramiko.PKey) -> str:
-    """Return the key's line for an authorized_keys file."""
+    """Returns the key's line for an authorized_keys file."""
     return f"{key.get_name()} {key.get_base64()}"

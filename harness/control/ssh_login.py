@@ -31,7 +31,9 @@ class LoginRefused(paramiko.SSHException):
 
 @dataclass(frozen=True)
 class Endpoint:
-    """An SSH server, its known host keys and our login keys. `through` is an optional `env` command prefix."""
+    """An SSH server with its known host keys and the login keys to try.
+
+    `through` is an optional `env` prefix for commands."""
 
     name: str
     host: str
@@ -43,7 +45,7 @@ class Endpoint:
 
 
 def connect_and_log_in(endpoint: Endpoint, deadline: float) -> tuple[paramiko.Transport, paramiko.PKey]:
-    """Connect and log in by a monotonic deadline. Return the transport and the accepted key.
+    """Connects and logs in by a monotonic deadline. Returns the transport and the accepted key.
 
     sshd disconnects after a few rejected keys, so the rest are tried on a new connection. Raises SSHException
     (including LoginRefused), EOFError or OSError.
@@ -67,7 +69,7 @@ def connect_and_log_in(endpoint: Endpoint, deadline: float) -> tuple[paramiko.Tr
 
 
 def _handshake(endpoint: Endpoint, deadline: float) -> paramiko.Transport:
-    """Perform the SSH handshake and verify the host key."""
+    """Performs the SSH handshake and verifies the host key."""
     connection = socket.create_connection((endpoint.host, endpoint.port), timeout=seconds_left(deadline))
     transport = paramiko.Transport(connection)
     try:
@@ -86,13 +88,13 @@ def _handshake(endpoint: Endpoint, deadline: float) -> paramiko.Transport:
 
 
 def _close(transport: paramiko.Transport) -> None:
-    """Close the socket too, which paramiko leaves open before the handshake."""
+    """Closes the transport and its socket, which paramiko leaves open if the handshake has not happened."""
     transport.close()
     transport.sock.close()
 
 
 def _enable_keepalive(connection: socket.socket) -> None:
-    """Enable TCP keepalives, which detect a dead connection independently of the wall clock."""
+    """Enables TCP keepalives, which detect a dead connection independently of the wall clock."""
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in (
@@ -106,7 +108,9 @@ def _enable_keepalive(connection: socket.socket) -> None:
 
 
 def _algorithms(keys: Iterable[paramiko.PKey], others: Iterable[str]) -> tuple[str, ...]:
-    """Prefer the known key types. The others follow, so that an error can show an unexpected key."""
+    """Returns the host key algorithms with the known key types first.
+
+    The others follow, so that an error can show an unexpected key."""
     known = [name for key in keys for name in (_RSA if key.get_name() == "ssh-rsa" else (key.get_name(),))]
     return tuple(dict.fromkeys([*known, *others]))
 
@@ -127,7 +131,7 @@ def _fingerprint(key: paramiko.PKey) -> str:
 def _log_in(
     endpoint: Endpoint, transport: paramiko.Transport, keys: Sequence[paramiko.PKey]
 ) -> tuple[paramiko.PKey | None, Sequence[paramiko.PKey]]:
-    """Return the accepted key, or None and the keys to try on a new connection."""
+    """Tries the login keys. Returns the accepted key, or None and the remaining keys to try on a new connection."""
     for index, key in enumerate(keys):
         try:
             further_methods = transport.auth_publickey(endpoint.user, key)

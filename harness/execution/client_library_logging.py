@@ -1,4 +1,4 @@
-"""Send the logging of client libraries to client.log, where it does not disturb the progress display."""
+"""Sends the logging of client libraries to client.log, where it does not disturb the progress display."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ HARNESS_LOGGERS: Final = ("raftstorm", "paramiko", "docker")
 
 @contextmanager
 def capture_client_log(directory: Path) -> Iterator[None]:
-    """Capture the root logger. The file is only created if something is logged."""
+    """Redirects the root logger to client.log, which is created only if something is logged."""
     handler = logging.FileHandler(directory / CLIENT_LOG, encoding="utf-8", errors="backslashreplace", delay=True)
     handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
     handler.addFilter(_from_client)
@@ -35,5 +35,6 @@ def _from_client(record: logging.LogRecord) -> bool:
 
 
 def _from_foreground(record: logging.LogRecord) -> bool:
-    """Keep abandoned client threads, which may outlive the run, from writing into the printed verdict."""
+    """Filters out log records of abandoned client threads, which may outlive the run and would disturb the printed
+    verdict."""
     return not threading.current_thread().daemon

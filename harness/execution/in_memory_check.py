@@ -23,7 +23,7 @@ CHECKER_LIMIT_S: Final = 60.0
 
 
 def check_simulated(simulated: Simulated, history: History) -> list[Result]:
-    """Applies the same checkers as `check_run` does to a run directory."""
+    """Checks a simulated run in memory, with the same checkers that `check_run` applies to a run directory."""
     experiment = simulated.experiment
     logs = {name: "\n".join(lines) for name, lines in simulated.logs.items()}
     statuses = [msgspec.json.decode(line) for line in simulated.statuses]

@@ -57,7 +57,9 @@ log = logging.getLogger("raftstorm")
 
 class _LogFile(logging.FileHandler):
     def handleError(self, record: logging.LogRecord) -> None:
-        """Ignores write errors: the history then cannot be written either, and the run reports that."""
+        """Ignores errors in writing the log.
+
+        The run already reports a failing disk when it cannot write the history."""
 
 
 class Runner:
@@ -217,7 +219,7 @@ class Runner:
             self._save_run(tested={**self.run["tested"], "version": reported})
 
     async def _drive(self, world: RealWorld, cluster: Cluster, monitor: Monitor, recorder: Recorder) -> None:
-        """Runs the clients and faults. From here on, harness errors are recorded instead of raised."""
+        """Runs the clients and the faults. Harness errors in this phase are recorded instead of raised."""
         capabilities = cluster.capabilities(world, self._system).without(
             find_limitations(self._experiment, self._plan.inventory)
         )

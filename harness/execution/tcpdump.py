@@ -38,7 +38,7 @@ class PacketCapture:
         self._pids: dict[str, int] = {}
 
     async def start(self) -> None:
-        """Starts recording. Raises CannotRun if a node cannot."""
+        """Starts tcpdump on every node. Raises CannotRun if it fails to start on one."""
         await asyncio.gather(*(self._start(node) for node in self._nodes))
 
     async def collect(self, node: Node, folder: Path) -> None:
@@ -57,9 +57,10 @@ class PacketCapture:
 
 
 def capture_filter(node: Node, others: Sequence[Node]) -> str:
-    """The filter, in the language of pcap-filter(7), for the traffic of the node's server. Ports are not enough: the
-    machine may talk to other servers that use the same ones. Packets that do not leave the machine are recorded only on
-    arrival; both of their addresses are the same."""
+    """Returns the pcap-filter(7) expression that selects the traffic of the node's server.
+
+    The filter matches addresses as well as ports, because the machine may talk to other servers on the same ports.
+    Packets that stay on the machine have two equal addresses, and are captured only on arrival."""
     peer_port, client_port = node.layout.peer_port, node.layout.client_port
     clauses = [
         f"inbound and tcp dst port {client_port}",
@@ -75,7 +76,9 @@ def capture_filter(node: Node, others: Sequence[Node]) -> str:
 
 
 def _start_command(node: Node, expression: str) -> str:
-    """Returns a command that starts tcpdump and prints its pid. It stays root, since root owns the directory."""
+    """Returns a command that starts tcpdump and prints its pid.
+
+    tcpdump keeps root privileges, since root owns the output directory."""
     ring = ["-C", str(FILE_MB), "-W", str(FILES), "-w", _path(node)]
     tcpdump = shlex.join(["tcpdump", "-i", "any", "-n", "-U", "-Z", "root", *ring, expression])
     output = shlex.quote(_log_path(node))
@@ -87,8 +90,10 @@ def _start_command(node: Node, expression: str) -> str:
 
 
 def _stop_command(node: Node, pid: int) -> str:
-    """Joins the ring to one file, oldest part first, and prints how many packets tcpdump saw and missed. If tcpdump has
-    ended by itself, its pid may belong to another process."""
+    """Returns a command that stops tcpdump, merges its rotated files in order, and prints the captured and dropped
+    packet counts.
+
+    If tcpdump has already exited, its pid may belong to another process."""
     path, output = shlex.quote(_path(node)), shlex.quote(_log_path(node))
     return (
         f"runs() {{ grep -qsF {path} /proc/{pid}/cmdline; }}; "
@@ -112,5 +117,5 @@ def _path(node: Node) -> str:
 
 
 def _log_path(node: Node) -> str:
-    """The file for tcpdump's output. Under AppArmor, tcpdump may only write to files with such names."""
+    """Returns the path of tcpdump's log, named so that AppArmor allows tcpdump to write it."""
     return f"{node.layout.logs}/tcpdump.pcap"

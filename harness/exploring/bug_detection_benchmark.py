@@ -1,4 +1,4 @@
-"""Measure how quickly each deliberate bug is found, using the same settings for all of them.
+"""Measures how quickly each deliberate bug is found, using the same settings for all of them.
 
 The bug-free node runs last as a control, and must not fail. The journal has the settings, then one entry per run.
 """
@@ -29,7 +29,9 @@ class HuntSettings(msgspec.Struct, kw_only=True, frozen=True, tag="hunting"):
     format: int = 0
 
     def is_compatible(self, other: HuntSettings) -> bool:
-        """Compare two sets of settings. Options that an older version did not store count as their defaults."""
+        """Returns whether two sets of settings are equivalent.
+
+        Options that an older version did not store count as their defaults."""
         defaults = msgspec.json.decode(msgspec.json.encode(Experiment()))
         return (self.first_seed, defaults | self.options) == (other.first_seed, defaults | other.options)
 
@@ -65,7 +67,7 @@ class HuntStore:
     """The journal of a hunt, and the results per bug that follow from it."""
 
     def __init__(self, path: Path, settings: HuntSettings, wildcards: Collection[str] = ()) -> None:
-        """Open or create the journal. Raises BadInput if it belongs to a hunt with other settings.
+        """Opens or creates the journal. Raises BadInput if it belongs to a hunt with other settings.
 
         `wildcards` names the options given as "all". They keep their stored values, since "all" grows between releases.
         """
@@ -124,7 +126,7 @@ class Hunt:
         return result.found is not None or result.wall_s >= self.seconds_per_bug or out_of_runs
 
     def run(self, bugs: Sequence[str | None], runner: TrialRunner, progress: BatchProgress) -> Iterator[BugResult]:
-        """Yield the result for each bug once it is final, including results from earlier sessions."""
+        """Yields the result for each bug once it is final, including results from earlier sessions."""
         with self.store.journal:
             for result in map(self.store.result, bugs):
                 if not self.is_finished(result):

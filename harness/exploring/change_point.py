@@ -1,4 +1,4 @@
-"""Search for the point in time at which the probability of a failure jumps.
+"""Searches for the point in time at which the probability of a failure jumps.
 
 The initial fork times are densest just before the failure, where causes usually are and forks are cheap. Distant times
 are expensive, so they start with fewer forks. The interval with the largest rise is then bisected until it is narrow.
@@ -38,7 +38,7 @@ Sampler = Callable[[Sequence[int], Sequence[int]], Mapping[int, tuple[int, int]]
 
 
 def initial_fork_times(start_ns: int, failed_at_ns: int) -> list[int]:
-    """Return increasing times whose distance to the failure halves from one to the next."""
+    """Returns increasing times whose distance to the failure halves from one to the next."""
     times, lead_ns = [], LEAD_NS
     while failed_at_ns - lead_ns > start_ns:
         times.append(_to_microsecond(failed_at_ns - lead_ns))
@@ -80,7 +80,7 @@ class ChangePointSearch:
 
     @property
     def expected(self) -> int:
-        """The estimated total number of forks, assuming that there is a step."""
+        """The estimated total number of forks, assuming that the failure probability jumps at one point."""
         far = len(self._far)
         first = (len(self._initial_times) - far) * self._tries + far * self._far_tries
         halved = (
@@ -105,7 +105,9 @@ class ChangePointSearch:
         return None
 
     def _sample(self, times_ns: Sequence[int], first: int, last: int) -> Mapping[int, tuple[int, int]]:
-        """Fork at each time with the salts from `first` to `last`. Raises Stopped and Inconclusive."""
+        """Forks the simulation at each time, once per random salt from `first` to `last`.
+
+        Raises Stopped or Inconclusive."""
         if not times_ns or first > last:
             return {}
         self._started += len(times_ns) * (last - first + 1)
@@ -124,7 +126,8 @@ class ChangePointSearch:
         return new
 
     def _steepest(self) -> tuple[int, int] | None:
-        """Return the neighbouring times with the largest rise, if it is large enough."""
+        """Returns the adjacent fork times between which the failure probability rises most, if the rise is large
+        enough."""
         pairs = list(pairwise(sorted(self._counts)))
         if not pairs:
             return None
@@ -152,7 +155,7 @@ def _sum(one: Iterable[int], other: Iterable[int]) -> tuple[int, int]:
 
 
 def rise_p_value(before: Point, after: Point) -> float:
-    """Return the probability of at least this rise occurring by chance (Fisher's exact test, one-sided)."""
+    """Returns the probability of at least this rise occurring by chance (Fisher's exact test, one-sided)."""
     failing, tries = before.came + after.came, before.tries + after.tries
     ways = sum(
         comb(after.tries, late) * comb(before.tries, failing - late)
@@ -162,7 +165,7 @@ def rise_p_value(before: Point, after: Point) -> float:
 
 
 def describe_curve(points: Sequence[Point], step: Step | None, failed_at_s: float) -> str:
-    """Summarize the result of the search in one sentence."""
+    """Summarizes the result of the search in one sentence."""
     first, last = points[0], points[-1]
     if step is not None:
         change = "inevitable" if step.after.share >= INEVITABLE_SHARE else "more likely"

@@ -17,7 +17,7 @@ FirstFailing = Callable[[Sequence[Sequence[T]]], int | None]
 
 
 def ddmin(items: Sequence[T], first_failing: FirstFailing[T], *, empty: bool = True) -> list[T]:
-    """Minimize the failing list `items`.
+    """Minimizes the failing list `items`.
 
     `first_failing` returns the index of the first candidate that fails, or None. `empty` allows the empty list.
     """
@@ -41,6 +41,6 @@ def ddmin(items: Sequence[T], first_failing: FirstFailing[T], *, empty: bool = T
 
 
 def _split(items: Sequence[T], count: int) -> list[list[T]]:
-    """Split the items into consecutive parts of nearly equal length."""
+    """Splits the items into consecutive parts of nearly equal length."""
     bounds = [len(items) * index // count for index in range(count + 1)]
     return [list(items[begin:end]) for begin, end in pairwise(bounds)]

@@ -1,4 +1,4 @@
-"""Simulate one seed after another until a run fails or a limit is reached."""
+"""Simulates one seed after another until a run fails or a limit is reached."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class SearchTotals:
 
     @property
     def inconclusive_reason(self) -> str | None:
-        """Why the absence of failures proves nothing, or None if enough runs were checked."""
+        """The reason why the search is inconclusive despite finding no failure, or None if enough runs were checked."""
         if self.errors:
             message = (self.errors[0].error or "").strip().rpartition("\n")[2]
             return f"{plural(len(self.errors), 'run')} hit a harness error (seed {self.errors[0].seed}: {message})"
@@ -89,7 +89,7 @@ class Explorer:
     def explore(
         self, runner: TrialRunner, progress: BatchProgress, max_runs: int | None
     ) -> Iterator[tuple[Trial, Outcome]]:
-        """Run trials and yield those that fail."""
+        """Runs trials and yields those that fail."""
         with self._store.journal as journal:
             finished = [*journal.read()]
             for outcome in finished:

@@ -1,4 +1,4 @@
-"""Identify the earliest failure in a run, detect it in a replay, and list the events around it."""
+"""Identifies the earliest failure in a run, detect it in a replay, and list the events around it."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class TimedFailure(NamedTuple):
 
 
 def find_first_failure(run: Mapping[str, Any], verdict: Mapping[str, Any], history: History) -> TimedFailure | None:
-    """Return the earliest failure, if any. An anomaly without operations counts as occurring at the end of the run."""
+    """Returns the earliest failure, if any. An anomaly without operations counts as occurring at the end of the run."""
     ends_ns = round(run["run_seconds"] * NS)
     candidates = [*_invariant_violations(run)]
     operations = {operation.invoke.index: operation for operation in history.operations}
@@ -51,13 +51,13 @@ def _invariant_violations(run: Mapping[str, Any]) -> Iterator[TimedFailure]:
 
 
 def _evidence_time_ns(operation: Operation) -> int:
-    """Return the completion time of a successful operation, or the invocation time of any other."""
+    """Returns the completion time of a successful operation, or the invocation time of any other."""
     completion = operation.completion
     return completion.time if completion is not None and completion.type is EventType.OK else operation.invoke.time
 
 
 def reproduces(simulated: Simulated, wanted: Failure) -> bool:
-    """Return True if the simulation shows this failure, running only the checkers that could report it."""
+    """Returns True if the simulation shows this failure, running only the checkers that could report it."""
     return wanted in _failures(_check_for(simulated, wanted))
 
 
@@ -84,7 +84,7 @@ def _check_for(simulated: Simulated, wanted: Failure) -> Sequence[Result]:
 def events_between(
     history: History, traces: Mapping[str, Sequence[Mapping[str, Any]]], from_ns: int, to_ns: int
 ) -> list[str]:
-    """Describe the faults, elections and restarts in a time range, in order."""
+    """Describes the faults, elections and restarts in a time range, in order."""
     events = [*_faults(history.nemesis), *_changes(traces)]
     return [f"{description} ({at_ns / NS:.3f} s)" for at_ns, description in sorted(events) if from_ns <= at_ns <= to_ns]
 

@@ -1,4 +1,4 @@
-"""Replay a simulated run and fork it at given times, each fork continuing with different random choices.
+"""Replays a simulated run and fork it at given times, each fork continuing with different random choices.
 
     worker -> replayer: repeats the run, pausing before the first event at each fork time
                 -> one child process per salt: continues, and reports whether the failure occurred
@@ -49,7 +49,7 @@ class _ForkableWorld(VirtualWorld):
         super()._cancel_all()
 
     def adopt(self, name: str, rng: Any) -> Any:
-        """Register every random stream, since a later fork may reseed any of them."""
+        """Registers every random stream, since a later fork may reseed any of them."""
         self._streams.setdefault(name, []).append(rng)
         return rng
 
@@ -78,7 +78,7 @@ class _ForkableCoordinator(Coordinator):
             super()._put_scheduled(command)
 
     def apply_fork(self, fork: Fork) -> None:
-        """Switch to the remaining schedule of a run configured with this fork. Can be called only once."""
+        """Switches to the remaining schedule of a run configured with this fork. Can be called only once."""
         assert not self._forked
         if self._plan.script is not None:
             return
@@ -89,9 +89,8 @@ class _ForkableCoordinator(Coordinator):
         self._world.spawn(self._feed(timetable[self._issued :]), name="schedule")
 
     async def _feed(self, rest: Iterable[ScheduledCommand]) -> None:
-        """Issue the commands with exactly the timing of `play_schedule`. Many faults end at once, and their order
-        matters.
-        """
+        """Sends the commands to the nemesis with exactly the timing of `play_schedule`, because the order of
+        simultaneous commands affects the run."""
         for timed in rest:
             ahead_s = timed.at_s - (self._world.now() - self._began_ns) / NS
             if ahead_s > 0:
@@ -113,7 +112,7 @@ class ForkableSimulation(Simulation):
         return super()._phase(name, seconds)
 
     def apply_fork(self, fork: Fork) -> None:
-        """Switch to the fork's random choices before the next event."""
+        """Switches to the fork's random choices before the next event."""
         self._own_world.apply_fork(fork)
         if isinstance(self.coordinator, _ForkableCoordinator):
             self.coordinator.apply_fork(fork)
@@ -123,7 +122,7 @@ class ForkableSimulation(Simulation):
 
 
 class Replayer:
-    """Executes one request. It must run in its own process, which it exits when done."""
+    """Executes one replay request. It must run in a dedicated process, which exits when the request is done."""
 
     def __init__(self, request: ReplayRequest) -> None:
         self._request = request
@@ -143,7 +142,7 @@ class Replayer:
             self._respond(self._simulation.partial_result())
 
     def _fork_all(self, at_ns: int) -> None:
-        """Fork once per salt. Returns immediately in each child, and in the parent after all children have exited."""
+        """Forks once per salt. Returns immediately in each child, and in the parent after all children have exited."""
         reproduces(
             self._simulation.partial_result(), self._request.failure
         )  # import the checkers once, not in every fork
@@ -174,7 +173,7 @@ class Replayer:
 
 
 def play(request: ReplayRequest) -> None:
-    """Execute a request in a child process and wait for it."""
+    """Executes a request in a child process and waits for it."""
     pid = fork()
     if pid == 0:
         try:

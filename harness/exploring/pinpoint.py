@@ -1,4 +1,4 @@
-"""Estimate how likely a stored run's failure was at each point in time.
+"""Estimates how likely a stored run's failure was at each point in time.
 
 change_point.py chooses the times, and forked_replay.py runs the forks. The run is first replayed unchanged, because the
 estimates mean nothing if it no longer behaves as recorded.
@@ -52,7 +52,7 @@ class FailedRun:
 
 
 def load_failed_run(folder: RunFolder) -> FailedRun:
-    """Load an invalid simulated run. Raises BadInput for any other run."""
+    """Loads an invalid simulated run. Raises BadInput for any other run."""
     plan, verdict = load_simulation_plan(folder), folder.verdict()
     if verdict is None:
         raise BadInput(f"{folder.name} has no verdict: run `raftstorm check {folder.name}` first.")
@@ -76,7 +76,9 @@ class Pinpoint:
         self._until_ns: int | None = None
 
     def curve(self) -> Curve:
-        """Run the search. Raises BadInput if the replay diverges, and Stopped if interrupted before any result."""
+        """Measures the failure probability over time.
+
+        Raises BadInput if the replay diverges, and Stopped if interrupted before any result."""
         self._verify_replay()
         main = self._run.main_ns
         start_ns = main[0] if main is not None and main[0] < self._failed_at_ns else 0
@@ -111,7 +113,7 @@ class Pinpoint:
         )
 
     def _verify_replay(self) -> None:
-        """Replay until just after the failure, or to the end if it is only detectable from the complete run."""
+        """Replays until just after the failure, or to the end if it is only detectable from the complete run."""
         main = self._run.main_ns
         after_main = main is not None and self._failed_at_ns > main[1]
         self._until_ns = None if after_main else self._failed_at_ns + GRACE_NS
@@ -139,7 +141,7 @@ class Pinpoint:
         return "raftstorm or one of its dependencies has changed"
 
     def _sample(self, times_ns: Sequence[int], salts: Sequence[int]) -> Mapping[int, tuple[int, int]]:
-        """Have each worker replay the run once, forking with its share of the salts at each of the times."""
+        """Has each worker replay the run once, forking with its share of the salts at each of the times."""
         jobs = min(self._runner.concurrency, len(salts))
         return _count_forks(self._execute([self._request(times_ns, salts[job::jobs]) for job in range(jobs)]))
 
@@ -156,7 +158,7 @@ class Pinpoint:
         )
 
     def _execute(self, requests: Sequence[ReplayRequest]) -> list[Response]:
-        """Run the requests and return their responses. On Ctrl-C, raises Stopped with the partial counts."""
+        """Runs the requests and returns their responses. On Ctrl-C, raises Stopped with the partial counts."""
         forks_before = self._forks_done
 
         def poll() -> list[Response]:
@@ -185,7 +187,7 @@ class Pinpoint:
 
 
 def _count_forks(responses: Sequence[Response]) -> dict[int, tuple[int, int]]:
-    """Return (failing forks, finished forks) for each fork time."""
+    """Returns (failing forks, finished forks) for each fork time."""
     counts: dict[int, tuple[int, int]] = {}
     for response in responses:
         if isinstance(response, ForkResult) and response.reproduced is not None:

@@ -1,4 +1,4 @@
-"""Reduce a failing simulated run to the smallest one that fails in the same way.
+"""Reduces a failing simulated run to the smallest one that fails in the same way.
 
 The run is first converted to a script of its operations and effective faults. Then time, faults, trigger steps,
 node settings, operations and nodes are removed in rounds, for as long as the failure remains.
@@ -63,7 +63,7 @@ class ScenarioSize(NamedTuple):
 
 @dataclass(frozen=True)
 class Scenario:
-    """A script with its experiment."""
+    """A candidate for shrinking: a script of faults and operations, with the experiment that runs it."""
 
     experiment: Experiment
     script: Script
@@ -101,9 +101,9 @@ class FailingRun:
 
 
 def capture_failing_run(plan: Plan) -> FailingRun | None:
-    """Simulate a plan and script it. Returns None if it is valid; raises BadInput if it is inconclusive or cannot be
-    scripted.
-    """
+    """Simulates a plan and converts the failing run to a script.
+
+    Returns None if the run is valid. Raises BadInput if it is inconclusive or cannot be scripted."""
     from raftstorm.harness.simulation.simulate import simulate  # must be imported after the node source is loaded
 
     simulated = simulate(plan)
@@ -127,7 +127,7 @@ def capture_failing_run(plan: Plan) -> FailingRun | None:
 
 
 def _main_phase(simulated: Simulated) -> tuple[int, int]:
-    """Return the start and end of the main phase, which is empty if the run ended before it."""
+    """Returns the start and end of the main phase, which is empty if the run ended before it."""
     phase = next((phase for phase in simulated.phases if phase["name"] == "main"), None)
     return (phase["begin"], phase["end"]) if phase else (simulated.end, simulated.end)
 
@@ -150,20 +150,21 @@ class Shrinker:
 
     @property
     def caveat(self) -> str | None:
-        """Why some candidates were not checked, if any."""
+        """The reason why some candidates were not checked, if there is one."""
         if self.totals.errors:
             return self.totals.inconclusive_reason
         return "the search was interrupted or reached its time limit" if self._cut_short else None
 
     def reproduce(self, run: FailingRun) -> Scenario | None:
-        """Return the scenario, with different timings if necessary, or None if no variant fails."""
+        """Returns a variant of the scenario that reproduces the failure, adjusting timings if necessary, or None if
+        no variant fails."""
         self._begin("reproducing", run.scenario)
         candidates = [run.scenario, *_timing_variants(run.scenario, TIMING_ATTEMPTS, (0.0, run.main_start_s))]
         failing = self._first_failing(candidates)
         return None if failing is None else candidates[failing]
 
     def shrink(self, scenario: Scenario, failed_after_s: float | None = None) -> Scenario:
-        """Minimize a failing scenario. If the search is stopped, the smallest one so far is returned."""
+        """Minimizes a failing scenario. If the search is stopped, the smallest one so far is returned."""
         if failed_after_s is not None:
             scenario = self._first_of("reducing time", scenario, [truncate(scenario, failed_after_s + MARGIN_S)])
         for _ in range(ROUNDS):
@@ -205,7 +206,9 @@ class Shrinker:
         )
 
     def _remove_operations(self, scenario: Scenario) -> Scenario:
-        """Keep at least one operation, because the workloads generate their own for an empty script."""
+        """Removes as many client operations as possible.
+
+        At least one is kept, because workloads generate their own operations for an empty script."""
         self._begin("reducing operations", scenario)
         return scenario.with_operations(
             ddmin(scenario.script.operations, self._ddmin_test(scenario.with_operations), empty=False)
@@ -219,7 +222,7 @@ class Shrinker:
             scenario = shorter
 
     def _first_of(self, phase: str, scenario: Scenario, candidates: Sequence[Scenario]) -> Scenario:
-        """Return the first candidate that fails, or else the current scenario."""
+        """Returns the first candidate that fails, or else the current scenario."""
         self._begin(phase, scenario)
         failing = self._first_failing(candidates)
         return scenario if failing is None else candidates[failing]
@@ -232,7 +235,9 @@ class Shrinker:
         self.progress.status = lambda: [f"{self.totals.runs} runs, smallest so far: {scenario.size}"]
 
     def _first_failing(self, candidates: Sequence[Scenario]) -> int | None:
-        """Return the index of the first failing candidate. All earlier ones are awaited, so --jobs cannot change it."""
+        """Returns the index of the first failing candidate.
+
+        It waits for all earlier candidates, so the result does not depend on --jobs."""
         failing: list[int] = []
         finished = 0
         trials = (Trial(scenario.experiment, index, scenario.script) for index, scenario in enumerate(candidates))
@@ -248,7 +253,7 @@ class Shrinker:
         return min(failing, default=None)
 
     def is_original(self, finding: Finding) -> bool:
-        """Return True if a finding is one of the symptoms of the original run."""
+        """Returns True if a finding is one of the symptoms of the original run."""
         return any(map(finding.failure.may_be, self.failures))
 
 
@@ -268,7 +273,7 @@ def _simpler_triggers(scenario: Scenario, position: int) -> Iterator[Scenario]:
 
 
 def truncate(scenario: Scenario, limit_s: float) -> Scenario:
-    """Cut a scenario off at `limit_s`. It is returned unchanged if no operation would remain."""
+    """Cuts a scenario off at `limit_s`. It is returned unchanged if no operation would remain."""
     limit_s = max(MIN_DURATION_S, round(limit_s, 3))
     faults = tuple(
         replace(fault, until_s=min(fault.until_s, limit_s)) for fault in scenario.script.faults if fault.at_s < limit_s
@@ -292,7 +297,7 @@ def _truncations(scenario: Scenario) -> Iterator[Scenario]:
 
 
 def _fewer_nodes(scenario: Scenario) -> Iterator[Scenario]:
-    """Yield the scenario on each subset of three nodes, starting with the nodes that the most faults target."""
+    """Yields the scenario on each subset of three nodes, starting with the nodes that the most faults target."""
     names = node_names(scenario.experiment)
     if len(names) <= MIN_NODES:
         return
@@ -306,7 +311,7 @@ def _fewer_nodes(scenario: Scenario) -> Iterator[Scenario]:
 
 
 def restrict_to_nodes(scenario: Scenario, kept: Sequence[str]) -> Scenario:
-    """Remove all nodes except `kept`, which are renumbered from n1.
+    """Removes all nodes except `kept`, which are renumbered from n1.
 
     Faults keep their remaining targets. Clients of removed nodes move to the first node.
     """
@@ -345,7 +350,7 @@ class _ProcessMap:
 
 
 def _restrict_targets(exact: Mapping[str, Any], names: Mapping[str, str]) -> Mapping[str, Any] | None:
-    """Map a fault's targets to the remaining nodes. Returns None if none are left."""
+    """Maps a fault's targets to the remaining nodes. Returns None if none are left."""
     targets = dict(exact)
     if STEPS in exact:
         targets[STEPS] = restrict_steps(exact[STEPS], names)

@@ -99,7 +99,7 @@ TrialRunner = BatchRunner[Trial, Outcome]
 
 
 def trial_runner(executor: Executor) -> TrialRunner:
-    """Return a runner for trials that records the death of a worker as a harness error and continues."""
+    """Returns a batch runner for trials. If a worker dies, the runner records a harness error and continues."""
 
     def handle_error(trial: Trial, error: RaftstormError) -> Outcome:
         if not isinstance(error, WorkerDied):
@@ -110,7 +110,9 @@ def trial_runner(executor: Executor) -> TrialRunner:
 
 
 def run_trial(trial: Trial) -> Outcome:
-    """Simulate and check one trial. Raises BadInput if the node cannot be simulated; other errors go in the outcome."""
+    """Simulates and checks one trial.
+
+    Raises BadInput if the node cannot be simulated; other errors go in the outcome."""
     seed = trial.experiment.seed
     assert seed is not None
     started_s = time.process_time()
@@ -151,13 +153,13 @@ def unknown_reasons(results: Iterable[Result]) -> tuple[str, ...]:
 
 
 def first_findings(results: Iterable[Result], evidence: Evidence | None = None) -> tuple[Finding, ...]:
-    """Return the findings of an invalid run. Root causes are only searched for if `evidence` is given."""
+    """Returns the findings of an invalid run. Root causes are only searched for if `evidence` is given."""
     verdict = {"verdict": Verdict.INVALID.value, "anomalies": serialize_anomalies(results)}
     return findings_in(verdict if evidence is None else with_causes(verdict, evidence))
 
 
 def findings_in(verdict: Mapping[str, Any]) -> tuple[Finding, ...]:
-    """Return the findings in the content of a verdict.json."""
+    """Returns the findings in the content of a verdict.json."""
     findings = []
     for observed in flatten_groups(failure_groups({}, verdict)):
         signature = observed.failure
@@ -175,7 +177,7 @@ def _count_effective_faults(history: History) -> Counter[str]:
 
 
 def store_simulation(plan: Plan, path: Path) -> str:
-    """Repeat a simulation into a new run directory, check it, and return its digest. Raises StoreError."""
+    """Repeats a simulation into a new run directory, checks it, and return its digest. Raises StoreError."""
     from raftstorm.harness.simulation.record import record
 
     folder = create(path.parent, path.name)
@@ -185,7 +187,7 @@ def store_simulation(plan: Plan, path: Path) -> str:
 
 
 def load_simulation_plan(folder: RunFolder) -> Plan:
-    """Rebuild the plan of a stored simulated run, with the schedule in its directory. Raises BadInput."""
+    """Rebuilds the plan of a stored simulated run, with the schedule in its directory. Raises BadInput."""
     run = folder.run()
     simulation = run.get("simulation")
     if simulation is None:

@@ -33,7 +33,9 @@ MASK64: Final = (1 << 64) - 1
 
 
 class Pending(msgspec.Struct, frozen=True, gc=False):
-    """No operation is ready. `until` is the run time, in nanoseconds, at which to retry even if nothing completes."""
+    """A generator's signal that no operation is ready.
+
+    `until` is the run time, in nanoseconds, at which to retry even if nothing completes."""
 
     until: int | None = None
 
@@ -63,11 +65,11 @@ class Dice:
         return self._rng
 
     def below(self, bound: int) -> int:
-        """Return a uniform integer in [0, bound)."""
+        """Returns a uniform integer in [0, bound)."""
         return self._next() % bound
 
     def random(self) -> float:
-        """Return a uniform float in [0, 1)."""
+        """Returns a uniform float in [0, 1)."""
         return (self._next() >> 11) * 2.0**-53
 
     def _next(self) -> int:
@@ -103,18 +105,16 @@ class Context(msgspec.Struct, frozen=True, gc=False):
         return [self.processes[thread] for thread in bits(self.all)]
 
     def narrow(self, threads: int) -> Context:
-        """Restrict the context to the threads in a mask."""
+        """Restricts the context to the threads in a mask."""
         return Context(self.time, self.free & threads, self.all & threads, self.processes, self.concurrency, self.dice)
 
     def thread_of(self, process: int | str) -> int:
         return self.concurrency if process == NEMESIS else int(process) % self.concurrency
 
     def some_free_thread(self) -> int:
-        """Return the first free thread after a random position.
+        """Returns a random free thread: the first one after a random position among this context's threads.
 
-        The position lies within this context's threads. Otherwise a workload with few of the run's threads would nearly
-        always get its first one.
-        """
+        Choosing the position among all of the run's threads would bias a small workload towards its first thread."""
         assert self.free, "some thread is free"
         first = lowest_bit(self.all)
         start = first + self.dice.below(self.all.bit_length() - first)
@@ -144,12 +144,12 @@ EXHAUSTED: Final = Exhausted()
 
 
 def lowest_bit(mask: int) -> int:
-    """Return the index of the lowest set bit."""
+    """Returns the index of the lowest set bit."""
     return (mask & -mask).bit_length() - 1
 
 
 def bits(mask: int) -> Iterator[int]:
-    """Yield the indexes of the set bits in ascending order."""
+    """Yields the indexes of the set bits in ascending order."""
     while mask:
         yield lowest_bit(mask)
         mask &= mask - 1
@@ -167,11 +167,10 @@ def with_time(invocation: Invocation, time: int) -> Invocation:
 
 
 def soonest(steps: Iterable[Step], time: int) -> Step:
-    """Return the first step that is due at `time`, without consuming the rest, or else the earliest one.
+    """Returns the first step that is due at `time`, or else the earliest step.
 
-    Without an operation, return the earliest `Pending`, or None if all are exhausted. The caller's order decides
-    fairness.
-    """
+    Later steps are not consumed, so the caller's order decides fairness. If no step has an operation, returns the
+    earliest `Pending`, or None if all generators are exhausted."""
     best: Step = None
     for step in steps:
         if isinstance(step, tuple):
@@ -185,7 +184,7 @@ def soonest(steps: Iterable[Step], time: int) -> Step:
 
 
 def random_rotation(count: int, dice: Dice) -> Iterable[int]:
-    """Return range(count), rotated to a random start."""
+    """Returns range(count), rotated to a random start."""
     if count < 2:
         return range(count)
     start = dice.below(count)
@@ -193,7 +192,7 @@ def random_rotation(count: int, dice: Dice) -> Iterable[int]:
 
 
 def earlier(one: Pending | None, other: Pending) -> Pending:
-    """Return the wait that ends first."""
+    """Returns whichever of two `Pending` results ends first."""
     if one is None or one.until is None:
         return other
     return one if other.until is None or one.until <= other.until else other

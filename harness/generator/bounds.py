@@ -10,26 +10,26 @@ from raftstorm.harness.generator.from_values import Source, lift
 
 
 def limit(count: int, source: Source) -> Generator:
-    """Emit at most `count` operations."""
+    """Emits at most `count` operations."""
     assert count >= 0
     return Limit(count, lift(source))
 
 
 def repeat(source: Source, count: int | None = None) -> Generator:
-    """Emit the source's first operation repeatedly, at most `count` times."""
+    """Emits the source's first operation repeatedly, at most `count` times."""
     assert count is None or count >= 0
     return Repeat(lift(source), count)
 
 
 def cycle(source: Source, count: int | None = None) -> Generator:
-    """Restart the source whenever it is exhausted, for `count` rounds in total."""
+    """Restarts the source whenever it is exhausted, for `count` rounds in total."""
     assert count is None or count >= 0
     generator = lift(source)
     return Cycle(generator, generator, count)
 
 
 def until_ok(source: Source) -> Generator:
-    """Emit operations until one succeeds. Those already running still complete."""
+    """Emits operations until one succeeds. Those already running still complete."""
     return UntilOk(lift(source))
 
 
@@ -68,7 +68,7 @@ class Repeat(msgspec.Struct, frozen=True):
 
 
 class Cycle(msgspec.Struct, frozen=True):
-    """`remaining` includes the current round."""
+    """A generator that restarts its source. `remaining` is the number of rounds left, including the current one."""
 
     original: Generator
     current: Generator
@@ -89,7 +89,9 @@ class Cycle(msgspec.Struct, frozen=True):
 
 
 class UntilOk(msgspec.Struct, frozen=True):
-    """`running` holds the processes that are performing one of this generator's operations."""
+    """A generator that ends once an operation succeeds.
+
+    `running` holds the processes that are performing its operations."""
 
     generator: Generator
     running: frozenset[int | str] = frozenset()

@@ -14,7 +14,7 @@ from raftstorm.harness.generator.from_values import Source, lift
 
 
 def mix(sources: Sequence[Source], *, weights: Sequence[float] = ()) -> Generator:
-    """Take each operation from a random source, uniformly or by weight.
+    """Takes each operation from a random source, uniformly or by weight.
 
     Exhausted sources drop out. If the chosen source is pending, the mix waits for it, to keep the proportions.
     """
@@ -23,17 +23,17 @@ def mix(sources: Sequence[Source], *, weights: Sequence[float] = ()) -> Generato
 
 
 def any_of(*sources: Source) -> Generator:
-    """Take each operation from whichever source has one first."""
+    """Takes each operation from whichever source has one first."""
     return AnyOf(tuple(map(lift, sources)))
 
 
 def flip_flop(one: Source, other: Source) -> Generator:
-    """Alternate between two sources until the next one is exhausted."""
+    """Alternates between two sources until the next one is exhausted."""
     return FlipFlop(lift(one), lift(other))
 
 
 class Mix(msgspec.Struct, frozen=True):
-    """`weights` is empty for a uniform choice."""
+    """A generator that takes each operation from a random source. `weights` is empty for a uniform choice."""
 
     generators: tuple[Generator, ...]
     weights: tuple[float, ...]

@@ -23,7 +23,7 @@ Source: TypeAlias = "Generator | Recipe | Callable[[Context], Recipe | None] | S
 
 
 def lift(source: Source) -> Generator:
-    """Convert a source to a generator."""
+    """Converts an operation, function or sequence to a generator."""
     if source is None:
         return EXHAUSTED
     if isinstance(source, (Invocation, Mapping)):
@@ -37,17 +37,17 @@ def lift(source: Source) -> Generator:
 
 
 def once(source: Recipe) -> Generator:
-    """Emit a single operation."""
+    """Emits a single operation."""
     return lift(source)
 
 
 def sequence(generators: Sequence[Generator]) -> Generator:
-    """Run generators in order, without waiting for the operations of one to complete before starting the next."""
+    """Runs generators in order, without waiting for the operations of one to complete before starting the next."""
     return Chain(tuple(generators)) if generators else EXHAUSTED
 
 
 def fill(invocation: Invocation, context: Context) -> Invocation:
-    """Assign the current time and a free process to an invocation."""
+    """Assigns the current time and a free process to an invocation."""
     return Invocation(
         f=invocation.f,
         key=invocation.key,
@@ -86,7 +86,7 @@ class Function(msgspec.Struct, frozen=True):
 
 
 def numbered(function: Callable[[int, Context], Recipe | None]) -> Generator:
-    """Call `function` with a counter (0, 1, 2, ...) and the context, for example to write unique values."""
+    """Calls `function` with a counter (0, 1, 2, ...) and the context, for example to write unique values."""
     return Numbered(function, 0)
 
 
@@ -107,7 +107,9 @@ class Numbered(msgspec.Struct, frozen=True):
 
 
 class Chain(msgspec.Struct, frozen=True):
-    """Only the first generator receives events, since the others have not started."""
+    """A generator that runs other generators in order.
+
+    Only the current one receives events, since the others have not started."""
 
     rest: tuple[Generator, ...]
 

@@ -31,7 +31,7 @@ def independent(
     ops_per_key: int | None = None,
     keys_at_once: int | None = None,
 ) -> Generator:
-    """Run `generator_of_key(key)` for each key, several at a time. The key is added to invocations that have none."""
+    """Runs `generator_of_key(key)` for each key, several at a time. The key is added to invocations that have none."""
     assert processes_per_key >= 1
     assert ops_per_key is None or ops_per_key >= 1
     assert keys_at_once is None or keys_at_once >= 1
@@ -53,7 +53,9 @@ class KeySettings(msgspec.Struct, frozen=True):
 
 
 class Slot(msgspec.Struct, frozen=True):
-    """`remaining` is the number of operations left for the key, or None for no limit."""
+    """A group of threads that works on one key at a time.
+
+    `remaining` is the number of operations left for the key, or None for no limit."""
 
     threads: int
     key: str
@@ -63,7 +65,7 @@ class Slot(msgspec.Struct, frozen=True):
 
 @lru_cache(maxsize=64)
 def slot_masks(threads: int, per_key: int, at_once: int | None) -> tuple[int, ...]:
-    """Return the thread mask of each slot."""
+    """Returns the thread mask of each slot."""
     numbers = list(bits(threads))
     per_key = min(per_key, len(numbers))
     count = -(-len(numbers) // per_key) if at_once is None else at_once
@@ -77,7 +79,9 @@ def slot_masks(threads: int, per_key: int, at_once: int | None) -> tuple[int, ..
 
 
 class Independent(msgspec.Struct, frozen=True):
-    """`slots` is None before the first call, and `used` counts the keys created so far."""
+    """A generator that spreads operations over independent keys.
+
+    `slots` is None before the first call, and `used` counts the keys created so far."""
 
     settings: KeySettings
     slots: tuple[Slot, ...] | None
@@ -107,7 +111,7 @@ class Independent(msgspec.Struct, frozen=True):
         return started
 
     def _add_slot(self, threads: int) -> Independent:
-        """Add a slot for these threads, unless the keys have run out."""
+        """Adds a slot for these threads, unless the keys have run out."""
         assert self.slots is not None
         key = self.settings.factory(self.used)
         if key is None:
@@ -116,7 +120,9 @@ class Independent(msgspec.Struct, frozen=True):
         return Independent(self.settings, (*self.slots, slot), self.used + 1)
 
     def _slot_steps(self, context: Context, slots: tuple[Slot, ...]) -> Iterator[Step]:
-        """Yield each slot's step. At an exhausted slot, replace its key and finish with the step of the result."""
+        """Yields each slot's next step.
+
+        If a slot is exhausted, it gets a new key, and the step of the updated generator is yielded last."""
         for index in random_rotation(len(slots), context.dice):
             slot = slots[index]
             if not slot.threads & context.free:
@@ -143,7 +149,7 @@ class Independent(msgspec.Struct, frozen=True):
         return Independent(self.settings, (*self.slots[:index], slot, *self.slots[index + 1 :]), self.used)
 
     def _replace(self, index: int) -> Independent:
-        """Give a slot a new key, or remove it if the keys have run out."""
+        """Gives a slot a new key, or remove it if the keys have run out."""
         assert self.slots is not None
         key = self.settings.factory(self.used)
         threads = self.slots[index].threads

@@ -10,17 +10,17 @@ from raftstorm.harness.generator.from_values import Source, lift, sequence
 
 
 def synchronize(source: Source) -> Generator:
-    """Start the source once every process is free."""
+    """Starts the source once every process is free."""
     return Synchronize(lift(source))
 
 
 def phases(*sources: Source) -> Generator:
-    """Run sources in order, each after all operations of the previous one have completed."""
+    """Runs sources in order, each after all operations of the previous one have completed."""
     return sequence([synchronize(source) for source in sources])
 
 
 def then(first: Source, second: Source) -> Generator:
-    """Run `second` after all operations of `first` have completed."""
+    """Runs `second` after all operations of `first` have completed."""
     return sequence([lift(first), synchronize(second)])
 
 

@@ -12,7 +12,7 @@ from raftstorm.harness.generator.base import Context, Generator, Pending, Step, 
 
 
 def play(invocations: Iterable[Invocation], *, concurrency: int, begins_ns: int, ends_ns: int) -> Generator:
-    """Emit each invocation `time` nanoseconds after `begins_ns`, on the thread of its process.
+    """Emits each invocation `time` nanoseconds after `begins_ns`, on the thread of its process.
 
     A busy thread delays only its own operations. The generator lasts until exactly `ends_ns`, and drops the operations
     that have not started by then.
@@ -25,7 +25,9 @@ def play(invocations: Iterable[Invocation], *, concurrency: int, begins_ns: int,
 
 
 class Play(msgspec.Struct, frozen=True):
-    """`scripts` holds each thread's invocations in time order, and `positions` how many of them were issued."""
+    """A generator of scripted operations.
+
+    `scripts` holds each thread's invocations in time order, and `positions` counts those already issued."""
 
     scripts: tuple[tuple[Invocation, ...], ...]
     positions: tuple[int, ...]

@@ -16,19 +16,19 @@ from raftstorm.harness.generator.from_values import Source, lift
 
 
 def clients(source: Source, nemesis_source: Source = None) -> Generator:
-    """Run `source` on the client threads, and `nemesis_source` on the nemesis."""
+    """Runs `source` on the client threads, and `nemesis_source` on the nemesis."""
     generator = OnRole(False, lift(source))
     return generator if nemesis_source is None else any_of(generator, nemesis(nemesis_source))
 
 
 def nemesis(source: Source, client_source: Source = None) -> Generator:
-    """Run `source` on the nemesis, and `client_source` on the client threads."""
+    """Runs `source` on the nemesis, and `client_source` on the client threads."""
     generator = OnRole(True, lift(source))
     return generator if client_source is None else any_of(generator, clients(client_source))
 
 
 def reserve(*parts: tuple[int, Source] | Source) -> Generator:
-    """Divide the threads among sources.
+    """Divides the threads among sources.
 
     `reserve((5, writes), (2, cas), reads)` gives five threads to writes, two to cas and the rest to reads.
     """
@@ -40,7 +40,7 @@ def reserve(*parts: tuple[int, Source] | Source) -> Generator:
 
 
 def each_process(source: Source) -> Generator:
-    """Give every process its own copy of the source. A successor process starts from the beginning."""
+    """Gives every process its own copy of the source. A successor process starts from the beginning."""
     return EachProcess(lift(source), {})
 
 
@@ -69,7 +69,7 @@ class OnRole(msgspec.Struct, frozen=True):
 
 @lru_cache(maxsize=256)
 def ranges(threads: int, counts: tuple[int, ...]) -> tuple[int, ...]:
-    """Split a thread mask into parts of these sizes, plus the remainder."""
+    """Splits a thread mask into parts of these sizes, plus the remainder."""
     masks: list[int] = []
     remaining = list(bits(threads))
     for count in (*counts, len(remaining)):
@@ -79,7 +79,9 @@ def ranges(threads: int, counts: tuple[int, ...]) -> tuple[int, ...]:
 
 
 class Reserve(msgspec.Struct, frozen=True):
-    """When several parts have an operation due, each is chosen in proportion to its free threads."""
+    """A generator that divides threads among several sources.
+
+    When several sources have an operation due, each is chosen in proportion to its free threads."""
 
     counts: tuple[int, ...]
     generators: tuple[Generator, ...]
@@ -109,12 +111,14 @@ class Reserve(msgspec.Struct, frozen=True):
 
 
 def _owner(masks: tuple[int, ...], thread: int) -> int:
-    """Return the index of the mask that contains the thread, or else the last index."""
+    """Returns the index of the mask that contains the thread, or else the last index."""
     return next((index for index, mask in enumerate(masks) if mask >> thread & 1), len(masks) - 1)
 
 
 class EachProcess(msgspec.Struct, frozen=True):
-    """`started` holds the remaining copy of each process that has started."""
+    """A generator that gives each process its own copy of a source.
+
+    `started` holds the remaining copy of each process that has started."""
 
     fresh: Generator
     started: Mapping[int | str, Generator]

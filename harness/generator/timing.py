@@ -23,23 +23,25 @@ Interval: TypeAlias = "Callable[[float, Context], float]"
 
 
 def delay(seconds: float, source: Source) -> Generator:
-    """Space operations exactly `seconds` apart."""
+    """Spaces operations exactly `seconds` apart."""
     return Paced(_constant, seconds, lift(source))
 
 
 def stagger(seconds: float, source: Source) -> Generator:
-    """Space operations uniformly between zero and twice `seconds` apart."""
+    """Spaces operations uniformly between zero and twice `seconds` apart."""
     return Paced(_uniform, seconds, lift(source))
 
 
 def rate(per_second: float, source: Source) -> Generator:
-    """Emit operations as a Poisson process with this mean rate."""
+    """Emits operations as a Poisson process with this mean rate."""
     assert per_second > 0
     return Paced(_exponential, 1 / per_second, lift(source))
 
 
 def load(per_second: float | None, source: Source) -> Generator:
-    """Like `rate`, but follows the nemesis's load events. 0 pauses operations, and None removes the limit."""
+    """Emits operations at a rate that the nemesis's load events can change.
+
+    A rate of 0 pauses operations, and None removes the limit."""
     generator = lift(source)
     if per_second is None:
         return Load(_constant, 0.0, generator)
@@ -47,7 +49,7 @@ def load(per_second: float | None, source: Source) -> Generator:
 
 
 def time_limit(seconds: float, source: Source) -> Generator:
-    """Emit operations for `seconds`, counted from the first operation or nemesis event."""
+    """Emits operations for `seconds`, counted from the first operation or nemesis event."""
     assert seconds >= 0
     return TimeLimit(round(seconds * NS), lift(source))
 
@@ -65,7 +67,9 @@ def _exponential(mean: float, context: Context) -> float:
 
 
 class Paced(msgspec.Struct, frozen=True):
-    """`due` is the earliest time of the next operation, or None before the first."""
+    """A generator that spaces operations out in time.
+
+    `due` is the earliest time of the next operation, or None before the first."""
 
     interval: Interval
     mean: float
@@ -93,7 +97,7 @@ class Paced(msgspec.Struct, frozen=True):
 
 
 class Load(Paced, frozen=True):
-    """A rate that the nemesis can change."""
+    """A generator whose rate the nemesis can change."""
 
     def update(self, context: Context, event: Event) -> Generator:
         if event.process == NEMESIS and event.f == LOAD:
@@ -120,7 +124,7 @@ class Idle(msgspec.Struct, frozen=True):
 
 
 class TimeLimit(msgspec.Struct, frozen=True):
-    """`end` is exclusive, and None until the clock has started."""
+    """A generator that stops at a deadline. `end` is exclusive, and None until the first operation or nemesis event."""
 
     duration: int
     generator: Generator

@@ -45,7 +45,7 @@ class BackgroundRun:
                 time.sleep(0.02)
 
     def interrupt(self) -> None:
-        """Sends SIGINT. The first stops the run gracefully, and the second aborts it."""
+        """Sends SIGINT to the run. The first signal stops it gracefully, and the second aborts it."""
         self._process.send_signal(signal.SIGINT)
 
     def output(self) -> str:

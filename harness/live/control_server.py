@@ -40,7 +40,9 @@ class Request(msgspec.Struct):
 
 
 class ControlServer:
-    """A context manager for the socket. If the directory cannot hold a socket, the run continues without one."""
+    """A context manager that serves a run's control socket.
+
+    If the socket cannot be created, the run continues without one."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -91,7 +93,7 @@ class ControlServer:
         self._handler = handler
 
     def publish(self, event: Mapping[str, Any]) -> None:
-        """Sends an event to all subscribers, and keeps it for later ones unless it is a status."""
+        """Sends an event to all subscribers. Events other than status updates are also kept for future subscribers."""
         self._loop.call_soon_threadsafe(self._broadcast, _encode(event), event["event"] != "status")
 
     # Called on the server's thread.

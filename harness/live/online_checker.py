@@ -69,7 +69,9 @@ class HistoryTail:
                         self._others.add(event.key)
 
     def forget(self) -> None:
-        """Drops idle registers. Later operations on them are left to the final check."""
+        """Drops the events of idle registers from memory.
+
+        Later operations on those registers are left to the final check."""
         if not self.events:
             return
         before = self.events[-1].index - IDLE_EVENTS

@@ -56,7 +56,7 @@ class Jump:
 
 @dataclass(frozen=True)
 class Strobe(Jump):
-    """Toggles the offset every `period_s` seconds."""
+    """A clock fault that toggles the offset every `period_s` seconds."""
 
     period_s: float
 
@@ -74,7 +74,7 @@ class Strobe(Jump):
 
 @dataclass(frozen=True)
 class Drift(Jump):
-    """Adds `seconds` to the offset every `period_s` seconds."""
+    """A clock fault that adds `seconds` to the offset every `period_s` seconds."""
 
     period_s: float
 
@@ -90,7 +90,7 @@ class Drift(Jump):
 
 
 def random_offset_s(rng: Random) -> float:
-    """Return a positive offset, rounded to milliseconds."""
+    """Returns a positive offset, rounded to milliseconds."""
     low, high = LARGE_OFFSET_S if rng.random() < LARGE_OFFSET_PROBABILITY else SMALL_OFFSET_S
     return round(log_uniform(rng, low, high), 3)
 
@@ -138,7 +138,8 @@ class ClockFault:
         return _SHAPES[shape][1](choose_nodes(target, view, rng), rng)
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Jump:
-        """Accept `nodes` with `offset_s` (a jump, or a strobe if `period_s` is given) or `step_s` (a drift)."""
+        """Builds a scripted clock fault from `nodes` and either `offset_s` (a jump, or a strobe if `period_s` is
+        given) or `step_s` (a drift)."""
         check_names(details, ["nodes", "offset_s", "period_s", "step_s"], "a clock fault")
         if ("offset_s" in details) == ("step_s" in details):
             raise BadInput("a clock fault takes 'offset_s' (a jump, or with 'period_s' a strobe) or 'step_s' (a drift)")

@@ -15,11 +15,11 @@ from raftstorm.harness.node.capabilities import Capabilities
 
 @dataclass(frozen=True)
 class Begin:
-    """Starts a fault. The sender chooses the id `fault`, and a `variant` of None means any.
+    """A command that starts a fault.
 
-    A fault without a target or an effect is retried under the ids `f3.2`, `f3.3` and so on. Retries may use another
-    variant of the same kind, unless `insist` is set.
-    """
+    The sender chooses the id `fault`, and a `variant` of None means any. A fault without a target or an effect is
+    retried under the ids `f3.2`, `f3.3` and so on. Retries may use another variant of the same kind, unless `insist`
+    is set."""
 
     fault: str
     kind: str
@@ -33,14 +33,14 @@ class Begin:
 
 @dataclass(frozen=True)
 class End:
-    """Ends a fault, or the attempts to start it. Idempotent."""
+    """A command that ends a fault, or cancels the attempts to start it. Idempotent."""
 
     fault: str
 
 
 @dataclass(frozen=True)
 class HealAll:
-    """Ends all faults, like `Nemesis.heal_all` but without raising on failure."""
+    """A command that ends all faults, like `Nemesis.heal_all` but without raising on failure."""
 
 
 MAX_LOAD: Final = 1e6
@@ -49,39 +49,39 @@ MAX_LOAD: Final = 1e6
 
 @dataclass(frozen=True)
 class Load:
-    """Sets the total request rate of all clients. 0 pauses them, and None removes the limit."""
+    """A command that sets the total request rate of all clients. 0 pauses them, and None removes the limit."""
 
     per_second: float | None
 
 
 @dataclass(frozen=True)
 class Note:
-    """Adds an annotation to the history."""
+    """A command that adds an annotation to the history."""
 
     text: str
 
 
 @dataclass(frozen=True)
 class Stop:
-    """Stops the nemesis. Active faults stay active, so heal them first."""
+    """A command that stops the nemesis. Active faults stay active, so heal them first."""
 
 
 Command = Begin | End | HealAll | Load | Note | Stop
 
 
 def load_kinds(names: Sequence[str]) -> dict[str, FaultKind]:
-    """Load kinds of fault by name. Raises BadInput for an unknown name."""
+    """Loads kinds of fault by name. Raises BadInput for an unknown name."""
     return {name: plugins.load("fault", name) for name in names}
 
 
 def kinds_for(capabilities: Capabilities) -> dict[str, FaultKind]:
-    """Return the installed kinds of fault that these capabilities support."""
+    """Returns the installed kinds of fault that these capabilities support."""
     installed = load_kinds(plugins.names("fault"))
     return {name: kind for name, kind in installed.items() if getattr(capabilities, kind.needs, None) is not None}
 
 
 def check_kinds(kinds: Mapping[str, FaultKind], capabilities: Capabilities) -> None:
-    """Raise BadInput if the cluster does not support one of these kinds."""
+    """Raises BadInput if the cluster does not support one of these kinds."""
     for kind in kinds.values():
         if getattr(capabilities, kind.needs, None) is None:
             raise BadInput(
@@ -90,7 +90,7 @@ def check_kinds(kinds: Mapping[str, FaultKind], capabilities: Capabilities) -> N
 
 
 def check_command(command: Command, kinds: Mapping[str, FaultKind], nodes: Sequence[str] = ()) -> None:
-    """Raise BadInput for an unknown kind or variant, or for invalid details."""
+    """Raises BadInput for an unknown kind or variant, or for invalid details."""
     if not isinstance(command, Begin):
         return
     if command.kind not in kinds:

@@ -59,7 +59,7 @@ class ResetFault:
         return ConnectionResets(choose_links(variant, view, rng), round(log_uniform(rng, *INTERVAL_RANGE_S), 3))
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> ConnectionResets:
-        """Accept `links` and `every_s`, the seconds between resets."""
+        """Builds a scripted reset fault from `links` and `every_s`, the seconds between resets."""
         check_names(details, ["links", "every_s"], "a reset fault")
         return ConnectionResets(links(details, view), positive_seconds(details, "every_s"))
 

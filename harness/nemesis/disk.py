@@ -91,7 +91,8 @@ class DiskFault:
         return FaultyDisks(targets, shape, sync_s if shape == SLOW else 0.0)
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> FaultyDisks:
-        """Accept `nodes` and `shape`, with `sync_s` for a slow disk and optionally `file` for a corruption."""
+        """Builds a scripted disk fault from `nodes` and `shape`, plus `sync_s` for a slow disk or an optional `file`
+        for a corruption."""
         check_names(details, ["nodes", "shape", "sync_s", "file"], "a disk fault")
         shape = details.get("shape")
         if shape not in SHAPES:

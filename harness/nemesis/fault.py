@@ -72,7 +72,7 @@ Capability = TypeVar("Capability")
 
 
 def require(capability: Capability | None) -> Capability:
-    """Narrow an optional field of `Capabilities` that the kind declares in `needs`."""
+    """Returns a capability that the fault kind declares in `needs`, asserting that it is not None."""
     assert capability is not None, "kinds are checked against the capabilities before a run"
     return capability
 
@@ -85,24 +85,24 @@ class Injection(Protocol):
         """The affected nodes."""
 
     def describe(self) -> Mapping[str, Any]:
-        """Return JSON values for the begin event, such as the groups of a partition."""
+        """Returns JSON values for the begin event, such as the groups of a partition."""
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        """Inject the fault. Raises ControlError."""
+        """Injects the fault. Raises ControlError."""
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        """Undo what `begin` and `sustain` did, and nothing else. Raises ControlError."""
+        """Undoes what `begin` and `sustain` did, and nothing else. Raises ControlError."""
 
 
 class SustainedInjection(Injection, Protocol):
     """An injection that does work for as long as it is active."""
 
     async def sustain(self, fault: str, capabilities: Capabilities, world: World, stop: Future[None]) -> None:
-        """Run in the background until shortly after `stop` is done. Raises ControlError."""
+        """Runs in the background until shortly after `stop` is done. Raises ControlError."""
 
 
 class HoldingInjection(Injection, Protocol):
-    """An injection that holds nodes although its kind is not exclusive."""
+    """An injection that reserves nodes against exclusive faults, although its own kind is not exclusive."""
 
     @property
     def held(self) -> tuple[str, ...]:
@@ -115,23 +115,24 @@ class FaultKind(Protocol):
 
     @property
     def needs(self) -> str:
-        """The field of `Capabilities` that it requires."""
+        """The field of `Capabilities` that this kind of fault requires."""
 
     @property
     def exclusive(self) -> bool:
-        """True if its targets are busy while it is active."""
+        """True if no other exclusive fault may target this fault's nodes while it is active."""
 
     @property
     def variants(self) -> Mapping[str, Variant]: ...
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> Injection:
-        """Choose random targets and parameters. Raises NoTarget."""
+        """Chooses random targets and parameters. Raises NoTarget."""
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Injection:
-        """Build an injection from the TOML values in a schedule, which fault_arguments.py helps to parse.
+        """Builds an injection from the TOML values in a schedule, which fault_arguments.py helps to parse.
 
         Raises BadInput for an invalid detail, and NoTarget while a required node is busy.
         """
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return the details from which `exact` rebuilds an injection, given the value of its begin event."""
+        """Returns the arguments from which `exact` can rebuild an injection, given the value of its begin event in
+        the history."""

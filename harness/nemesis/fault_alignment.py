@@ -35,7 +35,7 @@ from raftstorm.harness.nemesis.time_slots import Slot, Window
 
 @dataclass(frozen=True)
 class Companion:
-    """A fault that is moved next to an anchor fault."""
+    """A fault that is rescheduled to coincide with another fault, its anchor."""
 
     kind: str
     variants: tuple[str, ...] = ()
@@ -52,7 +52,7 @@ class Companion:
 
 @dataclass(frozen=True)
 class Coincidence:
-    """The start, or with `at_end` the end, of a fault that attracts a companion."""
+    """A rule that moves a companion fault to the start of an anchor fault, or to its end if `at_end` is set."""
 
     kind: str
     variants: tuple[str, ...]
@@ -111,7 +111,7 @@ def align_faults(
     kinds: Mapping[str, FaultKind],
     window: Window,
 ) -> dict[str, list[Slot]]:
-    """Return the tracks with companions moved to their anchors. No fault is moved twice."""
+    """Returns the per-kind schedules with some faults moved to coincide with others. No fault is moved twice."""
     unmoved = {name: list(track) for name, track in tracks.items()}
     moved: dict[str, list[Slot]] = {name: [] for name in tracks}
     for coincidence in COINCIDENCES:
@@ -135,13 +135,13 @@ def align_faults(
 
 
 def _with_available_variants(companion: Companion, kinds: Mapping[str, FaultKind]) -> Companion | None:
-    """Restrict a companion to the variants that its kind has, or return None if it has none of them."""
+    """Restricts a companion to the variants that its kind has, or return None if it has none of them."""
     variants = tuple(name for name in companion.variants if name in kinds[companion.kind].variants)
     return replace(companion, variants=variants) if variants or not companion.variants else None
 
 
 def _nearest_index(slots: Sequence[Slot], at_s: float) -> int:
-    """Return the index of the slot that starts closest to `at_s`. `slots` must be sorted and not empty."""
+    """Returns the index of the slot that starts closest to `at_s`. `slots` must be sorted and not empty."""
     right = bisect_left([slot.begin_s for slot in slots], at_s)
     around = [index for index in (right - 1, right) if 0 <= index < len(slots)]
     return min(around, key=lambda index: abs(slots[index].begin_s - at_s))
@@ -150,7 +150,7 @@ def _nearest_index(slots: Sequence[Slot], at_s: float) -> int:
 def _move(
     rng: Random, companion: Companion, slot: Slot, anchor: Slot, at_s: float, window: Window
 ) -> tuple[Slot, Slot]:
-    """Move `slot` to the anchor's `at_s`. Return it and the anchor, which may have been extended."""
+    """Moves `slot` to the anchor's time `at_s`. Returns the moved slot and the anchor, which may have been extended."""
     begin_s = window.clamp(at_s + rng.uniform(*companion.lag_s))
     lasts_s = rng.uniform(*companion.lasts_s) if companion.lasts_s else slot.end_s - slot.begin_s
     end_s = window.clamp(begin_s + lasts_s)

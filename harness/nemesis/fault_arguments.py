@@ -31,13 +31,13 @@ MAX_SECONDS: Final = 1e6
 
 
 def node_set(details: Mapping[str, Any], name: str, view: ClusterView) -> tuple[str, ...]:
-    """Parse a non-empty list of nodes, and return it in the order of `view.nodes`."""
+    """Parses a non-empty list of nodes, and return it in the order of `view.nodes`."""
     listed = node_list(details.get(name), name, view)
     return tuple(node for node in view.nodes if node in listed)
 
 
 def node_list(value: Any, name: str, view: ClusterView) -> tuple[str, ...]:
-    """Parse a list of nodes, keeping its order and resolving roles.
+    """Parses a list of nodes, keeping its order and resolving roles.
 
     Raises BadInput for an unknown or repeated node, and NoTarget for a role while there is no leader.
     """
@@ -55,7 +55,7 @@ def node_list(value: Any, name: str, view: ClusterView) -> tuple[str, ...]:
 
 
 def roles(nodes: Sequence[str]) -> tuple[str, ...]:
-    """Return the roles that a schedule may use instead of node names: "leader", "follower-1" and so on."""
+    """Returns the roles that a schedule may use instead of node names: "leader", "follower-1" and so on."""
     return (LEADER, *(f"{FOLLOWER}{number}" for number in range(1, len(nodes))))
 
 
@@ -69,7 +69,7 @@ def _node_in_role(role: str, view: ClusterView) -> str:
 
 
 def seconds(details: Mapping[str, Any], name: str) -> float:
-    """Parse a non-zero number of seconds, which may be negative."""
+    """Parses a non-zero number of seconds, which may be negative."""
     value = details.get(name)
     if isinstance(value, bool) or not isinstance(value, int | float) or not isfinite(value):
         raise BadInput(f"{name!r} takes seconds, not {value!r}")
@@ -85,7 +85,7 @@ def positive_seconds(details: Mapping[str, Any], name: str) -> float:
 
 
 def fraction(details: Mapping[str, Any], name: str) -> float:
-    """Parse a probability, which defaults to 0."""
+    """Parses a probability, which defaults to 0."""
     value = details.get(name, 0.0)
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= 1:
         raise BadInput(f"{name!r} takes a probability from 0 to 1, not {value!r}")
@@ -100,7 +100,7 @@ def bytes_per_s(details: Mapping[str, Any]) -> float:
 
 
 def links(details: Mapping[str, Any], view: ClusterView) -> frozenset[Link]:
-    """Parse `links`, a list of [sender, receiver] pairs."""
+    """Parses `links`, a list of [sender, receiver] pairs."""
     value = details.get("links")
     if not isinstance(value, Sequence) or isinstance(value, str) or not value:
         raise BadInput("'links' takes a list of pairs of nodes, each a sender and a receiver")
@@ -111,12 +111,13 @@ def links(details: Mapping[str, Any], view: ClusterView) -> frozenset[Link]:
 
 
 def node_details(value: Mapping[str, Any], *names: str) -> Mapping[str, Any]:
-    """Implement `details_of` for a fault on nodes: its targets, and those of `names` that the begin event has."""
+    """Returns the arguments of a recorded fault on nodes: its targets, plus the fields in `names` that its begin
+    event has."""
     return {"nodes": list(value["targets"]), **{name: value[name] for name in names if name in value}}
 
 
 def require_free(nodes: tuple[str, ...], view: ClusterView) -> tuple[str, ...]:
-    """Return the nodes, or raise NoTarget if another fault holds one of them."""
+    """Returns the nodes, or raise NoTarget if another fault holds one of them."""
     held = [node for node in nodes if node in view.busy]
     if held:
         raise NoTarget(f"{', '.join(held)} is held by another fault")

@@ -63,13 +63,13 @@ class FaultContext:
 
 
 def held_by(injection: Injection | None) -> tuple[str, ...]:
-    """Return the nodes that a `HoldingInjection` holds."""
+    """Returns the nodes that a `HoldingInjection` holds."""
     held: tuple[str, ...] = getattr(injection, "held", ())
     return held
 
 
 class FaultLifecycle:
-    """Executes a validated `Begin` command."""
+    """The lifecycle of one fault, from its validated `Begin` command until it is healed."""
 
     def __init__(self, context: FaultContext, kind: FaultKind, command: Begin) -> None:
         self._context = context
@@ -100,17 +100,17 @@ class FaultLifecycle:
         return f"{self._kind.name} {self._variant} {self.fault}"
 
     def request_end(self) -> None:
-        """End the fault as soon as possible. Idempotent."""
+        """Ends the fault as soon as possible. Idempotent."""
         if not self._end_requested.done():
             self._end_requested.set_result(None)
 
     def give_up(self) -> None:
-        """End the fault as soon as possible, and stop polling for a target."""
+        """Ends the fault as soon as possible, and stop polling for a target."""
         self._given_up.set()
         self.request_end()
 
     async def run(self) -> None:
-        """Inject, sustain and heal the fault. A ControlError is recorded instead of raised."""
+        """Injects, sustains and heals the fault. A ControlError is recorded instead of raised."""
         await self._inject_with_retries()
         if self._injection is None:
             return
@@ -132,7 +132,7 @@ class FaultLifecycle:
                 await self._given_up.wait()
 
     async def _inject_with_retries(self) -> None:
-        """Retry until the fault takes effect, or time or attempts run out."""
+        """Retries until the fault takes effect, or time or attempts run out."""
         rng = self._context.world.random(f"nemesis-{self._command.fault}")
         variants = WeightedShuffle(self._kind.variants, rng)
         self._variant = EXACT if self._command.exact is not None else self._command.variant or variants.next()
@@ -148,12 +148,12 @@ class FaultLifecycle:
                 self._variant = variants.next()
 
     def _kind_is_untested(self) -> bool:
-        """Return True if this is a random fault of a kind that has not taken effect yet."""
+        """Returns True if this is a random fault of a kind that has not taken effect yet."""
         is_random = not self._command.insist and self._command.exact is None
         return is_random and self._kind.name not in self._context.effective
 
     async def _try_to_inject(self, rng: Random) -> bool:
-        """Return True if the fault is now active, or might be."""
+        """Returns True if the fault is now active, or might be."""
         try:
             injection = self._plan(self._context.get_view(), rng)
         except NoTarget as error:
@@ -176,13 +176,13 @@ class FaultLifecycle:
         return injection
 
     def _record_no_target(self, reason: str) -> None:
-        """Record one failure for a series of polls without a target."""
+        """Records one failure for a series of polls without a target."""
         if not self._missed:
             self._missed = True
             self._next_entry(None).fail(f"no-target: {reason}")
 
     def _next_entry(self, injection: Injection | None) -> LoggedAction:
-        """Start a new attempt under its own id."""
+        """Starts a new injection attempt, with its own id in the history."""
         self._attempts += 1
         self.fault = self._command.fault if self._attempts == 1 else f"{self._command.fault}.{self._attempts}"
         return self._entry("begin", injection)
@@ -224,7 +224,7 @@ class FaultLifecycle:
             )
 
     async def heal(self) -> None:
-        """Heal the fault and record the outcome. A failure sets `heal_error`."""
+        """Heals the fault and records the outcome. A failure sets `heal_error`."""
         if self._injection is None:
             return
         entry = self._entry("end", self._injection)

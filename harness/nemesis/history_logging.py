@@ -28,7 +28,9 @@ class EventSink(Protocol):
 
 
 class LoggedAction:
-    """Records the invocation when it is created, and the completion through `ok`, `fail` or `info`."""
+    """A nemesis action in the history.
+
+    Creating it records the invocation, and `ok`, `fail` or `info` records the completion."""
 
     def __init__(self, sink: EventSink, f: str, value: dict[str, Any], *, fault: str | None = None) -> None:
         self._sink, self._f, self._value, self._fault = sink, f, value, fault

@@ -33,7 +33,7 @@ class LoadChange(NamedTuple):
 
 
 def load_changes(rng: Random, partitions: Iterable[Slot], normal_rate: float, window: Window) -> Iterator[LoadChange]:
-    """Yield the changes of the request rate, which returns to `normal_rate` after each lull."""
+    """Yields changes of the request rate: temporary reductions, each followed by a return to `normal_rate`."""
     next_s = window.begin_s
     for partition in sorted(partitions, key=lambda partition: partition.begin_s):
         if partition.begin_s < next_s or rng.random() >= LULL_PROBABILITY:

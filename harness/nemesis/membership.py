@@ -40,7 +40,7 @@ class Removal:
 
 @dataclass(frozen=True)
 class LeadershipTransfer:
-    """A transfer leaves nothing to heal."""
+    """A fault that transfers leadership to another node. It needs no healing."""
 
     to: str
 
@@ -60,7 +60,9 @@ class LeadershipTransfer:
 
 @dataclass(frozen=True)
 class MembershipFault:
-    """Not exclusive, since a removed node can still be killed or paused."""
+    """The kind of fault that changes cluster membership.
+
+    It is not exclusive, since a removed node can still be killed or paused."""
 
     name: str = "membership"
     needs: str = "membership"
@@ -82,7 +84,7 @@ class MembershipFault:
         return _removal(removed, view)
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Removal | LeadershipTransfer:
-        """Accept either `nodes` to remove or `to`, the next leader."""
+        """Builds a scripted membership fault from either `nodes` to remove or `to`, the next leader."""
         check_names(details, ["nodes", "to"], "a membership fault")
         if len(details) != 1:
             raise BadInput("a membership fault takes either 'nodes' (the nodes to remove) or 'to' (the next leader)")
@@ -107,7 +109,7 @@ def _successor(view: ClusterView, rng: Random) -> str:
 
 
 def _removal(nodes: tuple[str, ...], view: ClusterView) -> Removal:
-    """Raises NoTarget if removal ends the servers and another fault holds one of them."""
+    """Plans the removal of nodes. Raises NoTarget if removal would stop a server that another fault is using."""
     return Removal(require_free(nodes, view), held=nodes) if view.leavers_end else Removal(nodes)
 
 

@@ -44,10 +44,10 @@ class CommandSource(Protocol):
 
 
 class Nemesis:
-    """Raises BadInput if `capabilities` does not support one of the `kinds`.
+    """Executes fault commands against a cluster.
 
-    `statuses` returns each node's latest status, or None for a node that does not respond.
-    """
+    Raises BadInput if `capabilities` does not support one of the `kinds`. `statuses` returns each node's latest
+    status, or None for a node that does not respond."""
 
     def __init__(
         self,
@@ -71,7 +71,7 @@ class Nemesis:
         self._tasks: dict[str, Task[None]] = {}
 
     def look(self) -> ClusterView:
-        """Return the state from which faults are planned. A leader that is down or paused does not count."""
+        """Returns the cluster state from which faults are planned. A leader that is down or paused is ignored."""
         statuses = self._statuses()
         busy = self.busy_nodes()
         leader = leader_of(statuses) or self._random_ready_node(statuses, busy)
@@ -85,11 +85,11 @@ class Nemesis:
         return replace(view, spared=self._quorum_recovery.needed(view, self._world.now()))
 
     def busy_nodes(self) -> frozenset[str]:
-        """Return the nodes that an active fault holds."""
+        """Returns the nodes that an active fault holds."""
         return frozenset(name for lifecycle in self._lifecycles.values() for name in lifecycle.held)
 
     def _random_ready_node(self, statuses: Mapping[str, Status | None], busy: frozenset[str]) -> str | None:
-        """Chooses a stand-in for the leader of a system that does not report one."""
+        """Chooses a random ready node to target as the leader, for systems that do not report one."""
         ready = [name for name, status in statuses.items() if status and status.role == READY and name not in busy]
         return self._stand_in_rng.choice(ready) if ready else None
 
@@ -98,7 +98,7 @@ class Nemesis:
         return self._world.random("leader-stand-in")
 
     async def run(self, commands: CommandSource) -> None:
-        """Execute commands until `Stop`. Invalid ones are recorded and skipped."""
+        """Executes commands until `Stop`. Invalid ones are recorded and skipped."""
         while not isinstance(command := await commands.get(), Stop):
             try:
                 await self._execute(command)
@@ -137,7 +137,7 @@ class Nemesis:
         return self._lifecycles[fault]
 
     async def heal_all(self, *, deadline_s: float | None = None) -> None:
-        """End every fault and verify that none has left anything behind. Raises HealFailed at the deadline."""
+        """Ends every fault and verifies that none has left anything behind. Raises HealFailed at the deadline."""
         deadline_s = HEAL_DEADLINE_S if deadline_s is None else deadline_s
         entry = LoggedAction(self._sink, "heal", {"action": "heal"})
         deadline_ns = self._world.now() + int(deadline_s * 1e9)
@@ -151,11 +151,11 @@ class Nemesis:
         entry.ok({"verified": sorted(self._verifiers())})
 
     async def abandon(self) -> None:
-        """Cancel all faults without healing them or recording anything more."""
+        """Cancels all faults without healing them or recording anything more."""
         await cancel_all(self._tasks.values())
 
     def give_up(self) -> None:
-        """Ask every fault to end and to stop polling for a target, without waiting."""
+        """Asks every fault to end and to stop polling for a target, without waiting."""
         for fault, lifecycle in self._lifecycles.items():
             lifecycle.give_up()
             self._retry_healing(fault)
@@ -166,7 +166,7 @@ class Nemesis:
             self._tasks[fault] = self._world.spawn(lifecycle.heal(), name=f"lift-{fault}")
 
     async def _heal(self) -> list[str]:
-        """Make one attempt, and return the remaining problems."""
+        """Makes one attempt to heal all faults, and returns the remaining problems."""
         for _ in range(2):  # the second pass retries the faults that failed to heal
             self.give_up()
             for task in tuple(self._tasks.values()):
@@ -195,6 +195,6 @@ class Nemesis:
 
 
 def leader_of(statuses: Mapping[str, Status | None]) -> str | None:
-    """Return the leader of the highest term."""
+    """Returns the leader of the highest term."""
     terms = {name: status.term for name, status in statuses.items() if status is not None and status.role == LEADER}
     return max(terms, key=lambda name: terms[name], default=None)

@@ -48,7 +48,8 @@ class ReplaceFault:
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
-        """Only a minority is lost, because a quorum must remove it from the membership."""
+        """The variants, which all lose only a minority, because a quorum must remove the lost nodes from the
+        membership."""
         return target_variants(MINORITY_WEIGHTS | {ONE: 3, LEADER: 2})
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> Replacement:
@@ -58,7 +59,7 @@ class ReplaceFault:
         return Replacement(targets)
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Replacement:
-        """Accept `nodes`, which must be a minority."""
+        """Builds a scripted replacement fault from `nodes`, which must be a minority."""
         check_names(details, ["nodes"], "a replace fault")
         nodes = node_set(details, "nodes", view)
         if not spares_quorum(nodes, view):

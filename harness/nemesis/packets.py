@@ -53,7 +53,7 @@ class ImpairedLinks:
         return await require(capabilities.packets).impair(fault, self.links, self.impairment)
 
     async def sustain(self, fault: str, capabilities: Capabilities, world: World, stop: Future[None]) -> None:
-        """Verify that the packet agent survived until the end. Otherwise the fault's duration is unknown."""
+        """Verifies that the packet agent survived until the end. Otherwise the fault's duration is unknown."""
         await stop
         evidence = await require(capabilities.packets).verify_active(fault)
         if not evidence.effective:
@@ -113,7 +113,7 @@ class PacketFault:
         return ImpairedLinks(choose_links(scope, view, rng), _random_impairment(shape, rng))
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> ImpairedLinks:
-        """Accept `links` and the fields of `Impairment`."""
+        """Builds a scripted packet fault from `links` and the fields of `Impairment`."""
         check_names(details, ["links", *FIELD_NAMES], "a packets fault")
         clogged = details.get("clogged", False)
         if not isinstance(clogged, bool):
@@ -136,7 +136,7 @@ class PacketFault:
 
 
 def choose_links(scope: str, view: ClusterView, rng: Random) -> frozenset[Link]:
-    """Choose random links within a scope, favouring those of the leader."""
+    """Chooses random links within a scope, favouring those of the leader."""
     if scope == EVERYWHERE:
         return one_way(view.nodes, view.nodes)
     if scope == GROUPS:
@@ -150,7 +150,7 @@ def choose_links(scope: str, view: ClusterView, rng: Random) -> frozenset[Link]:
 
 
 def _between_groups(view: ClusterView, rng: Random) -> frozenset[Link]:
-    """Choose the links from one random group to another, and half of the time also those back."""
+    """Chooses the links from one random group of nodes to another. Half of the time, the reverse links are included."""
     count = len(view.nodes)
     chosen = rng.sample(view.nodes, rng.randint(min(3, count), count))
     split = rng.randint(1, len(chosen) - 1)

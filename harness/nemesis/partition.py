@@ -43,19 +43,19 @@ class Cut:
 
 
 def _split(view: ClusterView, group: list[str] | tuple[str, ...]) -> Cut:
-    """Separate `group` from all other nodes."""
+    """Separates `group` from all other nodes."""
     left = in_order(group, view)
     right = tuple(name for name in view.nodes if name not in left)
     return Cut(partition_shapes.components(left, right), (left, right))
 
 
 def halves(view: ClusterView, rng: Random) -> Cut:
-    """Split the nodes as evenly as possible. With an even number of nodes, neither side has a majority."""
+    """Splits the nodes as evenly as possible. With an even number of nodes, neither side has a majority."""
     return _split(view, sample_nodes(view.nodes, len(view.nodes) // 2, view.leader, rng))
 
 
 def majority_minority(view: ClusterView, rng: Random) -> Cut:
-    """Split off a minority of any size, which includes the leader half of the time."""
+    """Splits off a minority of any size, which includes the leader half of the time."""
     max_size = max(1, len(view.nodes) - majority(len(view.nodes)))
     return _split(view, sample_nodes(view.nodes, rng.randint(1, max_size), view.leader, rng))
 
@@ -69,7 +69,7 @@ def isolate_one(view: ClusterView, rng: Random) -> Cut:
 
 
 def bridge(view: ClusterView, rng: Random) -> Cut:
-    """Two sides, connected only by one node in the middle."""
+    """Splits the nodes into two sides that are connected only through one bridge node."""
     if len(view.nodes) < 3:
         raise NoTarget("a bridge takes three nodes")
     middle, *others = rng.sample(view.nodes, len(view.nodes))
@@ -79,7 +79,7 @@ def bridge(view: ClusterView, rng: Random) -> Cut:
 
 
 def majorities_ring(view: ClusterView, rng: Random) -> Cut:
-    """Every node sees a majority, and no two see the same one."""
+    """Partitions the nodes so that each can reach a majority, and no two reach the same majority."""
     ring = tuple(rng.sample(view.nodes, len(view.nodes)))
     links = partition_shapes.majorities_ring(ring)
     if not links:
@@ -88,7 +88,7 @@ def majorities_ring(view: ClusterView, rng: Random) -> Cut:
 
 
 def one_way(view: ClusterView, rng: Random) -> Cut:
-    """Cut either the incoming or the outgoing links of one node, which is the leader half of the time."""
+    """Cuts either the incoming or the outgoing links of one node, which is the leader half of the time."""
     (victim,) = sample_nodes(view.nodes, 1, view.leader, rng)
     others = tuple(name for name in view.nodes if name != victim)
     groups = ((victim,), others) if rng.random() < 0.5 else (others, (victim,))
@@ -122,17 +122,16 @@ class Partition:
         return _PLANS[variant][1](view, rng)
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Cut:
-        """Accept either the `links` to cut, or `groups` to separate.
+        """Builds a scripted partition from either the `links` to cut or `groups` to separate.
 
-        A node outside all groups reaches everyone. A single group is separated from all other nodes.
-        """
+        A node outside all groups reaches everyone. A single group is separated from all other nodes."""
         check_names(details, ["groups", "links"], "a partition")
         if len(details) != 1:
             raise BadInput("a partition takes either 'groups' or 'links'")
         return _cut_links(details["links"], view) if "links" in details else _cut_groups(details["groups"], view)
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return groups if they describe the partition completely, otherwise links."""
+        """Returns groups if they describe the partition completely, otherwise links."""
         links = frozenset(Link(*link.split("->")) for link in value["cut"])
         groups = [list(group) for group in value["groups"]]
         if len(groups) > 1 and partition_shapes.components(*groups) == links:

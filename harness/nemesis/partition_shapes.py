@@ -22,19 +22,19 @@ def both_ways(left: Iterable[str], right: Iterable[str]) -> Links:
 
 
 def components(*groups: Sequence[str]) -> Links:
-    """Return the links between different groups."""
+    """Returns the links between different groups."""
     return frozenset().union(*(both_ways(left, right) for left, right in combinations(groups, 2)))
 
 
 def bridge(left: Sequence[str], middle: str, right: Sequence[str]) -> Links:
-    """Separate two sides, both of which stay connected to `middle`."""
+    """Separates two sides, both of which stay connected to `middle`."""
     assert middle not in left
     assert middle not in right
     return components(left, right)
 
 
 def majorities_ring(ring: Sequence[str]) -> Links:
-    """Leave each node connected to just enough neighbours on both sides to form a majority.
+    """Leaves each node connected to just enough neighbours on both sides to form a majority.
 
     In a ring of five, no two nodes see the same majority. With fewer than four nodes, nothing is cut.
     """

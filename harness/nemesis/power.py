@@ -55,7 +55,9 @@ class PowerFault:
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
-        """Torn writes target only a minority, because without a quorum there is soon nothing to sync."""
+        """The variants.
+
+        Torn writes target only a minority, because a cluster without a quorum soon has nothing to sync."""
         return {
             **target_variants(WEIGHTS | {MAJORITY: 2, ALL: 2}, stops=True),
             **target_variants(shape=AT_WORK, stops=True),
@@ -68,7 +70,7 @@ class PowerFault:
         return Outage(targets, rng.randint(0, MAX_EFFECTS) if at_work else None, torn)
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Outage:
-        """Accept `nodes`, and optionally `after_effects` or `torn`."""
+        """Builds a scripted power fault from `nodes`, and optionally `after_effects` or `torn`."""
         check_names(details, ["nodes", AFTER_EFFECTS, TORN], "a power fault")
         after, torn = details.get(AFTER_EFFECTS), details.get(TORN, False)
         if not isinstance(torn, bool):

@@ -68,7 +68,7 @@ class CpuFault:
         return CpuLimit(choose_nodes(variant, view, rng), share)
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> CpuLimit:
-        """Accept `nodes` and `share`, the fraction of one CPU that each of them gets."""
+        """Builds a scripted CPU fault from `nodes` and `share`, the fraction of one CPU that each node gets."""
         check_names(details, ["nodes", "share"], "a cpu fault")
         nodes = node_set(details, "nodes", view)
         if (share := fraction(details, "share")) < MIN_CPU_SHARE:

@@ -1,4 +1,4 @@
-"""Restart faults, which kill servers and start them again repeatedly.
+"""Restarts faults, which kill servers and start them again repeatedly.
 
 - storm: the same nodes crash together over and over. Each crash hits a server that has just truncated its log, has just
   read back its vote, or is still catching up.
@@ -42,7 +42,7 @@ KillRecord = dict[str, Any]
 
 @dataclass(frozen=True)
 class RepeatedRestart:
-    """The base of storms and rolling restarts, which record each kill and end with all nodes up."""
+    """The base class of restart storms and rolling restarts, which record each kill and end with all nodes up."""
 
     targets: tuple[str, ...]
     kills: list[KillRecord] = field(default_factory=list, compare=False, kw_only=True)
@@ -107,7 +107,7 @@ class RestartFault:
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
-        """Storms are long, unless they cost the cluster its quorum."""
+        """The variants. Restart storms last long, unless they make the cluster lose its quorum."""
         storms = target_variants(WEIGHTS | {DEPOSED: 1}, shape=STORM, stops=True).items()
         return {
             **{name: Variant(variant.weight, long=not variant.brief) for name, variant in storms},
@@ -122,7 +122,9 @@ class RestartFault:
         return Storm(targets, round(rng.uniform(*UP_S), 3), round(rng.uniform(*DOWN_S), 3))
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Storm | Rolling:
-        """Accept `shape` and `nodes`, with `up_s` and `down_s` for a storm. A rolling restart keeps the order."""
+        """Builds a scripted restart fault from `shape` and `nodes`, plus `up_s` and `down_s` for a storm.
+
+        A rolling restart follows the order of `nodes`."""
         check_names(details, ["nodes", "shape", "up_s", "down_s"], "a restart")
         shape = details.get("shape")
         if shape not in (STORM, ROLLING):

@@ -57,7 +57,7 @@ class ScheduledCommand:
 
 
 class Pace(NamedTuple):
-    """Faults of one kind start `rarity` intervals apart on average."""
+    """The timing of a fault schedule. On average, faults of one kind start `rarity` intervals apart."""
 
     interval_s: float
     rarity: float = 1.0
@@ -84,7 +84,7 @@ def generate_schedule(
     shape: str = RANDOM,
     load: float = 0.0,
 ) -> list[ScheduledCommand]:
-    """Return a run's commands, sorted by time. Every kind occurs at least once, and every fault ends.
+    """Returns a run's commands, sorted by time. Every kind occurs at least once, and every fault ends.
 
     `interval_s` is the mean time between faults of one kind, and also scales their durations. `rarity` spaces them
     further apart without making them longer. A non-zero `load` is the normal request rate, and enables load shaping.
@@ -101,17 +101,18 @@ def generate_schedule(
 
 
 def rarity_of(kinds: int) -> float:
-    """Return the rarity at which this many kinds produce no more faults than `FEW_KINDS` would."""
+    """Returns the factor by which to space faults out, so that this many kinds produce no more faults than
+    `FEW_KINDS` kinds would."""
     return max(1.0, kinds / FEW_KINDS)
 
 
 def splice_schedules(
     commands: Iterable[ScheduledCommand], others: Iterable[ScheduledCommand], at_s: float, suffix: str
 ) -> list[ScheduledCommand]:
-    """Combine the faults and lulls that start before `at_s` in `commands` with those that start later in `others`.
+    """Combines the faults and loads changes that start before `at_s` in `commands` with those that start later in
+    `others`.
 
-    `suffix` is appended to the fault ids of `others`.
-    """
+    `suffix` is appended to the fault ids of `others`."""
     first, second = list(commands), [_with_id_suffix(scheduled, suffix) for scheduled in others]
     begun = {
         scheduled.command.fault
@@ -141,7 +142,7 @@ def _with_id_suffix(scheduled: ScheduledCommand, suffix: str) -> ScheduledComman
 
 
 def _lulls(commands: Iterable[ScheduledCommand]) -> list[list[ScheduledCommand]]:
-    """Group the load changes, so that each group ends with a return to the normal load."""
+    """Groups the load changes, so that each group ends with a return to the normal load."""
     loads = [scheduled for scheduled in commands if isinstance(scheduled.command, Load)]
     load_changes: list[list[ScheduledCommand]] = [[]]
     for scheduled in loads:
@@ -162,7 +163,7 @@ def _commands(slots: Iterable[Slot]) -> Iterable[ScheduledCommand]:
 
 
 def _random_track(rng: Random, kind: FaultKind, window: Window, pace: Pace) -> list[Slot]:
-    """Schedule the faults of one kind. The first starts early, so that even a short run has one."""
+    """Schedules the faults of one kind. The first starts early, so that even a short run has one."""
     variants = WeightedShuffle(kind.variants, rng)
     slots: list[Slot] = []
     at_s = window.begin_s + rng.uniform(0.0, min(pace.spacing_s, window.seconds) / 2)
@@ -177,7 +178,7 @@ def _random_track(rng: Random, kind: FaultKind, window: Window, pace: Pace) -> l
 
 
 def _swizzled_track(rng: Random, kind: FaultKind, window: Window, pace: Pace) -> list[Slot]:
-    """Schedule the faults of one kind in groups, if it has variants with a single target."""
+    """Schedules the faults of one kind in groups, if it has variants with a single target."""
     single = {name: variant for name, variant in kind.variants.items() if has_single_target(name)}
     if not single:
         return _random_track(rng, kind, window, pace)
@@ -198,7 +199,7 @@ def _swizzled_track(rng: Random, kind: FaultKind, window: Window, pace: Pace) ->
 
 
 def _swizzled_group(rng: Random, kind: str, variants: Sequence[str], at_s: float, interval_s: float) -> list[Slot]:
-    """Schedule faults that begin one after another and end in a different order."""
+    """Schedules faults that begin one after another and end in a different order."""
     begins_s = _staggered_times(rng, at_s, len(variants), interval_s)
     ends_s = _staggered_times(rng, begins_s[-1] + interval_s * rng.uniform(*SHORT), len(variants), interval_s)
     order = rng.sample(range(len(variants)), len(variants))
@@ -212,7 +213,7 @@ def _staggered_times(rng: Random, at_s: float, count: int, interval_s: float) ->
 
 
 def _duration(rng: Random, variant: Variant) -> float:
-    """Return a random duration, in intervals."""
+    """Returns a random fault duration, as a multiple of the fault interval."""
     if variant.brief:
         return rng.uniform(*BRIEF)
     return rng.uniform(*(LONG if variant.long or rng.random() < LONG_PROBABILITY else SHORT))

@@ -13,7 +13,7 @@ NANOSECONDS: Final = 1_000_000_000
 
 
 async def play_schedule(world: World, schedule: Iterable[ScheduledCommand], put: Callable[[Command], object]) -> None:
-    """Call `put` with each command at its time, counted from now. `schedule` must be sorted by time."""
+    """Calls `put` with each command at its time, counted from now. `schedule` must be sorted by time."""
     start_ns = world.now()
     for scheduled in schedule:
         wait_s = scheduled.at_s - (world.now() - start_ns) / NANOSECONDS

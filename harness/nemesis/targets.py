@@ -31,10 +31,10 @@ _QUORUM_SAFE: Final = frozenset({*MINORITY_WEIGHTS, DEPOSED})
 def target_variants(
     weights: Mapping[str, int] = WEIGHTS, *, shape: str = "", times: int = 1, stops: bool = False
 ) -> dict[str, Variant]:
-    """Return a variant per target, named `SHAPE-TARGET` if there is a `shape`, with its weight multiplied by `times`.
+    """Returns one variant per target, with its weight multiplied by `times`.
 
-    `stops` means that targets stop serving, which makes the variants that cost the quorum brief.
-    """
+    Variants are named `SHAPE-TARGET` if `shape` is given. If `stops` is set, the fault stops its targets from
+    serving, so variants that break the quorum are kept brief."""
     return {
         f"{shape}-{target}" if shape else target: Variant(weight * times, brief=stops and target not in _QUORUM_SAFE)
         for target, weight in weights.items()
@@ -46,12 +46,12 @@ def majority(count: int) -> int:
 
 
 def spares_quorum(nodes: Collection[str], view: ClusterView) -> bool:
-    """Return True if the other nodes form a majority."""
+    """Returns True if the nodes that are not targeted form a majority."""
     return len(view.nodes) - len(nodes) >= majority(len(view.nodes))
 
 
 def choose_nodes(target: str, view: ClusterView, rng: Random) -> tuple[str, ...]:
-    """Return the free nodes for a target, in the order of `view.nodes`. Raises NoTarget."""
+    """Returns the free nodes for a target, in the order of `view.nodes`. Raises NoTarget."""
     total = len(view.nodes)
     if target == LEADER:
         return (known_leader(view),)
@@ -69,14 +69,14 @@ def choose_nodes(target: str, view: ClusterView, rng: Random) -> tuple[str, ...]
 
 
 def known_leader(view: ClusterView) -> str:
-    """Return the leader, or raise NoTarget if none is known."""
+    """Returns the leader, or raise NoTarget if none is known."""
     if view.leader is None:
         raise NoTarget("nobody is known to lead at the moment")
     return view.leader
 
 
 def _deposed(view: ClusterView) -> str:
-    """Return the previous leader, whose log may end with entries that no other node has."""
+    """Returns the previous leader, whose log may end with entries that no other node has."""
     if view.deposed is None or view.deposed in view.busy:
         raise NoTarget("nobody is known to have led before, and to be up")
     return view.deposed
@@ -90,7 +90,7 @@ def _followers(view: ClusterView) -> tuple[str, ...]:
 
 
 def _all(view: ClusterView) -> tuple[str, ...]:
-    """Return all free nodes, which must be a majority."""
+    """Returns all free nodes, which must be a majority."""
     if len(view.free) < majority(len(view.nodes)):
         raise NoTarget(f"only {len(view.free)} of {len(view.nodes)} nodes are up")
     return view.free
@@ -103,7 +103,7 @@ def _random_nodes(count: int, view: ClusterView, rng: Random) -> tuple[str, ...]
 
 
 def sample_nodes(names: Sequence[str], count: int, leader: str | None, rng: Random) -> list[str]:
-    """Return `count` random names, which include the leader half of the time if possible."""
+    """Returns `count` random names, which include the leader half of the time if possible."""
     picked = rng.sample(list(names), count)
     include_leader = rng.random() < 0.5
     others = [name for name in names if name not in picked]

@@ -86,7 +86,7 @@ class TriggerFault:
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
-        """A variant names the action of the first step."""
+        """The variants, each named after the action of the trigger's first step."""
         return {action: Variant(weight, min_duration_s=CHAIN_S) for action, weight in WEIGHTS.items()}
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> Chain:
@@ -97,7 +97,7 @@ class TriggerFault:
         return Chain(tuple(steps), RANDOM_TIMEOUT_S)
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Chain:
-        """`steps`: a list of tables with the fields of `Step`."""
+        """Builds a scripted trigger fault from `steps`, a list of tables with the fields of `Step`."""
         check_names(details, [STEPS], "a trigger")
         try:
             steps = msgspec.convert(details.get(STEPS, ()), tuple[Step, ...])
@@ -116,7 +116,8 @@ class TriggerFault:
 
 
 def simpler_steps(tables: Sequence[Table]) -> Iterator[list[Table]]:
-    """Yields the valid chains that lack one step, and then those that lack one optional field."""
+    """Yields simpler valid chains of steps for shrinking: first with one step removed, then with one optional field
+    removed."""
     for position in reversed(range(len(tables))):
         rest = [*tables[:position], *tables[position + 1 :]]
         if rest and not _depends_on_previous(msgspec.convert(rest[0], Step)):
@@ -129,7 +130,8 @@ def simpler_steps(tables: Sequence[Table]) -> Iterator[list[Table]]:
 
 
 def restrict_steps(tables: Sequence[Table], names: Mapping[str, str]) -> list[Table]:
-    """Renames nodes. The chain ends before the first step that needs a node which `names` omits."""
+    """Renames the nodes in a chain of steps, and truncates it at the first step that refers to a node missing from
+    `names`."""
     known = {word: word for word in (*NODE_FILTERS, *TARGETS)} | dict(names)
     steps = []
     for step in msgspec.convert(tables, list[Step]):

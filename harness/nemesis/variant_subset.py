@@ -44,7 +44,7 @@ class VariantSubset:
 
 
 def restrict_variants(kinds: Mapping[str, FaultKind], shapes: Mapping[str, tuple[str, ...]]) -> dict[str, FaultKind]:
-    """Restrict each kind in `shapes` to the variants that start with one of its prefixes."""
+    """Restricts each kind in `shapes` to the variants that start with one of its prefixes."""
     return {
         name: VariantSubset(kind, tuple(each for each in kind.variants if each.startswith(shapes[name])))
         if name in shapes

@@ -1,4 +1,4 @@
-"""Find the commit that introduced a new simulated failure.
+"""Finds the commit that introduced a new simulated failure.
 
 Each commit runs the seeds that failed, then further ones, because any code change can alter what a seed does. One
 failing run makes a commit bad. It is good after enough clean runs for the observed failure rate. A commit that does not
@@ -36,7 +36,7 @@ def bisect_failures(
     runners: Runners,
     progress: BatchProgress,
 ) -> None:
-    """Bisect each new failure as far as the budget allows. Every step is journaled, so a resumed session continues."""
+    """Bisects each new failure as far as the budget allows. Every step is journaled, so a resumed session continues."""
     for failure in failures:
         commit_range = _commit_range(failure)
         runs = _probe_runs(result, failure, planned) if commit_range else []
@@ -61,7 +61,7 @@ def bisect_failures(
 
 
 def narrow_range(commits: Sequence[str], is_bad: Callable[[str], bool | None]) -> Iterator[tuple[int, int]]:
-    """Yield ever narrower (good, bad) index pairs, or (0, 0) if even the first commit is bad.
+    """Yields ever narrower (good, bad) index pairs, or (0, 0) if even the first commit is bad.
 
     The last commit is known to be bad. The first is tested, because the previous nightly run may have missed the
     failure by chance. `is_bad` returns None for a commit that it cannot decide.
@@ -83,7 +83,7 @@ def narrow_range(commits: Sequence[str], is_bad: Callable[[str], bool | None]) -
 
 
 def _commit_range(failure: CurrentFailure) -> tuple[str, str] | None:
-    """Return the (good, bad) range that remains to be searched, if any."""
+    """Returns the (good, bad) range that remains to be searched, if any."""
     if (state := failure.bisection) is not None:
         return (state.good, state.bad) if state.candidates > 1 else None
     good, bad = failure.before, failure.since
@@ -93,7 +93,7 @@ def _commit_range(failure: CurrentFailure) -> tuple[str, str] | None:
 
 
 def _probe_runs(result: NightlyResult, failure: CurrentFailure, planned: Sequence[PlannedRun]) -> list[PlannedRun]:
-    """Plan the runs that test one commit, in the simulated cell where the failure occurred most often."""
+    """Plans the runs that test one commit, in the simulated cell where the failure occurred most often."""
     cells = result.by_cell()
     templates = {
         run.cell: run

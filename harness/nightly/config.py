@@ -1,4 +1,4 @@
-"""Read and validate a nightly configuration before anything runs. docs/guides/nightly.md describes the format."""
+"""Reads and validates a nightly configuration before anything runs. docs/guides/nightly.md describes the format."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ class NightlyConfig:
 
 
 def read_config(path: str, folder: Path | None = None) -> NightlyConfig:
-    """Read a configuration whose paths are relative to `folder`, by default its own directory. Raises BadInput."""
+    """Reads a configuration whose paths are relative to `folder`, by default its own directory. Raises BadInput."""
     file = read_toml("The nightly configuration", path)
     folder = Path(path).parent if folder is None else folder
     settings = _with_location(file, "", 0, lambda: _read_settings(file.content))
@@ -94,7 +94,7 @@ def read_config(path: str, folder: Path | None = None) -> NightlyConfig:
 
 
 def check_budget(cells: Sequence[Cell], budget_s: float | None) -> None:
-    """Raise BadInput if some cell cannot complete a single run within the budget."""
+    """Raises BadInput if some cell cannot complete a single run within the budget."""
     longest = max(cells, key=lambda cell: min_duration_s(cell.experiment))
     if budget_s is not None and budget_s < (needed_s := min_duration_s(longest.experiment)):
         raise BadInput(
@@ -123,7 +123,9 @@ def _read_cells(table: Mapping[str, Any], used_names: Set[str], folder: Path, se
 
 
 def _read_canary(file: TomlFile, folder: Path) -> Iterator[Cell]:
-    """Yield the canary's cells. They default to the simulator, which is the cheapest backend and can find every bug."""
+    """Yields the canary's cells.
+
+    They default to the simulator, which is the cheapest backend and can find every bug."""
     table = file.content.get(CANARY)
     if table is None:
         return
@@ -140,7 +142,7 @@ def _read_canary(file: TomlFile, folder: Path) -> Iterator[Cell]:
 
 
 def _with_location(file: TomlFile, header: str, number: int, read: Callable[[], T]) -> T:
-    """Call `read`, adding the table and line number to any validation error."""
+    """Calls `read`, adding the table and line number to any validation error."""
     try:
         return read()
     except msgspec.ValidationError as error:

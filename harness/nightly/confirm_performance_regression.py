@@ -1,4 +1,4 @@
-"""Confirm a suspected performance regression by alternating runs of the old and new commit with the same seeds.
+"""Confirms a suspected performance regression by alternating runs of the old and new commit with the same seeds.
 
 results/nightly/regressions.py evaluates the pairs. If git does not have the old source, no regression is reported.
 """
@@ -31,7 +31,7 @@ def run_pairs(
     runners: Runners,
     progress: BatchProgress,
 ) -> None:
-    """Run as many pairs as time allows, skipping runs that an earlier session has finished."""
+    """Runs as many pairs as time allows, skipping runs that an earlier session has finished."""
     finished = {(entry.cell, entry.seed, entry.tested.commit, entry.tested.clean) for entry in result.pairs}
     for cell, metrics in suspected_regressions(result, earlier).items():
         runs = _select_runs(result, [run for run in planned if run.cell == cell], metrics)
@@ -53,7 +53,9 @@ def run_pairs(
 
 
 def _select_runs(result: NightlyResult, runs: Sequence[PlannedRun], metrics: Sequence[str]) -> list[PlannedRun]:
-    """Prefer runs that measured the suspected metrics, since not every seed causes a failover. Add seeds if needed."""
+    """Selects the runs to repeat, preferring those that measured the regressed metrics.
+
+    Not every seed causes a failover, so more seeds are added if needed."""
     measured = {(entry.cell, entry.number): len(entry.figures.keys() & metrics) for entry in result.conclusive}
     ranked = sorted(runs, key=lambda run: -measured.get((run.cell, run.number), 0))
     last_seed = max((run.seed for run in runs), default=0)
@@ -62,7 +64,8 @@ def _select_runs(result: NightlyResult, runs: Sequence[PlannedRun], metrics: Seq
 
 
 def _alternate(runs: Sequence[PlannedRun], old: Revision, checkout: Path) -> Iterator[PlannedRun]:
-    """Swap the order within every other pair, because the second run finds the machine warmed up."""
+    """Orders the runs so that the old and the new commit take turns going first, because the second run of a pair
+    finds the machine warmed up."""
     for index, run in enumerate(runs):
         pair = [replace(run.variant("old", node_source=str(checkout)), tested=old), run.variant("new")]
         yield from reversed(pair) if index % 2 else pair

@@ -1,4 +1,4 @@
-"""Read earlier versions of a node's source from git, without touching the user's working tree."""
+"""Reads earlier versions of a node's source from git, without touching the user's working tree."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ GIT_TIMEOUT_S: Final = 30.0
 
 
 def source_directory(experiment: Experiment) -> Path | None:
-    """Return the directory from which the tested node runs, if it runs from source."""
+    """Returns the directory from which the tested node runs, if it runs from source."""
     if experiment.node_command is not None:
         return None
     source = experiment.node_source or traits(plugins.load("system", experiment.system)).source_directory
@@ -29,7 +29,7 @@ def source_directory(experiment: Experiment) -> Path | None:
 
 @contextmanager
 def temporary_checkout(source: Path, commit: str) -> Iterator[Path | None]:
-    """Export the directory `source` as of `commit`. Yields None if git does not have it."""
+    """Exports the directory `source` as of `commit`. Yields None if git does not have it."""
     with TemporaryDirectory(prefix="raftstorm-checkout-") as folder:
         yield export_commit(source, commit, Path(folder))
 
@@ -48,7 +48,7 @@ def export_commit(source: Path, commit: str, target: Path) -> Path | None:
 
 
 def changing_commits(source: Path, good: str, bad: str) -> dict[str, str]:
-    """Map the first-parent commits in good..bad that change `source` to their subjects, oldest first.
+    """Maps the first-parent commits in good..bad that change `source` to their subjects, oldest first.
 
     The result is empty if git lacks either commit, or if `good` is not an ancestor of `bad`.
     """

@@ -1,4 +1,4 @@
-"""Convert the verdict of a run, or the error that prevented one, into a journal entry."""
+"""Converts the verdict of a run, or the error that prevented one, into a journal entry."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class RunResult(NamedTuple):
 
 
 def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float = 0.0, error: str = "") -> JournalEntry:
-    """Create the entry for a checked run. `error` describes a harness error that occurred during it."""
+    """Creates the entry for a checked run. `error` describes a harness error that occurred during it."""
     starved = lag_ms > STARVED_MS
     outcome = _classify(verdict, starved, error)
     reasons = [f"processes woke {lag_ms:.0f} ms late"] if outcome is Outcome.STARVED else []
@@ -43,12 +43,12 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
 
 
 def error_entry(run: PlannedRun, reason: str) -> JournalEntry:
-    """Create the entry for a run that a harness error left without a verdict."""
+    """Creates the entry for a run that a harness error left without a verdict."""
     return _entry(run, Outcome.HARNESS, reason)
 
 
 def build_failure_entry(run: PlannedRun, error: str) -> JournalEntry:
-    """Create the entry for a run whose node source does not load."""
+    """Creates the entry for a run whose node source does not load."""
     if run.canary:  # an invalid outcome would count as finding the canary
         return _entry(run, Outcome.UNKNOWN, error)
     observed = ObservedFailure(Failure(run.tested.system, "", BUILD, "broken-node-source"), error, cause=error)

@@ -1,4 +1,4 @@
-"""Expand a [[cell]] table into one cell per combination of its workloads and faults.
+"""Expands a [[cell]] table into one cell per combination of its workloads and faults.
 
 A cell is one experiment that runs with many seeds. Its name identifies it across nightly runs, and consists of the
 table's name and the choices that vary, as in reads/register+bank/partition+kill.
@@ -47,14 +47,14 @@ class Cell:
 
 
 def min_duration_s(experiment: Experiment) -> float:
-    """Return a lower bound for the wall-clock time of one run."""
+    """Returns a lower bound for the wall-clock time of one run."""
     return MIN_SIMULATION_S if experiment.cluster == "sim" else experiment.time_limit
 
 
 def expand_cells(
     name: str, table: Mapping[str, Any], folder: Path, runs: int, *, canary: bool = False
 ) -> Iterator[Cell]:
-    """Yield the cells of a table. Paths are relative to `folder`, and `runs` is the default number of runs."""
+    """Yields the cells of a table. Paths are relative to `folder`, and `runs` is the default number of runs."""
     choices = {option: _parse_choices(option, table[option]) for option in MATRIX_OPTIONS if option in table}
     for combination in product(*choices.values()):
         selected = dict(zip(choices, combination, strict=True))
@@ -102,7 +102,7 @@ def _create_cell(name: str, table: Mapping[str, Any], folder: Path, canary: bool
 
 
 def _source_error(options: Mapping[str, Any]) -> str | None:
-    """Return why the node source does not load, if it exists. Raises BadInput if other options are invalid."""
+    """Returns why the node source does not load, if it exists. Raises BadInput if other options are invalid."""
     source = options.get("node-source")
     if not isinstance(source, str) or not Path(source).is_dir():
         return None
@@ -123,7 +123,7 @@ def _without(options: Mapping[str, Any], *names: str) -> dict[str, Any]:
 
 
 def _resolve_command(folder: Path, command: str) -> str:
-    """Make the words of a command that begin with ./ or ../ relative to `folder`."""
+    """Makes the words of a command that begin with ./ or ../ relative to `folder`."""
     try:
         words = shlex.split(command)
     except ValueError as error:

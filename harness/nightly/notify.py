@@ -1,4 +1,4 @@
-"""Pass the nightly summary to the user's notification command."""
+"""Passes the nightly summary to the user's notification command."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ TIMEOUT_S: Final = 60
 
 
 def notify(command: str, summary: str) -> str | None:
-    """Run the command with the summary on stdin. Returns a warning if it fails, which does not affect the verdict."""
+    """Runs the command with the summary on stdin. Returns a warning if it fails, which does not affect the verdict."""
     try:
         process = subprocess.run(command, shell=True, input=summary.encode(), capture_output=True, timeout=TIMEOUT_S)
     except subprocess.TimeoutExpired:

@@ -1,4 +1,4 @@
-"""Expand cells into seeded runs.
+"""Expands cells into seeded runs.
 
 Every cell gets its first run before any gets its second, so a session that ends early has still covered all cells.
 """
@@ -64,7 +64,7 @@ class PlannedRun:
         return f"{self.folder.parent.name}/{self.folder.name}"
 
     def variant(self, suffix: str, **options: Any) -> Self:
-        """Return a copy with a distinct name and some experiment options replaced."""
+        """Returns a copy with a distinct name and some experiment options replaced."""
         name = f"{self.experiment.name}-{suffix}"
         return replace(self, experiment=msgspec.structs.replace(self.experiment, name=name, **options))
 
@@ -91,7 +91,7 @@ def parse_shard(text: str) -> Shard:
 
 
 def plan_runs(cells: Sequence[Cell], nightly_seed: int, shard: Shard, folder: Path) -> list[PlannedRun]:
-    """Return the runs of one shard, to be stored in `folder`. Every shard runs the canary."""
+    """Returns the runs of one shard, to be stored in `folder`. Every shard runs the canary."""
     # A run's name also names its cluster, and must not collide with one that a killed session left behind.
     session = secrets.token_hex(3)
     identify = cache(identify_system)
@@ -110,7 +110,7 @@ def plan_runs(cells: Sequence[Cell], nightly_seed: int, shard: Shard, folder: Pa
 
 
 def seed_of(cell: str, number: int, nightly_seed: int) -> int:
-    """Return a run's seed, which never depends on other cells or on the shard.
+    """Returns a run's seed, which never depends on other cells or on the shard.
 
     Odd-numbered runs use the same seed every night, so that results are comparable. The others get new seeds.
     """

@@ -1,4 +1,4 @@
-"""Execute one run on real nodes, as a `raftstorm run` child process with a timeout."""
+"""Executes one run on real nodes, as a `raftstorm run` child process with a timeout."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def execute_real_run(run: PlannedRun) -> RunResult:
 
 
 def run_child(arguments: Sequence[str], should_abort: Callable[[], bool]) -> ChildResult:
-    """Run a raftstorm command with --json, measuring this machine's scheduling lag while waiting for it."""
+    """Runs a raftstorm command with --json, measuring this machine's scheduling lag while waiting for it."""
     command = [sys.executable, "-m", "raftstorm.harness.cli.child_process", *arguments, "--json"]
     lags_ms = [0.0]
     with TemporaryFile() as stdout, TemporaryFile() as stderr:
@@ -81,7 +81,9 @@ def run_child(arguments: Sequence[str], should_abort: Callable[[], bool]) -> Chi
 
 
 def _abort(process: subprocess.Popen[bytes]) -> None:
-    """Interrupt the child twice, then kill it. A cluster that survives this is removed before the next run."""
+    """Interrupts the child process twice, then kills it.
+
+    Any cluster that it leaves behind is removed before the next run."""
     for _ in range(2):
         process.send_signal(signal.SIGINT)
         time.sleep(1)

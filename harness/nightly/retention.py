@@ -1,4 +1,4 @@
-"""Delete run directories that are unfinished or have expired. Journals are never deleted."""
+"""Deletes run directories that are unfinished or have expired. Journals are never deleted."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from raftstorm.results.store import LATEST
 
 
 def remove_unfinished(folder: Path, entries: Sequence[JournalEntry]) -> None:
-    """Delete the run directories that no journal entry refers to, such as those of a killed session."""
+    """Deletes the run directories that no journal entry refers to, such as those of a killed session."""
     stored = {Path(entry.run).name for entry in entries if entry.run}
     for path in (folder / RUNS).glob("*"):
         if path.is_dir() and not path.is_symlink() and path.name not in stored:

@@ -1,4 +1,4 @@
-"""Send planned runs to the batch runner for their backend, on this machine or on a Dask cluster."""
+"""Sends planned runs to the batch runner for their backend, on this machine or on a Dask cluster."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ HIGH_LAG_MS: Final = 30.0
 
 
 class Runners:
-    """Simulations use every CPU. Real runs start at one per machine, because nodes look slow on an overloaded one."""
+    """The batch runners of a nightly run.
+
+    Simulations use every CPU. Real runs start at one per machine, because an overloaded machine makes nodes look
+    slow."""
 
     def __init__(self, simulated: Executor, real: Executor, tick: Callable[[], object]) -> None:
         self._simulated = BatchRunner(simulated, simulate_run, _handle_error)
@@ -42,7 +45,7 @@ class Runners:
             yield run, with_local_paths(run, result.entry)
 
     def _adapt_concurrency(self, lag_ms: float) -> None:
-        """Add one real run per machine while the scheduling lag is low, and halve their number when it is high."""
+        """Adds one real run per machine while the scheduling lag is low, and halve their number when it is high."""
         executor = self._real_executor
         if lag_ms > HIGH_LAG_MS:
             self._real.concurrency = max(executor.machines, self._real.concurrency // 2)
@@ -60,7 +63,7 @@ def open_runners(cluster: DaskCluster | None, tick: Callable[[], object]) -> Ite
 
 
 def with_local_paths(run: PlannedRun, entry: JournalEntry) -> JournalEntry:
-    """Replace any paths of a Dask worker in an entry, and note if its run directory did not arrive."""
+    """Replaces any paths of a Dask worker in an entry, and note if its run directory did not arrive."""
     entry = msgspec.structs.replace(entry, command=run_command(run.experiment), run=entry.run and run.relative_folder)
     if entry.run is None or (run.folder / "run.json").exists():
         return entry

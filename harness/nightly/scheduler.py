@@ -1,4 +1,4 @@
-"""Decide which run starts next, and journal each result.
+"""Decides which run starts next, and journal each result.
 
 The canary runs first, until its bug is found. Real runs follow, for at most half of the time if there are simulations
 too. Then come the simulations, and then the remaining real runs. A run that hit a harness error or an overloaded
@@ -45,7 +45,7 @@ class Scheduler:
             self._track(entry)
 
     def run(self, planned: Iterable[PlannedRun], reserve_s: float = 0.0) -> None:
-        """Execute the runs that are not in the journal yet, until only `reserve_s` of the budget is left."""
+        """Executes the runs that are not in the journal yet, until only `reserve_s` of the budget is left."""
         finished = set(map(run_id, self._store.entries))
         pending = [run for run in planned if (run.cell, run.number) not in finished]
         self._record_build_failures(pending)
@@ -64,7 +64,7 @@ class Scheduler:
                 self._record(entry)
 
     def _record_build_failures(self, runs: Iterable[PlannedRun]) -> None:
-        """Journal one entry for each cell whose node source does not load, in place of its runs."""
+        """Journals one entry for each cell whose node source does not load, in place of its runs."""
         recorded = {entry.cell for entry in self._store.entries if entry.build_failed or entry.canary}
         for run in runs:
             if run.source_error is not None and run.cell not in recorded:
@@ -94,7 +94,7 @@ class Scheduler:
             )
 
     def _next_run(self, queue: deque[PlannedRun], reserve_s: float) -> PlannedRun | None:
-        """Return the first queued run that is still needed and fits into the remaining time."""
+        """Returns the first queued run that is still needed and fits into the remaining time."""
         if self._progress.interrupted():
             return None
         available_s = self._progress.time_left_s() - reserve_s

@@ -33,7 +33,7 @@ def run_session(
     settings: Settings,
     cluster: DaskCluster | None,
 ) -> bool:
-    """Work until the plan is complete or the budget is spent. Returns True if the user interrupted the session."""
+    """Works until the plan is complete or the budget is spent. Returns True if the user interrupted the session."""
     total = sum(not run.canary for run in planned)
     reserve_s = INVESTIGATION_SHARE * (budget_s or 0.0)
     with (

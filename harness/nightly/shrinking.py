@@ -1,4 +1,4 @@
-"""Shrink the stored simulated failures of a nightly run, so that the summary points at minimal reproductions."""
+"""Shrinks the stored simulated failures of a nightly run, so that the summary points at minimal reproductions."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MAX_MINUTES_PER_RUN: Final = 2.0
 
 
 def shrink_failures(result: NightlyResult, progress: BatchProgress) -> None:
-    """Shrink as many runs as time allows, skipping those that an earlier session has tried."""
+    """Shrinks as many runs as time allows, skipping those that an earlier session has tried."""
     stored = [entry for entry in result.conclusive if entry.failures and entry.backend == "sim" and entry.run]
     if not stored:
         return
@@ -37,7 +37,7 @@ def shrink_failures(result: NightlyResult, progress: BatchProgress) -> None:
 
 
 def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> JournalEntry:
-    """Return the entry for the shrunk run, or the original if shrinking fails or loses one of its failures."""
+    """Returns the entry for the shrunk run, or the original if shrinking fails or loses one of its failures."""
     assert entry.run is not None
     target = RunFolder(folder / FOLDER / Path(entry.run).name)
     shutil.rmtree(target.path, ignore_errors=True)  # a killed session may have left part of it

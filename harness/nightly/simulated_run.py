@@ -1,4 +1,6 @@
-"""Execute one simulated run in a worker process. It is stored only if it shows a failure that has no stored run yet."""
+"""Executes one simulated run in a worker process.
+
+It is stored only if it shows a failure that has no stored run yet."""
 
 from __future__ import annotations
 

@@ -65,7 +65,7 @@ class NightlyStore:
         self.entries.append(entry)
 
     def used_s(self) -> float:
-        """Return the time that earlier sessions used, each from its start until its last run finished."""
+        """Returns the time that earlier sessions used, each from its start until its last run finished."""
         finish_times = [datetime.fromisoformat(entry.ended) for entry in self.entries if entry.ended]
         return sum(
             (max((time for time in finish_times if start <= time < next_start), default=start) - start).total_seconds()
@@ -75,7 +75,7 @@ class NightlyStore:
 
 @contextmanager
 def create_store(root: Path, file: str, text: str, seed: int | None, shard: Shard) -> Iterator[NightlyStore]:
-    """Create and open a new result directory, and point `latest` at it. Raises CannotRun and StoreError."""
+    """Creates and opens a new result directory, and point `latest` at it. Raises CannotRun and StoreError."""
     seed = secrets.randbelow(MAX_SEED) if seed is None else seed
     suffix = "" if shard.of == 1 else f"-{shard.part}of{shard.of}"
     check_free_space(root)
@@ -94,7 +94,7 @@ def create_store(root: Path, file: str, text: str, seed: int | None, shard: Shar
 
 @contextmanager
 def resume_store(root: Path, file: str, shard: Shard) -> Iterator[NightlyStore]:
-    """Open the newest result directory of this configuration and shard. Raises BadInput and CannotRun."""
+    """Opens the newest result directory of this configuration and shard. Raises BadInput and CannotRun."""
     folders = [folder for folder in result_folders(root, file) if read_manifest(folder).shard == shard]
     if not folders:
         which = file if shard.of == 1 else f"{file} (shard {shard})"
@@ -118,7 +118,7 @@ def check_free_space(root: Path) -> None:
 
 
 def result_folders(root: Path, file: str) -> list[Path]:
-    """List the results of a configuration, oldest first. Only its file name is compared, since CI checkouts move."""
+    """Lists the results of a configuration, oldest first. Only its file name is compared, since CI checkouts move."""
     folders = sorted(path.parent for path in root.glob(f"*/{PLAN}") if path.parent.name != LATEST)
     return [folder for folder in folders if Path(read_manifest(folder).file).name == Path(file).name]
 

@@ -21,7 +21,7 @@ class Control(Protocol):
     """A persistent connection to one node. All methods raise ControlError if the connection or the host is lost."""
 
     async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
-        """Run a shell command, as root except on the local backend. A non-zero exit code is returned, not raised."""
+        """Runs a shell command, as root except on the local backend. A non-zero exit code is returned, not raised."""
 
     async def read_file(self, path: str) -> bytes: ...
     async def write_file(self, path: str, data: bytes, *, mode: int = 0o644) -> None: ...
@@ -35,14 +35,16 @@ class ManagedServer(Protocol):
         """A shell command that prints the pids of all of the server's processes."""
 
     async def start(self, node: Node) -> int:
-        """Start the server unless it is running, and return its main pid. Raises ServerEnded, ControlError."""
+        """Starts the server unless it is running, and return its main pid. Raises ServerEnded or ControlError."""
 
     async def log_tail(self) -> str: ...
 
 
 @dataclass(frozen=True)
 class Node:
-    """The machine of one server. Methods identify a port by the standard number that the system declares for it."""
+    """The machine that runs one server.
+
+    Its methods identify a port by the standard number that the system declares for it."""
 
     name: str
     host: str
@@ -59,16 +61,16 @@ class Node:
     server: ManagedServer | None = None
 
     def client_endpoint(self, port: int) -> Address:
-        """Return the address at which the harness reaches one of the system's `client_ports`. Raises LookupError."""
+        """Returns the address at which the harness reaches one of the system's `client_ports`. Raises LookupError."""
         return self.resolve(self.name, self.layout.listen_port(port))
 
     def peer_endpoint(self, port: int) -> Address:
-        """Return the address at which other nodes reach one of the system's `peer_ports`."""
+        """Returns the address at which other nodes reach one of the system's `peer_ports`."""
         listening = self.layout.listen_port(port)
         return self.peer_address.rpartition(":")[0], self.relay_ports.get(listening, listening)
 
     def resolve(self, host: str, port: int) -> Address:
-        """Translate an address that a server advertises, for any member, into one that the harness can reach.
+        """Translates an address that a server advertises, for any member, into one that the harness can reach.
 
         Raises LookupError for an unknown address, which might belong to a server outside the test.
         """

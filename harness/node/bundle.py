@@ -16,7 +16,7 @@ ENTRY: Final = "runtime/__main__.py"
 
 
 def shipped_source() -> Path:
-    """Return the installed node_image directory. Raises CannotRun."""
+    """Returns the installed node_image directory. Raises CannotRun."""
     spec = find_spec("raftstorm.node_image")
     if spec is None or not spec.submodule_search_locations:
         raise CannotRun("The bundled node's sources are missing from this installation: reinstall raftstorm.")
@@ -24,7 +24,7 @@ def shipped_source() -> Path:
 
 
 def node_files(root: Path) -> dict[str, bytes]:
-    """Read a node's Python files, by relative path. Raises BadInput if `root` is not a node's source tree."""
+    """Reads a node's Python files, by relative path. Raises BadInput if `root` is not a node's source tree."""
     if not (root / ENTRY).is_file():
         inner = root / "node_image"
         hint = f"; did you mean {inner}?" if (inner / ENTRY).is_file() else "."
@@ -44,7 +44,7 @@ def _python_paths(root: Path) -> Iterator[Path]:
 
 
 def pack(contents: Mapping[str, bytes], *, executable: str = "") -> bytes:
-    """Build a reproducible tar archive from paths and contents. Files under `executable` get the execute bit."""
+    """Builds a reproducible tar archive from paths and contents. Files under `executable` get the execute bit."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=tarfile.PAX_FORMAT) as archive:
         for path, content in sorted(contents.items()):

@@ -43,55 +43,57 @@ class Link(NamedTuple):
 
 class Network(Protocol):
     async def cut(self, fault: str, links: Collection[Link]) -> Evidence:
-        """Drop all packets on these links. Cuts from different faults are independent."""
+        """Drops all packets on these links. Cuts from different faults are independent."""
 
     async def heal(self, fault: str) -> Evidence:
-        """Remove only this fault's cuts. Idempotent."""
+        """Removes only this fault's cuts. Idempotent."""
 
     async def verify_healed(self) -> Evidence:
-        """Verify that all nodes reach each other and that no rules are left."""
+        """Verifies that all nodes reach each other and that no rules are left."""
 
 
 class Processes(Protocol):
     async def kill(self, names: Collection[str]) -> Evidence: ...
 
     async def restart(self, names: Collection[str], *, prove: bool = True) -> Evidence:
-        """Start the servers that are down. With `prove`, wait until they respond."""
+        """Starts the servers that are down. If `prove` is set, also waits until they respond."""
 
     async def pause(self, names: Collection[str]) -> Evidence: ...
     async def resume(self, names: Collection[str]) -> Evidence: ...
 
     async def verify_healed(self) -> Evidence:
-        """Verify that every server is running and not paused."""
+        """Verifies that every server is running and not paused."""
 
 
 class Clocks(Protocol):
     """Skews the wall clock of server processes. Offsets add up; the monotonic and host clocks never change."""
 
     async def shift(self, fault: str, offsets_s: Mapping[str, float], *, prove: bool = True) -> Evidence:
-        """Set this fault's offset per node, where 0 heals it. With `prove`, read the clocks back."""
+        """Sets this fault's clock offset for each node; 0 removes it.
+
+        If `prove` is set, also reads the clocks back to verify them."""
 
     async def verify_healed(self) -> Evidence:
-        """Verify that every server reports the true time."""
+        """Verifies that every server reports the true time."""
 
 
 class Packets(Protocol):
     async def impair(self, fault: str, links: Collection[Link], impairment: Impairment) -> Evidence:
-        """Impair these links. The effects of several faults on one link are combined."""
+        """Impairs these links. The effects of several faults on one link are combined."""
 
     async def verify_active(self, fault: str) -> Evidence:
-        """Verify that this fault is still active."""
+        """Verifies that this fault is still active."""
 
     async def heal(self, fault: str) -> Evidence:
-        """Remove only this fault's impairments. Idempotent."""
+        """Removes only this fault's impairments. Idempotent."""
 
     async def verify_healed(self) -> Evidence:
-        """Verify that no link is impaired."""
+        """Verifies that no link is impaired."""
 
 
 class Power(Protocol):
     async def cut(self, names: Collection[str], *, after_effects: int | None = None, torn: bool = False) -> Evidence:
-        """Cut the power, losing some or all unsynced data.
+        """Cuts the power, losing some or all unsynced data.
 
         `after_effects` delays the cut by that many disk operations. `torn` cuts in the middle of a sync.
         """
@@ -133,10 +135,10 @@ class Disks(Protocol):
     async def corrupt(
         self, names: Collection[str], corruption: Corruption, file_kind: FileKind | None = None
     ) -> Evidence:
-        """Kill each server, corrupt one of its files and restart it. Only a minority may be corrupt at once."""
+        """Kills each server, corrupts one of its files and restarts it. Only a minority may be corrupt at once."""
 
     async def repair(self, names: Collection[str]) -> Evidence:
-        """Repair the disks, and restart the servers that are down."""
+        """Repairs the disks, and restart the servers that are down."""
 
     async def verify_healed(self) -> Evidence: ...
 
@@ -149,26 +151,26 @@ class Membership(Protocol):
         """True if a server exits when its node is removed."""
 
     async def remove(self, fault: str, names: Collection[str]) -> Evidence:
-        """Remove these nodes. A node stays out until every fault that removed it is healed."""
+        """Removes these nodes. A node stays out until every fault that removed it is healed."""
 
     async def restore(self, fault: str) -> Evidence:
-        """Add back the nodes that this fault removed, and wait until they catch up. Idempotent."""
+        """Adds back the nodes that this fault removed, and wait until they catch up. Idempotent."""
 
     async def transfer(self, to: str) -> Evidence:
-        """Transfer leadership to this node."""
+        """Transfers leadership to this node."""
 
     async def verify_healed(self) -> Evidence:
-        """Verify that every node is a member."""
+        """Verifies that every node is a member."""
 
 
 class Replacements(Protocol):
     """Simulates the permanent loss and replacement of machines."""
 
     async def lose(self, fault: str, names: Collection[str]) -> Evidence:
-        """Stop these nodes, remove them from the cluster and delete their data."""
+        """Simulates losing these machines: stops the nodes, removes them from the cluster and deletes their data."""
 
     async def replace(self, fault: str, names: Collection[str]) -> Evidence:
-        """Add empty nodes under the same names, or restart the old ones if they still have data. Idempotent."""
+        """Adds empty nodes under the same names, or restart the old ones if they still have data. Idempotent."""
 
     async def verify_healed(self) -> Evidence: ...
 
@@ -187,7 +189,7 @@ class TriggerChain(Protocol):
     async def wait_first_step(self, timeout_s: float) -> Evidence: ...
 
     async def stop(self) -> Evidence:
-        """Disarm the remaining steps and undo the active ones. Idempotent."""
+        """Disarms the remaining steps and undoes the active ones. Idempotent."""
 
 
 class Triggers(Protocol):
@@ -202,10 +204,10 @@ class Resets(Protocol):
     """Resets TCP connections between nodes."""
 
     async def begin(self, fault: str, links: Collection[Link], every_s: float) -> Evidence:
-        """Reset the connections from each link's source to its target, now and every `every_s` seconds."""
+        """Resets the connections from each link's source to its target, now and every `every_s` seconds."""
 
     async def end(self, fault: str) -> Evidence:
-        """Stop resetting connections. Idempotent."""
+        """Stops resetting connections. Idempotent."""
 
     async def verify_healed(self) -> Evidence: ...
 
@@ -219,29 +221,31 @@ class Limits(Protocol):
     async def unlimit_cpu(self, names: Collection[str]) -> Evidence: ...
 
     async def limit_memory(self, names: Collection[str]) -> Evidence:
-        """Leaves so little memory that the kernel kills the servers."""
+        """Lowers the nodes' memory limit until the kernel kills their servers."""
 
     async def unlimit_memory(self, names: Collection[str]) -> Evidence:
         """Removes the limit, and starts the servers that were killed."""
 
     async def verify_healed(self) -> Evidence:
-        """Verify that no limit is left."""
+        """Verifies that no limit is left."""
 
 
 class Shell(Protocol):
-    """Runs user-defined commands on nodes. Variables describe the node; a timeout raises ControlError."""
+    """Runs user-defined commands on nodes, with environment variables that describe each node.
+
+    A timeout raises ControlError."""
 
     async def run(self, names: Collection[str], command: str, *, timeout_s: float = 10.0) -> Evidence:
-        """Run a command on each node. It is effective if all of them exit with 0."""
+        """Runs a command on each node. The evidence is effective if the command exits with 0 everywhere."""
 
     async def verify_active(self, fault: str, names: Collection[str], probe: str) -> Evidence:
-        """Verify that a fault is active: `probe` must exit with 0 on each node."""
+        """Verifies that a fault is active: `probe` must exit with 0 on each node."""
 
     async def verify_inactive(self, fault: str, names: Collection[str], probe: str) -> Evidence:
-        """Verify that a fault is healed: `probe` must exit with 1 on each node."""
+        """Verifies that a fault is healed: `probe` must exit with 1 on each node."""
 
     async def verify_healed(self) -> Evidence:
-        """Verify that every fault with a probe is healed."""
+        """Verifies that every fault with a probe is healed."""
 
 
 @dataclass(frozen=True)
@@ -262,5 +266,5 @@ class Capabilities:
     triggers: Triggers | None = None
 
     def without(self, names: Iterable[str]) -> Capabilities:
-        """Return a copy with the named capabilities removed."""
+        """Returns a copy with the named capabilities removed."""
         return replace(self, **dict.fromkeys(names))

@@ -45,7 +45,7 @@ class Layout:
     """Maps the system's standard port numbers to the ports that the server must listen on."""
 
     def listen_port(self, port: int) -> int:
-        """Return the port to listen on for one of the system's `client_ports` or `peer_ports`."""
+        """Returns the port to listen on for one of the system's `client_ports` or `peer_ports`."""
         return self.ports.get(port, port)
 
     @property
@@ -76,7 +76,7 @@ IMAGE: Final = Layout()
 
 
 def under(prefix: str, **others: Any) -> Layout:
-    """Return a layout with all directories under `prefix`. `others` overrides individual fields."""
+    """Returns a layout with all directories under `prefix`. `others` overrides individual fields."""
     folders = {name: f"{prefix}/{name}" for name in ("config", "data", "logs", "state", "code", "tools")}
     return Layout(**{**folders, "faketime": f"{prefix}/code/libfaketime.so.1", **others})
 
@@ -89,10 +89,10 @@ class DeclaredPorts:
     peer: Sequence[int] = ()
 
     def assign(self, layout: Layout, allocate: Callable[[], int] | None = None) -> Layout:
-        """Return the layout with a listening port for every declared port.
+        """Returns the layout with a listening port assigned to every declared port.
 
-        The main ports take the layout's own. Others come from `allocate`, or else keep their number if it is free.
-        """
+        The main ports use the layout's client and peer ports. Others come from `allocate`, or else keep their
+        declared number if it is free."""
         ports = dict.fromkeys(self.peer[:1], layout.peer_port) | dict.fromkeys(self.client[:1], layout.client_port)
         for port in (*self.client, *self.peer):
             if port not in ports:

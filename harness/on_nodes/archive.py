@@ -15,7 +15,7 @@ _MAIN: Final = "import runpy\nrunpy.run_module('raftstorm.harness.on_nodes.{name
 
 @cache
 def archive(name: str) -> bytes:
-    """Return a reproducible zip application of the named subpackage and the shared modules."""
+    """Returns a reproducible zip application of the named subpackage and the shared modules."""
     shared = [path for path in _HERE.glob("*.py") if path != Path(__file__)]
     own = (_HERE / name).glob("*.py")
     files = {f"{_FOLDER}/{path.relative_to(_HERE)}": path.read_text("utf-8") for path in (*shared, *own)}

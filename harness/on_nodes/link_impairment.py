@@ -29,7 +29,7 @@ class Impairment:
     """Packets wait until the fault ends."""
 
     def as_dict(self) -> dict[str, Any]:
-        """Return the fields that differ from their defaults."""
+        """Returns the fields that differ from their defaults."""
         return {name: value for name in FIELD_NAMES if (value := getattr(self, name))}
 
 
@@ -40,7 +40,7 @@ FIRST_PROBE_PORT: Final = 61440
 
 
 def combine(impairments: Iterable[Impairment]) -> Impairment:
-    """Combine impairments: probabilities are independent, delays add up, and the lowest bandwidth wins."""
+    """Combines impairments: probabilities are independent, delays add up, and the lowest bandwidth wins."""
     listed = list(impairments)
     if not listed:
         return NO_IMPAIRMENT

@@ -49,7 +49,7 @@ def await_stopped(pid: int) -> None:
 
 
 def threads(pid: int) -> set[str]:
-    """Return the states of a process's threads."""
+    """Returns the states of a process's threads."""
     try:
         return {status(f"{pid}/task/{name}").get("State", "X") for name in posix.listdir(f"/proc/{pid}/task")}
     except (FileNotFoundError, ProcessLookupError):
@@ -57,13 +57,15 @@ def threads(pid: int) -> set[str]:
 
 
 def is_dying(fields: dict[str, str]) -> bool:
-    """Return True if the process has exited or has SIGKILL pending. Allocating more would then starve its disk."""
+    """Returns True if the process has exited or has SIGKILL pending.
+
+    Allocation must then stop, or it would starve the node's disk process."""
     killed = any(int(fields.get(name, "0"), 16) & SIGKILL for name in ("SigPnd", "ShdPnd"))
     return killed or fields.get("State", "X") in GONE
 
 
 def score(server_bytes: int, own_bytes: int, limit_bytes: int) -> int:
-    """Return the oom_score_adj that ranks this process just below the server and above all others."""
+    """Returns the oom_score_adj that ranks this process just below the server and above all others."""
     return min(
         max(MAX_SCORE_ADJ - SCORE_MARGIN + MAX_SCORE_ADJ * (server_bytes - own_bytes) // limit_bytes, 0),
         MAX_SCORE_ADJ - SCORE_MARGIN,
@@ -79,12 +81,12 @@ def set_score_adj(process: int | str, thousandths: int) -> None:
 
 
 def step_bytes(server_bytes: int) -> int:
-    """Return the allocation size. Smaller steps cause page cache thrashing; larger ones make `score` too low."""
+    """Returns the allocation size. Smaller steps cause page cache thrashing; larger ones make `score` too low."""
     return max(3 * server_bytes // 2, MIN_STEP_BYTES)
 
 
 def status(pid: int | str) -> dict[str, str]:
-    """Return the first word of each field in /proc/PID/status, or nothing if the process is gone."""
+    """Returns the first word of each field in /proc/PID/status, or nothing if the process is gone."""
     try:
         with open(f"/proc/{pid}/status") as file:
             fields = [line.split() for line in file]

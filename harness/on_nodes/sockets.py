@@ -27,7 +27,7 @@ class Socket(NamedTuple):
 
 
 def list_sockets(run_directory: str, default_node: str = "") -> list[Socket]:
-    """Return the sockets of the run's nodes, and all recently closed connections to ports on which they listen."""
+    """Returns the sockets of the run's nodes, and all recently closed connections to ports on which they listen."""
     owners = dict(_socket_owners(run_directory, default_node))
     rows = list(_rows())
     listening = {row[1][-4:] for _, row in rows if row[9] in owners and int(row[3], 16) == LISTEN}
@@ -39,7 +39,7 @@ def list_sockets(run_directory: str, default_node: str = "") -> list[Socket]:
 
 
 def _socket_owners(run_directory: str, default_node: str) -> Iterator[tuple[str, str]]:
-    """Yield the inode and the node of each open socket."""
+    """Yields the inode and the node of each open socket."""
     tag = os.fsencode(f"RAFTSTORM_RUN={run_directory}")
     for pid in filter(str.isdecimal, os.listdir("/proc")):
         with suppress(OSError), open(f"/proc/{pid}/environ", "rb") as file:
@@ -61,7 +61,7 @@ def _rows() -> Iterator[tuple[str, list[str]]]:
 
 
 def _address(text: str) -> tuple[str, int]:
-    """Decode an address, which the kernel prints as 32-bit words in host byte order."""
+    """Decodes an address, which the kernel prints as 32-bit words in host byte order."""
     host, port = text.split(":")
     address = ip_address(b"".join(struct.pack("=I", int(host[at : at + 8], 16)) for at in range(0, len(host), 8)))
     mapped = address.ipv4_mapped if isinstance(address, IPv6Address) else None  # the JVM uses these for IPv4

@@ -12,14 +12,15 @@ SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 
 
 def catchable_signals() -> tuple[signal.Signals, ...]:
-    """The signals that can be handled: all in the main thread, none elsewhere."""
+    """Returns the interrupt signals that this thread can handle. Only the main thread can handle any."""
     return SIGNALS if threading.current_thread() is threading.main_thread() else ()
 
 
 @contextmanager
 def interruptible(echo: Callable[[str], Any]) -> Iterator[Callable[[], bool]]:
-    """Yields a function that returns whether a first Ctrl-C or SIGTERM has come. The second raises
-    KeyboardInterrupt."""
+    """Yields a function that returns whether Ctrl-C or SIGTERM has been received.
+
+    A second signal raises KeyboardInterrupt."""
     stopping = False
 
     def stop(number: int, frame: Any) -> None:

@@ -28,7 +28,7 @@ SERVING = ("main", "healing", "final reads", "reads after restart")
 
 @dataclass
 class Progress:
-    """The state to show. The run updates it; displays only read it."""
+    """The progress of a run. The run updates it, and displays only read it."""
 
     phase: str = "starting"
     phase_began_s: float = 0.0
@@ -116,7 +116,7 @@ class Progress:
 
 
 class Display(Protocol):
-    """Shows a Progress. `refresh` is called about four times a second."""
+    """A display of a run's progress. `refresh` is called about four times a second."""
 
     def __enter__(self) -> Self: ...
     def __exit__(
@@ -180,7 +180,7 @@ class LiveDisplay:
 
 
 def panel(progress: Progress) -> Group:
-    """The live panel: the phase with its progress bar, then clients, leader and faults."""
+    """Renders the live panel: the phase with its progress bar, then the clients, the leader and the faults."""
     remaining = "" if progress.remaining_s is None else f"   {progress.remaining_s:.0f} s to go"
     head = Text.assemble((progress.phase, "bold"), f"   {progress.elapsed_s:.0f} s{remaining}   {progress.detail}")
     head.truncate(110, overflow="ellipsis")
@@ -215,7 +215,7 @@ class RunConsole(Console):
 
 
 def display(progress: Progress) -> Display:
-    """The live panel if stderr is a terminal, otherwise plain lines."""
+    """Returns a live panel if stderr is a terminal, and a line-based display otherwise."""
     console = RunConsole(stderr=True)
     return LiveDisplay(progress, console) if console.is_terminal else PlainDisplay(progress, console)
 

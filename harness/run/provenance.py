@@ -29,7 +29,9 @@ def identify_system(experiment: Experiment) -> Revision:
 
 
 def with_git_state(tested: Revision, folder: Path) -> Revision:
-    """Adds the directory's commit and branch. `clean` ignores changes elsewhere in the repository."""
+    """Adds the directory's git commit and branch to the description.
+
+    The `clean` flag ignores changes elsewhere in the repository."""
     if not _git(folder, "ls-files", "--", "."):  # an installed package may lie within a repository that ignores it
         return tested
     status = _git(folder, "status", "--porcelain=v2", "--branch", "--", ".").splitlines()

@@ -18,7 +18,7 @@ _FORMAT_COMMENT: Final = re.compile(
 
 
 def format_comment() -> str:
-    """The comment's text, without the `#`."""
+    """Returns the comment that records a schedule's format version, without the leading `#`."""
     return f"A schedule of format {FORMAT}, written by raftstorm {version('raftstorm')}"
 
 

@@ -35,12 +35,12 @@ def script_from_history(
     requests: Mapping[str, Mapping[str, Any] | None] | None = None,
     start_at_request: bool = False,
 ) -> Script:
-    """Extracts the main phase, `begins_ns` to `ends_ns`. Raises BadInput for a fault that cannot be replayed.
+    """Builds a script from the history between `begins_ns` and `ends_ns`.
 
-    A fault whose id has details in `requests` keeps them, with nodes and roles as the user wrote them. In other faults
-    that `by_role` selects, `roles` replace the node names. `start_at_request` starts every fault when it was requested,
-    which suits real nodes, where applying it will take about as long again.
-    """
+    Raises BadInput for a fault that cannot be replayed. A fault whose id is in `requests` keeps the details that the
+    user wrote, including roles. In other faults that `by_role` selects, `roles` replace the node names.
+    `start_at_request` starts each fault at the time it was requested rather than applied, which suits real nodes,
+    where applying it takes time again."""
     requested_ns, ended_ns = _request_times(history, "begin"), _request_times(history, "end")
     faults = []
     for event in history.nemesis:

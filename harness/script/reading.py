@@ -43,7 +43,7 @@ class Bounds:
 
 @dataclass(frozen=True)
 class _Heading:
-    """Where a table is, for error messages."""
+    """The position of a table in the schedule file, for error messages."""
 
     file: TomlFile
     words: str
@@ -150,8 +150,9 @@ def _time(table: Mapping[str, Any], name: str) -> float:
 
 
 def _check_overlaps(faults: Sequence[ScriptedFault], headings: Sequence[_Heading], nodes: Sequence[str]) -> None:
-    """Only one fault at a time can kill or pause a node. The targets of variants are not known yet: variants look for
-    free nodes."""
+    """Rejects faults that would kill or pause the same node at the same time.
+
+    Faults given by variant are not checked, because they choose free nodes when they start."""
     held: dict[str, list[tuple[ScriptedFault, _Heading]]] = defaultdict(list)
     for fault, heading in sorted(zip(faults, headings, strict=True), key=lambda pair: pair[0].at_s):
         for node in _held(fault, nodes):
@@ -244,7 +245,9 @@ def _mode(table: Mapping[str, Any], f: str, bounds: Bounds) -> str | None:
 
 
 def _value(table: Mapping[str, Any], f: str) -> Any:
-    """TOML has no null, so a value that contains one is written as JSON."""
+    """Reads an operation's `value` or `value_json`.
+
+    TOML has no null, so values that contain one are written as JSON."""
     if "value" in table and "value_json" in table:
         raise BadInput("it takes either 'value' or 'value_json'")
     value = _json(table["value_json"]) if "value_json" in table else table.get("value")

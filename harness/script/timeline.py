@@ -33,7 +33,7 @@ MAX: Final = "max"
 
 @dataclass(frozen=True)
 class TimedCommand:
-    """A change of the load, or a note."""
+    """A scripted load change or note, with its time."""
 
     at_s: float
     command: Load | Note
@@ -41,8 +41,10 @@ class TimedCommand:
 
 @dataclass(frozen=True)
 class Script:
-    """A run's timeline. `operations`: each with its time in nanoseconds since the main phase began and its process,
-    sorted by time; if there are none, the workloads' generators produce them."""
+    """The scripted faults and operations of a run.
+
+    `operations` is sorted by time, in nanoseconds since the main phase began. If it is empty, the workloads generate
+    the operations."""
 
     faults: tuple[ScriptedFault, ...] = ()
     operations: tuple[Invocation, ...] = ()
@@ -54,7 +56,7 @@ class Script:
         return tuple(sorted({fault.kind for fault in self.faults}))
 
     def commands(self) -> list[ScheduledCommand]:
-        """The commands for the nemesis, sorted by time. At the same instant, ends come first."""
+        """Returns the commands for the nemesis, sorted by time. At the same instant, ends come first."""
         ordered = sorted(self.faults, key=lambda fault: fault.at_s)
         commands = [
             timed

@@ -82,7 +82,7 @@ def _holds_null(value: Any) -> bool:
 
 
 def seconds_text(nanoseconds: int) -> str:
-    """Seconds that are read back as the same number of nanoseconds: "12.5"."""
+    """Formats a time as seconds, such as "12.5", precisely enough to be parsed back to the same nanosecond."""
     text = f"{nanoseconds // NS}.{nanoseconds % NS:09}".rstrip("0")
     return f"{text}0" if text.endswith(".") else text
 
@@ -103,7 +103,7 @@ def toml(value: Any) -> str:
 
 
 def _quoted(text: str) -> str:
-    """JSON's escapes are valid in TOML, except for DEL."""
+    """Quotes a TOML string. JSON's escapes are valid in TOML, but DEL must be escaped as well."""
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")
 
 

@@ -1,4 +1,4 @@
-"""Access control and security headers for the web server.
+"""Accesses control and security headers for the web server.
 
 Unknown host names are refused to prevent DNS rebinding, and cross-origin POSTs to prevent request forgery. A server
 that other machines can reach requires a token, in a header or in a link that sets a cookie.
@@ -116,7 +116,9 @@ def _secrets_match(one: str, other: str) -> bool:
 
 
 def _cookie_name(request: Request) -> str:
-    """Includes the port, since browsers share cookies between all ports of a host."""
+    """Returns the name of the authentication cookie.
+
+    It includes the port, since browsers share cookies between all ports of a host."""
     return f"{COOKIE}-{request.url.port or 0}"
 
 

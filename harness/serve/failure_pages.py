@@ -55,7 +55,7 @@ class Occurrences(NamedTuple):
 
 
 class Group(NamedTuple):
-    """The symptoms of one bug."""
+    """A group of failures that are symptoms of the same bug."""
 
     clearest: Occurrences
     others: list[Occurrences]
@@ -100,7 +100,9 @@ def failure_page(request: Request) -> Response:
 
 
 def _group(symptoms: Sequence[Occurrences], bugs: Sequence[FailureGroup]) -> list[Group]:
-    """Groups symptoms by bug. The most frequent leads; ties go to client-visible ones, then to the bug's clearest."""
+    """Groups failures by bug, with the most frequent symptom first.
+
+    Ties go to symptoms that clients can see, then to the bug's clearest symptom."""
     keys = {symptom: bug.primary.group_key for bug in reversed(bugs) for symptom in bug.symptoms}
     primaries = {bug.primary for bug in bugs}
     groups: dict[tuple[str, ...], list[Occurrences]] = {}
@@ -116,7 +118,7 @@ def _group(symptoms: Sequence[Occurrences], bugs: Sequence[FailureGroup]) -> lis
 
 
 def _merge(in_runs: Sequence[FailureStats], in_nights: Sequence[FailureHistory]) -> list[Occurrences]:
-    """Merges the occurrences from both sources, most recent first."""
+    """Merges the occurrences from individual and nightly runs, most recent first."""
     runs = {one.failure: one for one in in_runs}
     nights = {one.failure: one for one in in_nights}
     both = [

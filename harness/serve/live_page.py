@@ -31,7 +31,9 @@ KEEPALIVE_S: Final = 10.0
 
 
 def is_running(run: RunFolder) -> bool:
-    """Decides from file times: the run may be on another machine, and connecting would reset its idle timeout."""
+    """Returns whether the run is in progress, judging by file modification times.
+
+    The control socket is not used: the run may be on another machine, and connecting would reset its idle timeout."""
     files = (run.history_path, run.status_path, run.path / "run.json")
     if (run.path / "verdict.json").exists():
         return False

@@ -70,7 +70,8 @@ def parse_pin(fields: Mapping[str, str]) -> Pin:
 
 
 def pin_fragment(comment: Comment) -> str:
-    """Returns the report's URL fragment for a comment's pin, such as t=61.70-61.82&op=9947."""
+    """Returns the report's URL fragment for the time range and operation that a comment refers to, such as
+    t=61.70-61.82&op=9947."""
     parts = []
     if comment.from_s is not None and math.isfinite(comment.from_s):
         begin, end = comment.from_s, comment.to_s

@@ -88,5 +88,7 @@ def _render_report(run: RunFolder) -> bytes:
 
 @cache
 def _bridge() -> bytes:
-    """Returns the bridge script. It must precede the report's own security policy, which would block it."""
+    """Returns the script that connects the embedded report to the page around it.
+
+    It must precede the report's own security policy, which would block it."""
     return b"<script>" + (HERE / "static" / "bridge.js").read_bytes() + b"</script>"

@@ -18,7 +18,7 @@ from raftstorm.harness.world import World
 
 
 def capabilities(world: World, nodes: Sequence[Node], system: System, *, faulty_disks: bool = False) -> Capabilities:
-    """Return the capabilities of nodes with a root shell, plus those that the system itself provides."""
+    """Returns the capabilities of nodes with a root shell, plus those that the system itself provides."""
     processes = ShellProcesses(world, nodes, system)
     membership = system.membership(world, nodes) if isinstance(system, ChangesMembers) else None
     return Capabilities(

@@ -58,17 +58,17 @@ class _NodeClock(ABC):
 
     @abstractmethod
     async def write(self) -> None:
-        """Put the total offset into force."""
+        """Applies the sum of all offsets to the node's clock."""
 
     @abstractmethod
     async def read(self) -> float | None:
-        """Return the offset that the server sees, or None if it gives no evidence."""
+        """Returns the clock offset that the server sees, or None if it cannot be measured."""
 
     async def explain_silence(self) -> str:
         return "the server does not report its time"
 
     async def is_starting(self) -> bool:
-        """Return True if the server cannot give evidence yet because it does not listen."""
+        """Returns True if the server is not listening yet, so its clock cannot be measured."""
         listening = f"grep -qsE ':{self.node.layout.client_port:04X} [0-9A-F]+:0000 0A ' /proc/net/tcp /proc/net/tcp6"
         return (await self.node.control.run(listening)).exit_code != 0
 
@@ -78,7 +78,7 @@ class _NodeClock(ABC):
 
 
 class _VdsoClock(_NodeClock):
-    """A clock under the launcher, whose stub records the true and the returned time on request."""
+    """A clock skewed through a private vDSO, which records both the true and the skewed time on request."""
 
     async def write(self) -> None:
         await self._call("set", round(self.total_s * 1e9))
@@ -103,11 +103,10 @@ class _VdsoClock(_NodeClock):
 
 
 class _FaketimeClock(_NodeClock):
-    """A clock under libfaketime, whose server reports its wall and monotonic clocks at one moment.
+    """A clock skewed by libfaketime.
 
-    Their difference is compared with the same difference in the node's kernel, so neither network delay nor the
-    harness's own clock matters.
-    """
+    The server reports its wall and monotonic clocks at one moment. Their difference is compared with the same
+    difference in the node's kernel, so neither network delay nor the harness's own clock matters."""
 
     _epoch_ns = 0
     """The kernel's wall clock less its monotonic clock."""

@@ -18,7 +18,9 @@ ANY: Final = ("*",)
 
 
 class SyncedFile(NamedTuple):
-    """A file with `size` synced bytes, of which `settled` predate the last sync that extended it."""
+    """A file with `size` synced bytes.
+
+    The first `settled` bytes were already durable before the last sync that extended it."""
 
     path: str
     size: int
@@ -36,7 +38,7 @@ class Damage(NamedTuple):
 def choose_damage(
     files: Iterable[SyncedFile], corruption: Corruption, rng: Random, among: Sequence[str] = ANY
 ) -> Damage | None:
-    """Choose random damage in a file that matches one of the patterns, or return None if there is none.
+    """Chooses random damage in a file that matches one of the patterns, or return None if there is none.
 
     The pattern is chosen first, so that a snapshot is hit as often as all log segments together.
     """
@@ -55,14 +57,14 @@ def choose_damage(
 
 
 def file_patterns(system: System, file_kind: FileKind | None) -> Sequence[str]:
-    """Return the system's glob patterns for one kind of file, or for all kinds."""
+    """Returns the system's glob patterns for one kind of file, or for all kinds."""
     if files := traits(system).files:
         return [*files.values()] if file_kind is None else [files[file_kind]]
     return ANY if file_kind is None else ()
 
 
 def majority_error(damaged: Collection[str], nodes: Collection[str]) -> str | None:
-    """Return an error message unless the damaged nodes are a minority."""
+    """Returns an error message unless the damaged nodes are a minority."""
     if 2 * len(damaged) < len(nodes):
         return None
     return f"{', '.join(sorted(damaged))} would be damaged together, and the other copies have to be a majority"

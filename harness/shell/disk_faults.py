@@ -64,14 +64,14 @@ _NO_RESPONSE_EXIT_CODE: Final = 2
 
 
 async def wait_for_disk(node: Node) -> None:
-    """Wait until the node's FUSE disk is mounted. Raises ControlError."""
+    """Waits until the node's FUSE disk is mounted. Raises ControlError."""
     result = await node.control.run("node-disk wait", timeout_s=REQUEST_TIMEOUT_S)
     if result.exit_code != 0:
         raise ControlError(f"Node {node.name} could not mount its faulty disk: {reason(result)}")
 
 
 async def request_disk(node: Node, *requests: dict[str, Any] | str) -> list[Details]:
-    """Send requests to a node's disk and return one response each. Raises FaultError, ControlError."""
+    """Sends requests to a node's disk and returns one response each. Raises FaultError or ControlError."""
     arguments = [request if isinstance(request, str) else msgspec.json.encode(request).decode() for request in requests]
     result = await node.control.run(shlex.join(["node-disk", *arguments]), timeout_s=REQUEST_TIMEOUT_S)
     if result.exit_code == _NO_RESPONSE_EXIT_CODE:
@@ -82,7 +82,7 @@ async def request_disk(node: Node, *requests: dict[str, Any] | str) -> list[Deta
 
 
 async def _check_disk_used(node: Node) -> None:
-    """Raise FaultError if an unmodified image keeps its data elsewhere, where a disk fault would test nothing."""
+    """Raises FaultError if the server keeps its data outside the faulty disk, where a disk fault would test nothing."""
     written = f"find {node.layout.data} -type f -newer {node.layout.state}/{SEEDED_MARKER} -print -quit; true"
     if node.server is not None and not await run(node, written):
         raise FaultError(f"{node.name}: the server has written nothing to its volumes; is its data directory one?")
@@ -95,7 +95,7 @@ class DiskCapability(NodeCapability):
         self._rng = world.random("disks")
 
     async def _restart_after(self, before: Evidence, names: Collection[str]) -> Evidence:
-        """Restart these nodes' servers if the previous step was effective."""
+        """Restarts these nodes' servers if the previous step was effective."""
         if not before.effective:
             return before
         started = await self._processes.restart(names)
@@ -109,7 +109,7 @@ class DiskCapability(NodeCapability):
         return {"killed": killed.details[node.name]["pid"]}
 
     async def _try_start(self, node: Node) -> Details:
-        """Try to start the server, and record its last log line if it exits."""
+        """Tries to start the server, and record its last log line if it exits."""
         try:
             pid = await start_node(self._system, node)
             if not await self._serves(node):
@@ -119,7 +119,7 @@ class DiskCapability(NodeCapability):
             return {"starts": False, "refuses": error.last_line}
 
     async def _serves(self, node: Node) -> bool:
-        """Return False if the server exits before responding, which may happen after `start` returns."""
+        """Waits for the server to respond. Returns False if it exits first, which may happen after `start` returns."""
         deadline_ns = self._world.now() + int(REQUEST_TIMEOUT_S * 1e9)
         while await self._system.status(self._world, node, timeout_s=STATUS_TIMEOUT_S) is None:
             if await node_pid(self._system, node) is None:
@@ -193,7 +193,7 @@ class CorruptibleDisks(DiskCapability, ABC):
         return await self._restart_after(repaired, names)
 
     async def _corrupt(self, node: Node, corruption: Corruption, among: Sequence[str]) -> Details:
-        """Kill the server, corrupt a file that matches one of the patterns, and try to restart it."""
+        """Kills the server, corrupts a file that matches one of the patterns, and try to restart it."""
         await _check_disk_used(node)
         killed = await self._kill(node)
         damage = choose_damage(await self._synced_files(node), corruption, self._rng, among)

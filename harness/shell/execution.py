@@ -21,7 +21,7 @@ class FaultError(Exception):
 
 
 async def run(node: Node, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> str:
-    """Return a command's stdout. Raises FaultError if it fails, and ControlError if the node is unreachable."""
+    """Returns a command's stdout. Raises FaultError if it fails, and ControlError if the node is unreachable."""
     result = await node.control.run(command, input=input, timeout_s=timeout_s)
     if result.exit_code != 0:
         raise FaultError(f"{node.name}: {reason(result)}")
@@ -29,24 +29,26 @@ async def run(node: Node, command: str, *, input: bytes = b"", timeout_s: float 
 
 
 def python_command(node: Node, source: str, *arguments: str) -> str:
-    """Return a command that runs a standard-library script with minimal start-up time."""
+    """Returns a command that runs a standard-library script with minimal start-up time."""
     return shlex.join([node.layout.python, "-S", "-E", "-c", source, *arguments])
 
 
 def reason(result: CommandResult) -> str:
-    """Return the last line of a failed command's output."""
+    """Returns the last line of a failed command's output."""
     lines = (result.stderr or result.stdout).strip().splitlines()
     return lines[-1] if lines else f"exit code {result.exit_code}"
 
 
 def evidence(details: Mapping[str, Any], errors: Iterable[str]) -> Evidence:
-    """Build evidence that is effective only if there are no errors."""
+    """Builds evidence that is effective only if there are no errors."""
     messages = list(errors)
     return Evidence(effective=not messages, details=dict(details), reason="; ".join(messages) or None)
 
 
 async def on_each(world: World, actions: Mapping[str, Awaitable[Details]], *, name: str) -> Evidence:
-    """Run an action per node concurrently. One failure makes the evidence ineffective, but keeps all details."""
+    """Runs an action on each node concurrently.
+
+    If any action fails, the evidence is marked ineffective but still has every node's details."""
     response = await gather(world, {node: _details_or_error(action) for node, action in actions.items()}, name=name)
     return evidence(response, [details["trouble"] for details in response.values() if "trouble" in details])
 

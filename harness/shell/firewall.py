@@ -29,7 +29,7 @@ class BuiltInChain(NamedTuple):
         return f"iptables {_WAIT}" + (f" -t {self.table}" if self.table != "filter" else "")
 
     def restore(self, chain: str, rules: Iterable[str]) -> str:
-        """Return the `iptables-restore` input that sets the chain's rules."""
+        """Returns the `iptables-restore` input that sets the chain's rules."""
         lines = "".join(f"-A {chain} {rule}\n" for rule in rules)
         return f"*{self.table}\n:{chain} - [0:0]\n{lines}COMMIT\n"
 
@@ -37,12 +37,12 @@ class BuiltInChain(NamedTuple):
         return f"printf %s {shlex.quote(self.restore(chain, rules))} | {RESTORE}"
 
     def jump(self, chain: str) -> str:
-        """Return an idempotent command that adds the jump to `chain`."""
+        """Returns an idempotent command that adds the jump to `chain`."""
         rule = f"{self.hook} -j {chain}"
         return f"{{ {self.iptables} -C {rule} 2>/dev/null || {self.iptables} -I {rule}; }}"
 
     def removal(self, chain: str) -> str:
-        """Return a command that removes the chain, and succeeds even if it does not exist."""
+        """Returns a command that removes the chain, and succeeds even if it does not exist."""
         steps = (f"-D {self.hook} -j {chain}", f"-F {chain}", f"-X {chain}")
         return "; ".join(f"{self.iptables} {step} 2>/dev/null" for step in steps) + "; true"
 
@@ -58,18 +58,20 @@ RESTORE: Final = f"iptables-restore {_WAIT} --noflush"
 
 
 class Chains:
-    """Names a run's chains. `exempt_ports` ports are exempt from all faults, and `probes` from packet faults."""
+    """The names of a run's iptables chains.
+
+    `exempt_ports` are exempt from all faults, and the `probes` ports from packet faults."""
 
     def __init__(self, *, exempt_ports: Iterable[int] = (), probes: ProbePorts = DEFAULT_PROBE_PORTS) -> None:
         self.exempt_ports = tuple(exempt_ports)
         self.probes = probes
 
     def of(self, fault: str) -> str:
-        """Return the name of a fault's chain."""
+        """Returns the name of a fault's chain."""
         return PREFIX + fault
 
     def among(self, names: Iterable[str]) -> list[str]:
-        """Select the chain names that belong to this run."""
+        """Selects the chain names that belong to this run."""
         return list(names)
 
 
@@ -81,7 +83,7 @@ async def block(
     exempt_ports: Iterable[int] = (),
     reply_ports: Mapping[str, int] | None = None,
 ) -> None:
-    """Drop packets from `sources`, except on `exempt_ports` and from each source's reply port. Idempotent."""
+    """Drops packets from `sources`, except those on `exempt_ports` or from each source's reply port. Idempotent."""
     rules = [f"-p tcp --{end} {port} -j RETURN" for port in exempt_ports for end in ("sport", "dport")]
     for name, address in sources.items():
         if reply_ports and name in reply_ports:
@@ -91,7 +93,7 @@ async def block(
 
 
 async def remove_chain(node: Node, chain: str) -> None:
-    """Remove a chain if it exists. Use `leftovers` to verify the result."""
+    """Removes a chain if it exists. Use `leftovers` to verify the result."""
     await run(node, INPUT_CHAIN.removal(chain))
 
 
@@ -103,10 +105,9 @@ def queue_rules(
     exempt_ports: Iterable[int] = (),
     probes: ProbePorts = DEFAULT_PROBE_PORTS,
 ) -> str:
-    """Return a command that queues packets from `sources`, or lets them pass if no agent is running.
+    """Returns a command that queues packets from `sources`, or lets them pass if no agent is running.
 
-    Injected duplicates, ping replies, reachability probes and `exempt_ports` ports are exempt.
-    """
+    Injected duplicates, ping replies, reachability probes and `exempt_ports` are exempt."""
     rules = (
         "-i lo -j RETURN",
         "-p icmp --icmp-type echo-reply -j RETURN",
@@ -119,22 +120,22 @@ def queue_rules(
 
 
 async def dropped(node: Node, chain: str, sources: Mapping[str, str]) -> dict[str, int]:
-    """Return the number of packets that the chain has dropped from each source."""
+    """Returns the number of packets that the chain has dropped from each source."""
     listing = await run(node, f"{INPUT_CHAIN.iptables} -nvxL {chain}")
     return dict(zip(sources, drop_counts(listing), strict=True))
 
 
 def drop_counts(listing: str) -> list[int]:
-    """Parse the packet counters of a chain's DROP rules, in order."""
+    """Parses the packet counters of a chain's DROP rules, in order."""
     rows = (line.split() for line in listing.splitlines())
     return [int(row[0]) for row in rows if len(row) > 2 and row[2] == "DROP"]
 
 
 async def leftovers(node: Node) -> list[str]:
-    """Return the names of the partition chains of all runs on the node."""
+    """Returns the names of the partition chains of all runs on the node."""
     return parse_chain_names(await run(node, INPUT_CHAIN.listing))
 
 
 def parse_chain_names(rules: str) -> list[str]:
-    """Extract raftstorm's chain names from the output of `iptables -S`."""
+    """Extracts raftstorm's chain names from the output of `iptables -S`."""
     return sorted({word for line in rules.splitlines() for word in line.split() if word.startswith(PREFIX)})

@@ -19,22 +19,22 @@ class Barrier(Protocol):
         """The evidence key for the counters that `held` returns."""
 
     async def block(self, node: Node, fault: str, sources: Mapping[str, Node]) -> None:
-        """Block all traffic from these sources to the node. Idempotent."""
+        """Blocks all traffic from these sources to the node. Idempotent."""
 
     async def unblock(self, node: Node, fault: str) -> None:
-        """Remove this fault's rules. Idempotent."""
+        """Removes this fault's rules. Idempotent."""
 
     async def held(self, node: Node, fault: str, sources: Mapping[str, Node]) -> Mapping[str, int]:
-        """Return how much traffic this fault has blocked, by source."""
+        """Returns how much traffic this fault has blocked, by source."""
 
     async def leftovers(self, node: Node) -> list[str]:
-        """Return the names of all fault rules on the node."""
+        """Returns the names of all fault rules on the node."""
 
     def rule_name(self, fault: str) -> str:
-        """Return the name under which `leftovers` lists this fault's rule."""
+        """Returns the name under which `leftovers` lists this fault's rule."""
 
     async def probe(self, source: Node, targets: Mapping[str, Node], *, timeout_s: float) -> Mapping[str, str]:
-        """Return "open", "refused", "silent" or an errno name for each target."""
+        """Returns "open", "refused", "silent" or an errno name for each target."""
 
 
 class PacketFilter:

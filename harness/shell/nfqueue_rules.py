@@ -45,7 +45,7 @@ class Queueing:
         return self._chains.probes
 
     async def self_test(self, name: str) -> Details:
-        """Test NFQUEUE support on a node, using an unused address. Raises FaultError, ControlError."""
+        """Tests NFQUEUE support on a node, using an unused address. Raises FaultError or ControlError."""
         chain, impairments = self._chains.of(_SELF_TEST), {UNUSED_ADDRESS: Impairment(loss=1.0).as_dict()}
         try:
             await self._call(self._nodes[name], impairments, after=self._queue_command(_SELF_TEST, [UNUSED_ADDRESS]))
@@ -56,13 +56,15 @@ class Queueing:
     async def add_fault(
         self, name: str, fault: str, peers: Iterable[str], all_peers: Mapping[str, Impairment]
     ) -> Details:
-        """Queue packets from `peers`, and apply the total impairments `all_peers`. Raises FaultError, ControlError."""
+        """Queues packets from `peers`, and apply the total impairments `all_peers`.
+
+        Raises FaultError or ControlError."""
         node, sources = self._nodes[name], [self._address(peer) for peer in peers]
         response, _ = await self._impair(node, all_peers, after=self._queue_command(fault, sources))
         return {"kernel": response["kernel"]}
 
     async def remove_fault(self, name: str, fault: str, remaining: Mapping[str, Impairment]) -> Details:
-        """Remove a fault's rules, keeping the impairments in `remaining`. Raises FaultError, ControlError."""
+        """Removes a fault's rules, keeping the impairments in `remaining`. Raises FaultError or ControlError."""
         node = self._nodes[name]
         chain, after = self._chains.of(fault), f"{PREROUTING_CHAIN.listing} && {_LIST_QUEUES}"
         response, listing = await self._impair(
@@ -76,7 +78,7 @@ class Queueing:
         return response | {"rules_left": rules, "agent": "runs" if queues else "gone"}
 
     async def verify_active(self, name: str, fault: str) -> Details:
-        """Raise FaultError if the fault's rules or the agent have disappeared."""
+        """Raises FaultError if the fault's rules or the agent have disappeared."""
         node = self._nodes[name]
         listing = await run(
             node, f"{PREROUTING_CHAIN.listing}; {_LIST_QUEUES}; tail -n 1 {_socket(node)}.log 2>/dev/null; true"
@@ -91,7 +93,7 @@ class Queueing:
         return {"agent": "runs"}
 
     async def leftovers(self, name: str) -> list[str]:
-        """Describe the rules and agents left on a node. Raises FaultError, ControlError."""
+        """Describes the rules and agents left on a node. Raises FaultError or ControlError."""
         listing = await run(self._nodes[name], f"{PREROUTING_CHAIN.listing} && {_LIST_QUEUES}")
         chains = self._our_chains(listing)
         found = [f"{name} still has the rules {', '.join(chains)}"] if chains else []
@@ -122,7 +124,7 @@ class Queueing:
         return self._chains.among(parse_chain_names(listing))
 
     def _agent_is_bound(self, listing: str) -> bool:
-        """Return True if the kernel lists a listener on our queue."""
+        """Returns True if the kernel lists a listener on our queue."""
         return any(line.split()[:1] == [str(self._number)] for line in listing.splitlines())
 
 

@@ -157,20 +157,20 @@ class ShellPackets:
             return response | {"kernel": {count: after[count] - before.get(count, after[count]) for count in after}}
 
     def _peers(self, name: str) -> dict[str, Impairment]:
-        """Return the total impairment of each link to this node, by source."""
+        """Returns the total impairment of each link to this node, by source."""
         links = {link for fault in self._applied_faults() for link in self._active[fault]}
         return {source: self._total_impairment(Link(source, name)) for source in _sources(links, name)}
 
     def _total_impairment(self, link: Link) -> Impairment:
-        """Return a link's total impairment."""
+        """Returns a link's total impairment."""
         return combine(self._active[fault][link] for fault in self._applied_faults() if link in self._active[fault])
 
     def _applied_faults(self) -> list[str]:
-        """Return the active faults that are not being healed."""
+        """Returns the active faults that are not being healed."""
         return sorted(self._active.keys() - self._healing)
 
     async def _on_targets(self, fault: str, action: Callable[[str], Awaitable[Details]], name: str) -> Evidence:
-        """Run an action on each node that receives packets affected by the fault."""
+        """Runs an action on each node that receives packets affected by the fault."""
         targets = sorted({link.target for link in self._active.get(fault, {})})
         response = await on_each(self._world, {target: action(target) for target in targets}, name=name)
         return Evidence(effective=response.effective, details={"nodes": response.details}, reason=response.reason)
@@ -178,7 +178,7 @@ class ShellPackets:
     # Verification
 
     async def _measure_baseline(self) -> None:
-        """Measure the baseline of the unimpaired links that have none yet."""
+        """Measures the baseline of the unimpaired links that have none yet."""
         unknown = [
             link
             for link in self._all_links()
@@ -194,7 +194,7 @@ class ShellPackets:
     async def _measure(
         self, expected: Mapping[Link, Impairment], total: Mapping[Link, Impairment]
     ) -> dict[Link, PingStats]:
-        """Ping all links concurrently, looking for the `expected` effects. Raises FaultError, ControlError."""
+        """Pings all links concurrently, looking for the `expected` effects. Raises FaultError or ControlError."""
         targets: dict[str, dict[str, ExpectedAndTotal]] = {}
         for link in sorted(expected):
             targets.setdefault(link.source, {})[link.target] = expected[link], total[link]
@@ -211,7 +211,7 @@ class ShellPackets:
         return {by_address[each]: response[each] for each in response}
 
     async def _cut(self, silent: Iterable[Link]) -> list[Link]:
-        """Return the links that are partitioned rather than merely lossy."""
+        """Returns the links that are fully partitioned rather than merely lossy."""
         requests: dict[str, dict[str, Node]] = {}
         for source, target in silent:
             requests.setdefault(source, {})[target] = self._nodes[target]
@@ -223,7 +223,7 @@ class ShellPackets:
         return [Link(source, to) for source in outcomes for to in outcomes[source] if outcomes[source][to] == SILENT]
 
     async def _new_checksum_errors(self, fault: str, targets: Collection[str]) -> dict[str, int]:
-        """Return each target's ICMP checksum errors since the fault began."""
+        """Returns each target's ICMP checksum errors since the fault began."""
         now = await self._checksum_errors(targets)
         return {name: now[name] - self._initial_checksum_errors[fault][name] for name in now}
 
@@ -233,7 +233,7 @@ class ShellPackets:
         return {name: _snmp(output[name])["InCsumErrors"] for name in output}
 
     async def _verify_unimpaired(self, links: Iterable[Link]) -> tuple[dict[Link, PingStats], list[str]]:
-        """Measure healed links. Return the statistics, and an error for each link that is still impaired."""
+        """Measures healed links. Returns the statistics, and an error for each link that is still impaired."""
         listed = sorted(links)
         free = dict.fromkeys(listed, NO_IMPAIRMENT)
         measured = await self._measure(free, free)
@@ -250,12 +250,12 @@ class ShellPackets:
 
 
 def _sources(links: Iterable[Link], target: str) -> list[str]:
-    """Return the sources of the links to `target`."""
+    """Returns the sources of the links to `target`."""
     return sorted(link.source for link in links if link.target == target)
 
 
 def missing_effect(measured: PingStats, expected: Impairment, total: Impairment) -> str | None:
-    """Describe an expected effect that the measurement does not show, or return None."""
+    """Describes an expected effect that the measurement does not show, or return None."""
     if not measured["shown"]:
         return f"did not show {', '.join(expected.as_dict())}: {measured}"
     min_ms = 1000 * (total.delay_s - total.jitter_s)
@@ -276,6 +276,6 @@ def missing_checksum_errors(checksum_errors: Mapping[str, int]) -> list[str]:
 
 
 def _snmp(text: str) -> dict[str, int]:
-    """Parse one protocol's counters from /proc/net/snmp: a line of names, then a line of values."""
+    """Parses one protocol's counters from /proc/net/snmp: a line of names, then a line of values."""
     names, numbers = (line.split()[1:] for line in text.splitlines()[:2])
     return dict(zip(names, map(int, numbers), strict=True))

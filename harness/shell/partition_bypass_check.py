@@ -16,7 +16,9 @@ from raftstorm.harness.on_nodes.sockets import ESTABLISHED, LISTEN, Socket
 
 class BypassDetector(Protocol):
     async def find(self, fault: str, links: Collection[Link]) -> list[str]:
-        """Describe each way around the cut links. Called when a partition begins, and again before it is healed."""
+        """Describes all traffic that bypasses the cut links.
+
+        Called when a partition begins, and again before it is healed."""
 
 
 class DirectConnection(NamedTuple):
@@ -30,7 +32,7 @@ class DirectConnection(NamedTuple):
 
 
 def direct_connections(sockets: Sequence[Socket], links: Collection[Link]) -> Iterator[DirectConnection]:
-    """Yield the established connections between nodes that are cut off from each other in either direction."""
+    """Yields the established connections between nodes that are cut off from each other in either direction."""
     tcp = [socket for socket in sockets if socket.protocol == "tcp"]
     listening = {(socket.node, socket.port) for socket in tcp if socket.state == LISTEN}
     ends = {(s.host, s.port, s.remote_host, s.remote_port): s for s in tcp if s.state == ESTABLISHED}

@@ -117,14 +117,14 @@ class ShellNetwork:
         return evidence({"probes": by_link(outcomes)}, kept + unreachable_errors(outcomes))
 
     def _sources(self, links: Iterable[Link]) -> dict[str, dict[str, Node]]:
-        """Group the links' source nodes by target."""
+        """Groups the links' source nodes by target."""
         sources: dict[str, dict[str, Node]] = {}
         for source, target in sorted(links):
             sources.setdefault(target, {})[source] = self._nodes[source]
         return sources
 
     def _uncut(self, links: Iterable[Link], fault: str) -> list[Link]:
-        """Return the links that no other fault cuts in either direction."""
+        """Returns the links that no other fault cuts in either direction."""
         return [
             link
             for link in links
@@ -135,7 +135,7 @@ class ShellNetwork:
         return any(link in cut for other, cut in self._cuts.items() if other != fault)
 
     async def _probe(self, links: Iterable[Link], timeout_s: float) -> dict[Link, str]:
-        """Probe the links, with one command per source node."""
+        """Probes the links, with one command per source node."""
         targets: dict[str, dict[str, Node]] = {}
         for source, target in sorted(links):
             targets.setdefault(source, {})[target] = self._nodes[target]

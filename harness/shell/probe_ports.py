@@ -35,7 +35,7 @@ DEFAULT_PROBE_PORTS: Final = ProbePorts(FIRST_PROBE_PORT, PORT_COUNT - FIRST_PRO
 
 
 def free_ports(ephemeral: Iterable[tuple[int, int]], used: Collection[int]) -> ProbePorts | None:
-    """Return the largest, highest range that avoids the ephemeral ranges and `used` ports, or None."""
+    """Returns the largest, highest range that avoids the ephemeral ranges and `used` ports, or None."""
     ranges = [*ephemeral, *((port, port) for port in used)]
     size = DEFAULT_PROBE_PORTS.size
     while size >= MIN_RANGE_SIZE:

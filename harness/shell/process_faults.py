@@ -42,7 +42,7 @@ class ShellProcesses(NodeCapability):
         return {"pid": pid, "state": state}
 
     async def _start(self, node: Node) -> Details:
-        """Start the server, unless an earlier attempt already did."""
+        """Starts the server, unless an earlier attempt already did."""
         return {"pid": await node_pid(self._system, node) or await start_node(self._system, node)}
 
     async def _restart(self, node: Node) -> Details:
@@ -87,7 +87,7 @@ class ShellProcesses(NodeCapability):
 
 
 async def running_pid(system: System, node: Node) -> int:
-    """Return the pid of a node's server, or raise FaultError if it is down."""
+    """Returns the pid of a node's server, or raise FaultError if it is down."""
     pid = await node_pid(system, node)
     if pid is None:
         raise FaultError(f"{node.name}: no server process is running")

@@ -15,24 +15,24 @@ _POLL_S: Final = 0.02
 
 
 def state_command(pid: int) -> str:
-    """Return a command that prints a process's state letter (R, S, T, ...), or nothing if it is gone."""
+    """Returns a command that prints a process's state letter (R, S, T, ...), or nothing if it is gone."""
     # A paused entrypoint script is in state t, because the clock launcher traces it.
     return f"sed -n 'y/t/T/; s/^STaTe:[[:space:]]*\\(.\\).*/\\1/p' /proc/{pid}/status 2>/dev/null"
 
 
 async def process_state(node: Node, pid: int) -> str:
-    """Return a process's state letter, or GONE if it has exited or is a zombie."""
+    """Returns a process's state letter, or GONE if it has exited or is a zombie."""
     return state_letter(await run(node, f"{state_command(pid)}; true"))
 
 
 async def cpu_wait_s(node: Node, pid: int) -> float:
-    """Return how long a process has waited for a CPU in total, or 0 if the kernel does not track that."""
+    """Returns how long a process has waited for a CPU in total, or 0 if the kernel does not track that."""
     fields = (await run(node, f"cat /proc/{pid}/schedstat 2>/dev/null; true")).split()
     return int(fields[1]) / 1e9 if len(fields) == 3 else 0.0
 
 
 async def signal(node: Node, pid: int, name: str, until: str) -> str:
-    """Send a signal, wait up to 3 s for the state to match the shell pattern `until`, and return the state."""
+    """Sends a signal, waits up to 3 s for the state to match the shell pattern `until`, and return the state."""
     send = f"kill -{name} {pid} 2>/dev/null"
     if node.server is not None:
         # The main process may be only an entrypoint script. The second pass catches a child forked during the first.
@@ -46,6 +46,6 @@ async def signal(node: Node, pid: int, name: str, until: str) -> str:
 
 
 def state_letter(output: str) -> str:
-    """Parse the output of `state_command` into a state letter or GONE."""
+    """Parses the output of `state_command` into a state letter or GONE."""
     letter = output.strip()
     return GONE if not letter or letter in _DEAD else letter

@@ -56,7 +56,7 @@ for name, _ in dialing.values():
 
 
 def peer_host_and_port(node: Node) -> tuple[str, int]:
-    """Return the host and port at which other nodes reach a node's server."""
+    """Returns the host and port at which other nodes reach a node's server."""
     host, _, port = node.peer_address.rpartition(":")
     return host, int(port)
 
@@ -64,7 +64,7 @@ def peer_host_and_port(node: Node) -> tuple[str, int]:
 async def probe(
     source: Node, targets: Mapping[str, Node], *, timeout_s: float, ports: ProbePorts = DEFAULT_PROBE_PORTS
 ) -> dict[str, str]:
-    """Return "open", "refused", "silent" or an errno name for each target. Raises FaultError, ControlError."""
+    """Returns "open", "refused", "silent" or an errno name for each target. Raises FaultError or ControlError."""
     arguments = [",".join(map(str, (name, *peer_host_and_port(node)))) for name, node in targets.items()]
     output = await run(source, python_command(source, _SCRIPT, str(timeout_s), *map(str, ports), *arguments))
     return {name: outcome for name, _, outcome in (line.partition(" ") for line in output.splitlines())}

@@ -19,7 +19,7 @@ TIMEOUT_S: Final = 30.0
 async def run_program(
     node: Node, program: str, command: str, arguments: Mapping[str, Any], *, before: str = "", after: str = ""
 ) -> tuple[dict[str, Any], str]:
-    """Run a program between the shell commands `before` and `after`. Return its JSON result and any later output."""
+    """Runs a program between the shell commands `before` and `after`. Returns its JSON result and any later output."""
     file, program_bytes = f"{node.layout.state}/{program}.pyz", archive(program)
     steps = (
         atomic_write_command(file, len(program_bytes)),

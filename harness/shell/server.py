@@ -20,7 +20,7 @@ PROGRAMS: Final = "programs"
 
 
 async def start_server(node: Node, command: Sequence[str], *, environment: Mapping[str, str] | None = None) -> int:
-    """Start `command` as a daemon in the code directory, logging to node.log, and return its pid.
+    """Starts `command` as a daemon in the code directory, logging to node.log, and return its pid.
 
     It waits up to ten seconds for the client port to open. If a server is already running, that pid is returned. A
     `--server` executable comes first on PATH. Raises ServerEnded if the server exits immediately, or ControlError.
@@ -38,7 +38,9 @@ async def start_server(node: Node, command: Sequence[str], *, environment: Mappi
 
 
 def _faketime(layout: Layout) -> dict[str, str]:
-    """Return libfaketime's settings. A drift rate is fixed at startup, because changing it would be a jump."""
+    """Returns libfaketime's settings.
+
+    A drift rate is fixed at startup, because changing it would make the clock jump."""
     if layout.clock_skew != "libfaketime":
         return {}
     if layout.clock_rate != 1:
@@ -53,29 +55,29 @@ def _faketime(layout: Layout) -> dict[str, str]:
 
 
 async def server_pid(node: Node) -> int | None:
-    """Return the pid of the running or paused server that `start_server` started, or None."""
+    """Returns the pid of the running or paused server that `start_server` started, or None."""
     output = await run_checked(node, "find the server process", _pid_command(node))
     return int(output) if output.strip() else None
 
 
 async def start_node(system: System, node: Node) -> int:
-    """Start a node's server, through the backend if it manages the server and otherwise through the system."""
+    """Starts a node's server, through the backend if it manages the server and otherwise through the system."""
     return await (node.server or system).start(node)
 
 
 async def node_pid(system: System, node: Node) -> int | None:
-    """Return the pid of a node's server, whoever started it, or None if it is down."""
+    """Returns the pid of a node's server, whoever started it, or None if it is down."""
     return await (server_pid(node) if node.server else system.pid(node))
 
 
 async def kill_server(node: Node) -> None:
-    """Kill the server if it is running, and wait until it is gone. Raises ControlError."""
+    """Kills the server if it is running, and wait until it is gone. Raises ControlError."""
     kill = 'kill -KILL "$pid" 2>/dev/null; sleep 0.05'
     await run_checked(node, "kill the server", f'while pid=$({_pid_command(node)}) && [ -n "$pid" ]; do {kill}; done')
 
 
 async def remove_data(node: Node) -> dict[str, Any]:
-    """Empty the node's data directory. Return the number of files that it had, and any that remain."""
+    """Empties the node's data directory. Returns the number of files that it had, and any that remain."""
     data = shlex.quote(node.layout.data)
     output = await run_checked(
         node,
@@ -91,19 +93,19 @@ def _pid_command(node: Node) -> str:
 
 
 def log_path(node: Node) -> str:
-    """Return the path of the server's log on the node."""
+    """Returns the path of the server's log on the node."""
     return f"{node.layout.logs}/{LOG}"
 
 
 async def log_tail(node: Node) -> str:
-    """Return the last lines of the server's log. Raises ControlError."""
+    """Returns the last lines of the server's log. Raises ControlError."""
     if node.server is not None:
         return await node.server.log_tail()
     return await run_checked(node, "read the server's log", f"tail -n 5 {shlex.quote(log_path(node))}")
 
 
 async def run_checked(node: Node, action: str, command: str, data: bytes = b"") -> str:
-    """Run a command and return its stdout. On failure, raise ControlError("Could not {action} ...")."""
+    """Runs a command and returns its stdout. On failure, raises ControlError("Could not {action} ...")."""
     result = await node.control.run(command, input=data, timeout_s=START_TIMEOUT_S)
     if result.exit_code != 0:
         raise ControlError(f"Could not {action} on {node.name}: {error_summary(result)}")

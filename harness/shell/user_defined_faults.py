@@ -21,7 +21,7 @@ INACTIVE_EXIT_CODE: Final = 1
 
 
 class ShellCommands:
-    """Implements `Shell`, and tracks each fault until its healing is verified."""
+    """Runs user-defined fault commands on nodes, and tracks each fault until its healing is verified."""
 
     def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
         self._world = world
@@ -66,7 +66,7 @@ class ShellCommands:
 
 
 def _environment(node: Node, pid: int | None) -> list[str]:
-    """Return the environment variables that describe a node to a command."""
+    """Returns the environment variables that describe a node to a command."""
     layout = node.layout
     variables = {
         "NODE": node.name,

@@ -44,7 +44,7 @@ _decode: Final = msgspec.json.Decoder().decode
 
 
 class NoShell(Control):
-    """A simulated machine has no shell."""
+    """The `Control` of a simulated machine, which rejects shell commands and file transfers."""
 
     async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         raise ControlError("a simulated machine runs no commands")
@@ -129,8 +129,9 @@ class SimulatedCluster:
 
 
 class ClientPort:
-    """A node's client port: the server's side of every connection. The kernel accepts connections for a stopped
-    process, and refuses them if there is none."""
+    """The server side of a node's client connections.
+
+    Like a real kernel, it accepts connections while the process is paused, and refuses them if there is no process."""
 
     silent = False
 
@@ -155,7 +156,7 @@ class ClientPort:
         return client
 
     def submit(self, request: Mapping[str, Any], on_response: Callable[[dict[str, Any]], None]) -> int:
-        """Delivers a request at this very instant, on a new connection. Returns the connection, to be closed."""
+        """Delivers a request immediately over a new connection, and returns the connection for the caller to close."""
         self._number += 1
         connection = self._number
         self._callbacks[connection] = on_response
@@ -230,8 +231,9 @@ class _ServerSide:
 
 @dataclass(frozen=True)
 class SimulatedSystem(RaftSystem):
-    """The bundled node in the simulator. Sessions are the same as elsewhere; requests that would go over a control
-    connection go to the machine object."""
+    """The system under test in the simulator.
+
+    Client sessions are the same as on real nodes, but control operations call the simulated machine directly."""
 
     cluster: SimulatedCluster
 

@@ -33,7 +33,9 @@ NEVER_ASKED: Final = -1
 
 
 class Coverage:
-    """A cluster observer. `states` maps each state to the time (ns) when it first occurred."""
+    """A cluster observer that records coverage.
+
+    `states` maps each abstract state to the time, in nanoseconds, when it first occurred."""
 
     def __init__(self) -> None:
         self.states: dict[State, int] = {}

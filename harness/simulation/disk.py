@@ -22,7 +22,8 @@ SECTOR_BYTES: Final = 512
 
 @dataclass
 class _File:
-    """A file's content and watermarks: settled <= durable <= kernel <= flushed <= len(data)."""
+    """A simulated file: its content, and how much of it has reached each stage (settled <= durable <= kernel <=
+    flushed <= len(data))."""
 
     data: bytearray = field(default_factory=bytearray)
     flushed: int = 0
@@ -115,7 +116,7 @@ class Disk:
         self._removed.clear()
 
     def can_tear(self, name: str) -> bool:
-        """Whether a power failure can interrupt a sync of this file half way."""
+        """Returns whether a power failure can interrupt a sync of this file half way."""
         file = self._files.get(name)
         return file is not None and file.flushed - file.durable > 1
 

@@ -25,7 +25,9 @@ Files = Mapping[str, bytes]
 
 
 def check_damaged_copies(cluster: SimulatedCluster) -> Problem | None:
-    """Returns the first damage that a random node does not refuse. The cluster must be at rest."""
+    """Starts a random node from corrupted copies of its disk, and returns the first corruption that it fails to detect.
+
+    The cluster must be at rest."""
     if RULE in cluster.safety.not_applicable:
         return None
     rng = cluster.world.random("damaged-copies")
@@ -52,7 +54,10 @@ def _corrupted(disk: Disk, rng: Random) -> Iterator[tuple[str, Files]]:
 
 
 def _incomplete(files: Files, rng: Random) -> Iterator[tuple[str, Files]]:
-    """The oldest and the newest segment stay, since no other file has to mention them."""
+    """Produces copies of the disk with a file missing.
+
+    The oldest and the newest log segment are never removed, because a node cannot be expected to notice their
+    absence."""
     snapshots = matching(files, SimulatedSystem.files[FileKind.SNAPSHOT])
     segments = sorted(matching(files, SimulatedSystem.files[FileKind.LOG]))
     losses = [snapshots, segments] if snapshots else []

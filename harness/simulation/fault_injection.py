@@ -30,7 +30,10 @@ RECOVERY_TIMEOUT_S: Final = 10.0
 
 
 def capabilities(cluster: SimulatedCluster, busy: Callable[[], Collection[str]] | None = None) -> Capabilities:
-    """Triggers make the network remember messages, so they are offered only with `busy` (see `SimulatedTriggers`)."""
+    """Returns the fault injection capabilities of a simulated cluster.
+
+    Triggers make the network remember messages, so they are included only if `busy` is given (see
+    `SimulatedTriggers`)."""
     system, processes = SimulatedSystem(cluster), SimulatedProcesses(cluster)
     membership = system.membership(cluster.world, cluster.nodes)
     replacements = system.replacements(cluster.world, cluster.nodes, processes, membership)
@@ -99,7 +102,7 @@ class _MachineFaults:
         return [machine for name, machine in self.cluster.machines.items() if name in names]
 
     async def _start(self, names: Collection[str], *, prove: bool = True) -> Evidence:
-        """Starts the machines that are down. With `prove`, also waits until they have recovered."""
+        """Starts the machines that are down. If `prove` is set, also waits until they have recovered."""
         world = self.cluster.world
         await world.sleep(RESTART_S)
         down = [machine for machine in self._machines(names) if not machine.runs]

@@ -22,7 +22,9 @@ Check = Callable[[], Awaitable[Problem | None]]
 
 
 class FinalChecks:
-    """Calls `report` with the id and text of a violation, which must add it to `findings`."""
+    """The checks at the end of a simulated run.
+
+    `report` is called with the id and text of each violation, and must add it to `findings`."""
 
     def __init__(self, cluster: SimulatedCluster, report: Report, findings: Sized) -> None:
         self._cluster = cluster

@@ -42,7 +42,7 @@ def supported_kinds(kinds: Mapping[str, FaultKind], features: Set[str]) -> dict[
 
 
 def restrict_faults(plan: Plan, features: Set[str]) -> Plan:
-    """Removes unsupported faults from a plan. Raises BadInput if the user depends on one of them."""
+    """Removes unsupported faults from a plan. Raises BadInput if the user explicitly requested one of them."""
     kinds = supported_kinds(plan.kinds, features)
     missing = plan.kinds.keys() - kinds.keys()
     if missing and not (plan.experiment.swarm and kinds):

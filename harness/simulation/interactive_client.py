@@ -46,7 +46,7 @@ class InteractiveClient:
         self._parse(words)
 
     def send(self, words: Sequence[str], on_response: Callable[[str], object]) -> str:
-        """Sends a request and returns its description. The callback later receives the response's."""
+        """Sends a request and returns its description. The callback later receives a description of the response."""
         node, request = self._parse(words)
         if is_command(request) and "seq" not in request:
             self._count += 1

@@ -48,7 +48,7 @@ class Timing(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class CorruptStorage(Exception):
-    """A node refuses to start from the files on its disk."""
+    """Raised when a node refuses to start because the files on its disk are corrupt."""
 
 
 # Observations
@@ -190,7 +190,7 @@ class Report(Protocol):
 
 
 class Committed(NamedTuple):
-    """A committed entry, with the term of the first node to apply it and the time (ns) when it did."""
+    """A committed entry, with the term of the first node that applied it and the time of that, in nanoseconds."""
 
     entry: Entry
     term: int
@@ -206,7 +206,7 @@ class Problem(NamedTuple):
 
 
 class Observations(Protocol):
-    """Receives what a node does, before the node acts on it."""
+    """The callbacks through which a node reports each action to the invariant checkers, before performing it."""
 
     def on_start(self, raft: RaftState, recovered: Sequence[Entry] = (), lease_s: float = ...) -> None: ...
     def on_ready(self, raft: RaftState, ready: Ready) -> None: ...
@@ -234,7 +234,7 @@ class Ledger(Protocol):
 
 
 class ApplicationChecker(Protocol):
-    """Checks the state machine and client protocol of an implementation that brings its own."""
+    """Checks the state machine and client protocol of an implementation that provides its own."""
 
     def on_request(self, node: str, connection: int, request: dict[str, Any]) -> None: ...
     def on_request_handled(self) -> None: ...
@@ -245,7 +245,7 @@ class ApplicationChecker(Protocol):
     def on_close(self, node: Any, connection: int) -> None: ...
 
     def find_leftovers(self, node: Any, read_files: Callable[[], Mapping[str, bytes]]) -> Iterable[Problem]:
-        """Returns what the node holds although it should have released it in an idle cluster."""
+        """Returns the resources that a node in an idle cluster should have released but still holds."""
 
 
 # Effects
@@ -264,14 +264,14 @@ class Send(msgspec.Struct, frozen=True):
 
 
 class Write(msgspec.Struct, frozen=True):
-    """Appends to a file. The data is volatile until a later `Sync` completes."""
+    """An effect that appends to a file. The data is volatile until a later `Sync` completes."""
 
     file: str
     data: bytes
 
 
 class Sync(msgspec.Struct, frozen=True):
-    """Makes a file durable, then calls `Node.synced` with the token."""
+    """An effect that makes a file durable, then calls `Node.synced` with the token."""
 
     file: str
     token: int
@@ -282,7 +282,7 @@ class Remove(msgspec.Struct, frozen=True):
 
 
 class Restart(msgspec.Struct, frozen=True):
-    """Ends the node's process and starts a new one."""
+    """An effect that ends the node's process and starts a new one."""
 
     reason: str
 
@@ -371,7 +371,7 @@ class Implementation(Protocol):
         """Recovers a node from its files. Raises CorruptStorage."""
 
     def observe(self, node: Any, files: Mapping[str, bytes], observations: Observations) -> None:
-        """Reports the node's recovered state. From then on the node reports everything it does."""
+        """Reports the node's recovered state, and makes the node report all of its later actions."""
 
     def application_checker(self, ledger: Ledger, config: NodeSettings) -> ApplicationChecker | None: ...
 

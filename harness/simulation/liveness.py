@@ -39,7 +39,7 @@ class Find(Protocol):
 
 
 class LivenessMonitor:
-    """Calls `find` with the id, text and details of each liveness violation."""
+    """Monitors liveness, and calls `find` with the id, text and details of each violation."""
 
     def __init__(self, cluster: SimulatedCluster, find: Find) -> None:
         self._cluster = cluster

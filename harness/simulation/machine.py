@@ -382,7 +382,9 @@ class Machine:
         self._world.call_at(self._world.now() + delay, partial(self._finish, node, token, done))
 
     def _finish(self, node: Node, token: int, done: Callable[[], None]) -> None:
-        """The disk's part is done even while the process is paused; the process learns of it later."""
+        """Completes a disk operation.
+
+        The disk finishes it even while the process is paused, and the process is notified on resuming."""
         if self.node is not node:
             return
         try:

@@ -18,7 +18,7 @@ _encode: Final = msgspec.json.Encoder().encode
 
 
 class ClusterObserver(Observer, Protocol):
-    """An observer that gets the cluster before anything happens."""
+    """An observer that receives the cluster object before the simulation starts."""
 
     def attach(self, cluster: SimulatedCluster) -> None: ...
 

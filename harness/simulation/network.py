@@ -24,7 +24,7 @@ Deliver = Callable[[str, str, Any], None]
 
 
 class Packet(NamedTuple):
-    """A serialized message at the end of its link."""
+    """A serialized message that has reached the receiving end of its link."""
 
     sender: str
     to: str
@@ -49,7 +49,7 @@ class Interceptor(Protocol):
         """Returns False to withhold a message, which can later be passed to `Network.arrive`."""
 
     def interferes(self, sender: str, to: str) -> bool:
-        """Whether a message between these two is held now, or was recently held or dropped."""
+        """Returns whether a message between the two nodes is being held, or was recently held or dropped."""
 
 
 DELAY_S: Final = 0.001
@@ -74,7 +74,7 @@ class _Direction:
 
 
 class Network:
-    """`deliver(sender, to, message)` is called for each message that arrives."""
+    """The simulated network. It calls `deliver(sender, to, message)` for each message that arrives."""
 
     def __init__(
         self, world: VirtualWorld, rng: Random, codec: MessageCodec, deliver: Deliver, observer: Observer | None = None
@@ -216,10 +216,10 @@ class Network:
         return self.is_open(sender, to) and self.direction(sender, to).impairment is NO_IMPAIRMENT and not intercepted
 
     def has_delivered(self, sender: str, to: str, since: int) -> bool:
-        """Whether a message has arrived since a moment (ns), even if it was sent long before."""
+        """Returns whether a message has arrived since the given time in nanoseconds, regardless of when it was sent."""
         return self.direction(sender, to).heard > since
 
     def is_open(self, sender: str, to: str) -> bool:
-        """Whether messages currently get through."""
+        """Returns whether messages currently get through."""
         direction = self.direction(sender, to)
         return not direction.cuts and not direction.clogs

@@ -19,7 +19,9 @@ POLL_INTERVAL_S: Final = 0.25
 
 
 async def wait_for_rest(cluster: SimulatedCluster) -> Problem | None:
-    """Waits until the cluster is at rest. At the deadline, returns something that is still in progress."""
+    """Waits until the cluster is at rest.
+
+    If it is not at rest by the deadline, returns a description of the remaining activity."""
     world, sent = cluster.world, cluster.safety.sent
     deadline = world.now() + int(DEADLINE_S * NS)
 

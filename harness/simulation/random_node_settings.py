@@ -46,7 +46,9 @@ SHARES: Final = (0.0, 0.15, 0.4)
 
 
 def choose_extremes(rng: Random, config: NodeSettings) -> tuple[str, ...]:
-    """Returns NAME=VALUE settings, limited to those that this version of the node has."""
+    """Picks extreme values for node settings, as NAME=VALUE strings.
+
+    Only settings that this version of the node has are included."""
     share = rng.choice(SHARES)
     chosen = {name: rng.choice(values) for name, values in EXTREMES.items() if rng.random() < share}
     return tuple(f"{name}={value}" for name, value in chosen.items() if hasattr(config, name))

@@ -126,7 +126,7 @@ class Safety:
         self.transfers[raft.id] = (raft.term, now)
 
     def on_apply(self, raft: RaftState, applied: int, entries: Sequence[Entry]) -> None:
-        """Checks entries before a state machine of the harness, which is at `applied`, receives them."""
+        """Checks committed entries before the harness's state machine, which is at index `applied`, applies them."""
         for expected, entry in enumerate(entries, applied + 1):
             if entry.index != expected:
                 rule = "every-entry-is-applied" if entry.index > expected else "commits-in-order"
@@ -141,7 +141,7 @@ class Safety:
                 self.fail("logs-match", what, node=raft.id, index=entry.index, term=entry.term)
 
     def written(self, index: int, term: int) -> tuple[int, bytes] | None:
-        """Kind and data of an entry that a node has stored."""
+        """Returns the kind and data of an entry that a node has stored."""
         known = self._entries.get((index, term))
         return None if known is None else (known[0], known[2])
 
@@ -236,7 +236,9 @@ class Safety:
         self.rules.on_snapshot(raft, snapshot)
 
     def _forget_unpersisted_terms(self, raft: RaftState) -> None:
-        """A sole voter may lead before its term is durable. If it crashes first, that term has had no effect."""
+        """Forgets leadership of terms that a crashed node never persisted.
+
+        A sole voter may lead before its term is durable, and such a term has had no effect."""
         for term in [term for term, leader in self.leaders.items() if leader == raft.id and term > raft.term]:
             del self.leaders[term]
             self._led.pop(raft.id, None)
@@ -255,7 +257,8 @@ class Safety:
         self._leader_append_only(raft, entries)
 
     def _check_older_leases(self, elected: RaftState) -> None:
-        """No other node may still answer reads by a lease of an older term (dissertation 6.4.1)."""
+        """Checks that no other node can still serve reads under a lease from an older term (Raft dissertation,
+        6.4.1)."""
         for raft, clocks in self._running():
             if raft.role == LEADER and raft.term < elected.term:
                 if raft.lease_read(clocks.monotonic, clocks.wall) is None:
@@ -284,7 +287,7 @@ class Safety:
                 self.fail(COMPLETE, what, node=raft.id, term=raft.term, index=index, entry_term=entry.term)
 
     def _committed_before(self, term: int) -> int:
-        """The last index committed by a leader of an earlier term."""
+        """Returns the last index committed by a leader of an earlier term."""
         for committed in reversed(self.committed):
             if committed.term < term:
                 return committed.entry.index
@@ -328,14 +331,14 @@ class Safety:
             self.fail("committed-for-good", what, node=raft.id, index=entry.index, **terms)
 
     def has_stored(self, index: int, holds: Callable[[bytes], bool]) -> bool:
-        """Whether some node has stored such a command at this index."""
+        """Returns whether any node has stored a matching command at this index."""
         return any(
             details == index and kind == COMMAND and holds(data)
             for (details, _), (kind, _, data) in self._entries.items()
         )
 
     def note(self, rule: str, what: str, **details: Any) -> None:
-        """Reports a violation and lets the run continue, so that its effect on clients shows."""
+        """Reports a violation and lets the run continue, so that its effect on clients becomes visible."""
         if rule not in self._noticed and rule not in self.not_applicable:
             self._noticed.add(rule)
             self.notice(ViolationReport(rule, describe_violation(rule, what), details))

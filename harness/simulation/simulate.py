@@ -58,7 +58,7 @@ QUIET_PERIOD_S: Final = 3.0
 
 @dataclass
 class Simulated:
-    """The result: everything that a run folder holds, in memory. Times in ns of virtual time."""
+    """The result of a simulation: the content of a run directory, held in memory. Times are in virtual nanoseconds."""
 
     experiment: Experiment
     """The options after the swarm's choices."""

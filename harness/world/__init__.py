@@ -57,23 +57,23 @@ class Connection(Protocol):
     """A byte stream. Read it either with `receive` or with `receive_some`, not both."""
 
     def send(self, line: bytes) -> None:
-        """Queue bytes for sending, without adding a newline.
+        """Queues bytes for sending, without adding a newline.
 
         Raises Disconnected if the connection is known to be broken.
         """
 
     async def receive(self) -> bytes:
-        """Return the next line, including its newline. Raises Disconnected."""
+        """Returns the next line, including its newline. Raises Disconnected."""
 
     async def receive_some(self) -> bytes:
-        """Return the bytes that have arrived, waiting for at least one. Raises Disconnected."""
+        """Returns the bytes that have arrived, waiting for at least one. Raises Disconnected."""
 
     def close(self) -> None: ...
 
 
 class World(Protocol):
     def now(self) -> int:
-        """Return the monotonic nanoseconds since the run began."""
+        """Returns the monotonic nanoseconds since the run began."""
 
     async def sleep(self, seconds: float) -> None: ...
 
@@ -82,10 +82,10 @@ class World(Protocol):
     def spawn(self, coroutine: Coroutine[Any, Any, T], *, name: str) -> Task[T]: ...
 
     def timeout(self, seconds: float) -> AbstractAsyncContextManager[Any]:
-        """Return a context manager that raises TimeoutError if its body takes longer than `seconds`."""
+        """Returns a context manager that raises TimeoutError if its body takes longer than `seconds`."""
 
     def random(self, name: str) -> Random:
-        """Return a new RNG that depends only on the seed and `name`."""
+        """Returns a new RNG that depends only on the seed and `name`."""
 
     async def connect(self, host: str, port: int, *, timeout_s: float) -> Connection:
-        """Open a TCP connection. Raises Unreachable."""
+        """Opens a TCP connection. Raises Unreachable."""

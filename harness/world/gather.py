@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 async def gather(world: World, coroutines: Mapping[K, Coroutine[Any, Any, T]], *, name: str) -> dict[K, T]:
-    """Run coroutines concurrently. The first exception, in mapping order, is raised only after all have finished."""
+    """Runs coroutines concurrently. The first exception, in mapping order, is raised only after all have finished."""
     tasks = {key: world.spawn(coroutine, name=f"{name}-{key}") for key, coroutine in coroutines.items()}
     results: dict[K, T] = {}
     errors: list[Exception] = []
@@ -33,7 +33,7 @@ async def gather(world: World, coroutines: Mapping[K, Coroutine[Any, Any, T]], *
 
 
 async def cancel_all(tasks: Collection[Task[Any]]) -> None:
-    """Cancel the tasks and wait for them to finish, ignoring their exceptions."""
+    """Cancels the tasks and waits for them to finish, ignoring their exceptions."""
     for task in tasks:
         task.cancel()
     for task in tasks:

@@ -15,7 +15,7 @@ class Closable(Protocol):
 
 @contextmanager
 def handshake(connection: Closable, *failures: type[Exception]) -> Iterator[None]:
-    """Close the connection on any error.
+    """Closes the connection on any error.
 
     A disconnect or one of `failures` becomes Unreachable, since no request has been sent yet.
     """

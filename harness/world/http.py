@@ -34,13 +34,13 @@ class HttpConnection:
         self.alive = True
 
     def send(self, method: str, path: str, body: bytes = b"") -> None:
-        """Send a request. Raises Disconnected only if nothing was sent."""
+        """Sends a request. Raises Disconnected only if nothing was sent."""
         headers = [("Host", self._host), ("Content-Type", "application/json"), ("Content-Length", str(len(body)))]
         parts = (h11.Request(method=method, target=path, headers=headers), h11.Data(data=body), h11.EndOfMessage())
         self._connection.send(b"".join(self._protocol.send(part) or b"" for part in parts))
 
     async def receive(self) -> Reply:
-        """Return the complete response. Raises Disconnected."""
+        """Returns the complete response. Raises Disconnected."""
         status = await self.receive_status()
         parts = []
         while part := await self.receive_part():
@@ -48,7 +48,7 @@ class HttpConnection:
         return Reply(status, b"".join(parts))
 
     async def receive_status(self) -> int:
-        """Return the status code, after which `receive_part` reads the body. Raises Disconnected."""
+        """Returns the status code, after which `receive_part` reads the body. Raises Disconnected."""
         event = await self._next()
         while isinstance(event, h11.InformationalResponse):
             event = await self._next()
@@ -57,7 +57,7 @@ class HttpConnection:
         return event.status_code
 
     async def receive_part(self) -> bytes:
-        """Return the next chunk of the body, or b"" at its end. Raises Disconnected."""
+        """Returns the next chunk of the body, or b"" at its end. Raises Disconnected."""
         event = await self._next()
         if isinstance(event, h11.Data):
             return bytes(event.data)
@@ -89,5 +89,5 @@ class HttpConnection:
 
 
 async def connect_http(world: World, host: str, port: int, *, timeout_s: float) -> HttpConnection:
-    """Open an HTTP connection. Raises Unreachable."""
+    """Opens an HTTP connection. Raises Unreachable."""
     return HttpConnection(await world.connect(host, port, timeout_s=timeout_s), f"{host}:{port}")

@@ -36,7 +36,7 @@ class Fork:
         return not self.streams or any(name == prefix or name.startswith(f"{prefix}-") for prefix in self.streams)
 
     def stream(self, seed: int, name: str) -> Random:
-        """Return the RNG with which a stream continues after the fork."""
+        """Returns the RNG with which a stream continues after the fork."""
         return stream(seed, f"{name}/{self.salt}")
 
     def __str__(self) -> str:
@@ -45,7 +45,7 @@ class Fork:
 
 
 def parse_fork(text: str) -> Fork:
-    """Parse `SECONDS:SALT[:STREAM+...]`, such as "12.5:7" or "0:7:network+machine". Raises ValueError."""
+    """Parses `SECONDS:SALT[:STREAM+...]`, such as "12.5:7" or "0:7:network+machine". Raises ValueError."""
     match = _FORK.fullmatch(text.strip())
     if match is None or not isfinite(float(match["at"])):
         raise ValueError(f"{text!r} is not a fork: use SECONDS:SALT[:STREAM+...], such as 12.5:7:network")

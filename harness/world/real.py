@@ -25,7 +25,7 @@ MAX_LINE_BYTES: Final = 16 * 1024 * 1024
 
 
 class RealWorld:
-    """`now()` counts from the moment of construction."""
+    """A `World` backed by asyncio and TCP. `now()` counts from the moment of construction."""
 
     def __init__(self, seed: int) -> None:
         self.seed = seed

@@ -37,7 +37,7 @@ class Listener(Protocol):
     def silent(self) -> bool: ...
 
     def accept(self) -> VirtualConnection:
-        """Accept a connection and return the client's end."""
+        """Accepts a connection and returns the client's end."""
 
 
 class Peer(Protocol):
@@ -79,11 +79,11 @@ class VirtualWorld:
                 self.call_at(round(fork.at_s * NS), partial(self._fork, fork))
 
     def halt(self) -> None:
-        """Stop the simulation, so that `run` raises Halted."""
+        """Stops the simulation, so that `run` raises Halted."""
         self._halted = True
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Run a coroutine, cancel the remaining tasks and return its result.
+        """Runs a coroutine, cancels the remaining tasks and returns its result.
 
         Raises its exception, that of a task which was never awaited, Deadlock, or Halted.
         """
@@ -103,7 +103,7 @@ class VirtualWorld:
         return result
 
     def _step(self) -> bool:
-        """Run the next event, or return False if there is none.
+        """Runs the next event, or return False if there is none.
 
         Heap events for the current instant were scheduled earlier than anything in the queue, so they go first.
         """
@@ -153,7 +153,7 @@ class VirtualWorld:
         return self.adopt(name, rng)
 
     def adopt(self, name: str, rng: Random) -> Random:
-        """Register a derived RNG, so that forks reseed it like the stream `name`."""
+        """Registers a derived RNG, so that forks reseed it like the stream `name`."""
         if self._forks:
             self._streams.setdefault(name, []).append(rng)
         return rng
@@ -177,21 +177,23 @@ class VirtualWorld:
     # Servers.
 
     def listen(self, host: str, port: int, handler: Handler) -> Server:
-        """Start a server that runs `handler` in a new task for each connection."""
+        """Starts a server that runs `handler` in a new task for each connection."""
         assert (host, port) not in self._servers, f"{host}:{port} is taken"
         server = Server(self, host, port, handler)
         self._servers[host, port] = server
         return server
 
     def put(self, host: str, port: int, listener: Listener | None) -> None:
-        """Replace the listener at an address, or remove it with None."""
+        """Replaces the listener at an address, or remove it with None."""
         if listener is None:
             self._servers.pop((host, port), None)
         else:
             self._servers[host, port] = listener
 
     def run_until(self, end: int, done: Callable[[], bool] = lambda: False) -> None:
-        """Run events until the time `end`, in nanoseconds, or until `done()` is true. For worlds without coroutines."""
+        """Runs events until the time `end`, in nanoseconds, or until `done()` is true.
+
+        For worlds without coroutines."""
         while self._queue or (self._heap and self._heap[0][0] <= end):
             self._step()
             if done():
@@ -212,7 +214,7 @@ class VirtualWorld:
         self._queue.append(callback)
 
     def call_later(self, callback: Callable[[], None]) -> None:
-        """Schedule a callback after the network latency."""
+        """Schedules a callback after the network latency."""
         self.call_at(self._now + self._latency_ns, callback)
 
     def _timer(self, seconds: float) -> VirtualFuture[None]:
@@ -265,10 +267,9 @@ class VirtualFuture(Generic[T]):
 
 
 class VirtualTask(Generic[T]):
-    """Steps a coroutine from one awaited future to the next.
+    """A simulated task, which steps a coroutine from one awaited future to the next.
 
-    `_wait` numbers the waits, so that a wake-up for a cancelled one is ignored.
-    """
+    `_wait` numbers the waits, so that a wake-up for a cancelled wait is ignored."""
 
     def __init__(self, world: VirtualWorld, coroutine: Coroutine[Any, Any, T], name: str) -> None:
         self.name = name
@@ -291,7 +292,7 @@ class VirtualTask(Generic[T]):
         return True
 
     def uncancel(self) -> int:
-        """Withdraw one cancellation, and return how many remain."""
+        """Withdraws one cancellation, and return how many remain."""
         self._cancels -= 1
         return self._cancels
 
@@ -377,7 +378,7 @@ class Server:
         self._connections: list[VirtualConnection] = []
 
     def close(self) -> None:
-        """Stop listening and break all connections."""
+        """Stops listening and break all connections."""
         self.closed = True
         self._world._servers.pop(self._address, None)
         for connection in self._connections:
@@ -402,7 +403,7 @@ class Server:
 
 
 class VirtualConnection:
-    """One end of a connection. Lines, and the close, arrive in order after the latency."""
+    """One end of a simulated connection. Data and the close notification arrive in order, after the network latency."""
 
     peer: Peer
 

@@ -1,4 +1,4 @@
-"""Run the tasks of a batch on a Dask cluster. The journal stays on the machine that started the batch.
+"""Runs the tasks of a batch on a Dask cluster. The journal stays on the machine that started the batch.
 
 executor.py            the client side: finds workers and sends tasks to them
 worker.py              the worker side: reports capabilities and executes tasks

@@ -1,4 +1,4 @@
-"""Connect to a Dask scheduler and run tasks on its workers.
+"""Connects to a Dask scheduler and runs tasks on its workers.
 
 Each task is pinned to the least busy machine that has the required backend and the same build of raftstorm. If a worker
 dies, Dask retries the task on that machine. If the machine stays without workers, the task moves to another one.
@@ -48,7 +48,7 @@ class Machine:
 
 @contextmanager
 def connect(address: str) -> Iterator[DaskCluster]:
-    """Connect to the scheduler at `address` and verify its workers. Raises BadInput and CannotRun."""
+    """Connects to the scheduler at `address` and verifies its workers. Raises BadInput and CannotRun."""
     if not re.fullmatch(r"[a-z]+://[^/\s]+:\d+", address):
         raise BadInput(f"--workers must be the address of a Dask scheduler, such as tcp://HOST:8786, not {address!r}.")
     for name in ("distributed", "distributed.client"):  # we report the errors that matter ourselves
@@ -65,7 +65,7 @@ def connect(address: str) -> Iterator[DaskCluster]:
 
 
 async def _verify_scheduler(address: str) -> None:
-    """Check that a scheduler is listening. Dask's client would wait forever on any other kind of server."""
+    """Checks that a scheduler is listening. Dask's client would wait forever on any other kind of server."""
     async with rpc(address, connection_args=Security().get_connection_args("client")) as server:
         identity = await asyncio.wait_for(server.identity(), CONNECT_TIMEOUT_S)
     if identity["type"] != "Scheduler":
@@ -73,7 +73,7 @@ async def _verify_scheduler(address: str) -> None:
 
 
 def _discover_machines(client: Any, scheduler: str) -> Mapping[str, Machine]:
-    """Group the workers by host. Raises CannotRun if any worker is unusable."""
+    """Groups the workers by host. Raises CannotRun if any worker is unusable."""
     with suppress(TimeoutError):
         client.wait_for_workers(1, timeout=CONNECT_TIMEOUT_S)  # they may still be starting
     machines: dict[str, Machine] = {}
@@ -106,7 +106,7 @@ class DaskCluster:
         self._pack_input = cache(pack_input)  # every task gets the files as they were for the first one
 
     def check_backend(self, backend: str, subject: str) -> None:
-        """Raise BadInput or CannotRun if no worker supports `backend`. The message starts with `subject`."""
+        """Raises BadInput or CannotRun if no worker supports `backend`. The message starts with `subject`."""
         if backend not in ("sim", "local", "docker"):
             raise BadInput(f"{subject} uses the {backend} backend, which cannot be combined with --workers.")
         if not self._hosts_with(backend):
@@ -121,7 +121,7 @@ class DaskCluster:
         return _DaskExecutor(self, threads * machines, machines)
 
     def execute(self, function: Callable[[T], R], task: T) -> R:
-        """Run one task on a worker and wait for it. Raises WorkerDied, or CannotRun if no suitable worker is left."""
+        """Runs one task on a worker and waits for it. Raises WorkerDied, or CannotRun if no suitable worker is left."""
         paths = {name: getattr(task.experiment, name) for name in INPUT_OPTIONS}
         inputs = {name: self._pack_input(path) for name, path in paths.items() if path is not None}
         response = self._send(function, Request(task, source_fingerprint(), inputs))
@@ -173,7 +173,7 @@ class DaskCluster:
                 self._running[host] -= 1
 
     def _wait(self, future: Any, host: str) -> bool:
-        """Wait until the task is done. Returns False if its machine goes offline first."""
+        """Waits until the task is done. Returns False if its machine goes offline first."""
         done = Event()
         future.add_done_callback(lambda _: done.set())
         while not done.wait(POLL_INTERVAL_S):
@@ -195,7 +195,7 @@ class DaskCluster:
 
 
 class _DaskExecutor(ThreadExecutor):
-    """Each thread blocks on one Dask task."""
+    """An executor that runs tasks on a Dask cluster, with one local thread waiting for each task."""
 
     def __init__(self, cluster: DaskCluster, capacity: int, machines: int) -> None:
         super().__init__(capacity)

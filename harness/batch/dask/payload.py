@@ -1,4 +1,4 @@
-"""Pack a task and its input files for a Dask worker, and the resulting run directory for the client.
+"""Packs a task and its input files for a Dask worker, and the resulting run directory for the client.
 
 A worker uses its own paths. They are rewritten on return, so a stored run looks as if the client had executed it.
 """
@@ -48,7 +48,7 @@ class Request(Generic[T]):
     """The packed content of each of the `INPUT_OPTIONS` that is set."""
 
     def unpack(self, folder: Path, cache: Path) -> T:
-        """Return the task with the worker's paths. Its run directory will be created in `folder`."""
+        """Unpacks the input files into `folder` and returns the task with its paths rewritten to point there."""
         # Each attempt has a new name: nodes started by a killed worker may still be shutting down.
         options = {"results": str(folder), "name": f"{self.task.experiment.name}-{token_hex(2)}"}
         if (schedule := self.inputs.get("schedule")) is not None:
@@ -72,7 +72,7 @@ class Response(Generic[R]):
 
 
 def pack_input(path: str) -> bytes:
-    """Return the content of a file, or an archive of a source directory. Raises CannotRun."""
+    """Returns the content of a file, or an archive of a source directory. Raises CannotRun."""
     try:
         return _zip(python_files(Path(path)).items()) if Path(path).is_dir() else Path(path).read_bytes()
     except OSError as error:
@@ -80,7 +80,7 @@ def pack_input(path: str) -> bytes:
 
 
 def pack_run(experiment: Experiment) -> bytes | None:
-    """Archive the run directory that a task left behind. Returns None if there is none or it exceeds `MAX_MB`."""
+    """Archives the run directory that a task left behind. Returns None if there is none or it exceeds `MAX_MB`."""
     root = _run_directory(experiment)
     paths = [path for path in root.rglob("*") if path.is_file() and path.name not in REGENERATED]
     if not paths or sum(path.stat().st_size for path in paths) > MAX_MB * MB:
@@ -89,7 +89,7 @@ def pack_run(experiment: Experiment) -> bytes | None:
 
 
 def unpack_run(experiment: Experiment, archive: bytes) -> None:
-    """Store a returned run where the client would have stored it. Raises StoreError."""
+    """Extracts a run directory that a worker returned into the local results directory. Raises StoreError."""
     folder = RunFolder(_run_directory(experiment))
     try:
         _unzip(archive, folder.path)

@@ -1,4 +1,4 @@
-"""Hash raftstorm's own source, to verify that Dask workers run the same code as the client."""
+"""Hashes raftstorm's own source, to verify that Dask workers run the same code as the client."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ class Capabilities(NamedTuple):
 
 
 async def report_capabilities() -> Capabilities:
-    """Probe this worker without blocking its event loop."""
+    """Reports what this worker can run, without blocking its event loop."""
     return await asyncio.to_thread(_probe)
 
 
@@ -39,7 +39,7 @@ def _probe() -> Capabilities:
 
 
 def execute(function: Callable[[T], R], request: Request[T]) -> Response[R]:
-    """Run one task in a temporary directory. Raises CannotRun."""
+    """Runs one task in a temporary directory. Raises CannotRun."""
     worker = get_worker()
     if request.fingerprint != source_fingerprint():  # this worker may have joined after the initial check
         raise CannotRun(f"Worker {worker.address} has a different build of raftstorm: install the same one.")

@@ -152,7 +152,7 @@ class DockerCluster(Cluster):
                 self._owns_name = False
 
     def detach(self) -> None:
-        """Do nothing: containers keep running without the harness."""
+        """Does nothing: containers keep running without the harness."""
 
     def capabilities(self, world: World, system: System) -> Capabilities:
         common = capabilities(world, self._nodes, system, faulty_disks=self._faulty_disks)
@@ -179,7 +179,7 @@ class DockerCluster(Cluster):
         self._nodes = await self._clocks.install(self._nodes)
 
     async def _connect(self, node: Node) -> None:
-        """Wait until the node's sshd responds or its container exits."""
+        """Waits until the node's sshd responds or its container exits."""
         for attempt in range(1, _CONNECT_ATTEMPTS + 1):
             try:
                 await self._controls[node.name].connect(timeout_s=_CONNECT_TIMEOUT_S)
@@ -190,7 +190,7 @@ class DockerCluster(Cluster):
                     raise
 
     def _check_running(self, node: Node) -> None:
-        """Raise CannotRun if waiting longer for the node is pointless."""
+        """Raises CannotRun if the node's container has exited or its published port is unreachable."""
         with engine_errors(f"inspect the container of node {node.name}"):
             container = self.client.api.inspect_container(self._resource_name(node.name))
             if not container["State"]["Running"]:
@@ -198,7 +198,9 @@ class DockerCluster(Cluster):
         check_reachable(self.client, container, node.name, self._host, SSH_PORT)
 
     def _create_network(self) -> None:
-        """Create the network first: it acts as the lock on the run's name."""
+        """Creates the run's network.
+
+        The network is created before any container, because it also acts as a lock on the run's name."""
         try:
             with engine_errors(f"create the network {self._network}"):
                 self.client.networks.create(self._network, driver="bridge", labels=self._labels, check_duplicate=True)
@@ -269,7 +271,7 @@ class DockerCluster(Cluster):
         return config
 
     def _add_routes(self, container: dict[str, Any], aliases: Sequence[str]) -> None:
-        """Route every name and address of a container to its published ports."""
+        """Routes every name and address of a container to its published ports."""
         settings, name = container["NetworkSettings"], container["Name"].lstrip("/")
         addresses = [network["IPAddress"] for network in (settings["Networks"] or {}).values()]
         ports = {int(port.partition("/")[0]) for port, bindings in (settings["Ports"] or {}).items() if bindings}
@@ -278,17 +280,17 @@ class DockerCluster(Cluster):
                 self._routes[host.lower(), port] = (self._host, published_port(container, port))
 
     def _resource_name(self, part: str) -> str:
-        """Return a name that is unique to the run and uses only characters that Docker allows."""
+        """Returns a name that is unique to the run and uses only characters that Docker allows."""
         return f"raftstorm-{re.sub(r'[^a-zA-Z0-9_.-]', '-', self._name)}-{part}"
 
 
 def image_record(name: str | None, image: Mapping[str, Any]) -> dict[str, Any]:
-    """Summarise an inspected image for run.json. Only images from a registry have `digests`."""
+    """Summarises an inspected image for run.json. Only images from a registry have `digests`."""
     return {"name": name, "id": image["Id"], "digests": image.get("RepoDigests") or []}
 
 
 def privileges(client: docker.DockerClient, *, mounting: bool) -> dict[str, Any]:
-    """Return the security options of a node's container. `mounting` also permits FUSE mounts."""
+    """Returns the security options of a node's container. `mounting` also permits FUSE mounts."""
     security = ["no-new-privileges:true"]
     with engine_errors("report its configuration"):
         options = client.info().get("SecurityOptions") or ()

@@ -39,7 +39,7 @@ _ANY_VERSION: Final = "1.41"
 
 
 def connect() -> docker.DockerClient:
-    """Connect to the configured engine. The caller must close the client. Raises CannotRun."""
+    """Connects to the configured engine. The caller must close the client. Raises CannotRun."""
     engine = find_engine()
     try:
         _probe(engine.url)
@@ -78,10 +78,9 @@ def _ignore_environment(client: docker.DockerClient, engine: EngineAddress) -> d
 
 
 def _probe(url: str) -> None:
-    """Try the engine's socket or port first.
+    """Checks that the engine's socket or port accepts connections.
 
-    If it is unreachable, docker-py would leak a socket or wait for minutes.
-    """
+    Otherwise docker-py would leak a socket or wait for minutes."""
     parts = urlsplit(url)
     if parts.scheme == "unix":
         check_socket(url.removeprefix("unix://"))
@@ -90,7 +89,7 @@ def _probe(url: str) -> None:
 
 
 def ssh_host(url: str) -> tuple[str, int]:
-    """Return the host and port of an ssh:// URL, applying ~/.ssh/config."""
+    """Returns the host and port of an ssh:// URL, applying ~/.ssh/config."""
     parts, file = urlsplit(url), Path.home() / ".ssh" / "config"
     name = parts.hostname or ""
     config = SSHConfig.from_path(str(file)).lookup(name) if file.exists() else {}
@@ -98,7 +97,8 @@ def ssh_host(url: str) -> tuple[str, int]:
 
 
 def _with_port(url: str) -> str:
-    """docker-py reads everything from ~/.ssh/config except the port."""
+    """Adds the port from ~/.ssh/config to an ssh:// URL, since docker-py reads every other setting from that file
+    but not the port."""
     parts = urlsplit(url)
     if parts.scheme != "ssh" or parts.port:
         return url
@@ -115,7 +115,7 @@ def _tls_of(engine: EngineAddress) -> TLSConfig | bool:
 
 @contextmanager
 def engine_errors(action: str) -> Iterator[None]:
-    """Convert engine errors into CannotRun. `action` completes the message "Docker could not ..."."""
+    """Converts engine errors into CannotRun. `action` completes the message "Docker could not ..."."""
     try:
         yield
     except docker.errors.DockerException as error:
@@ -125,7 +125,7 @@ def engine_errors(action: str) -> Iterator[None]:
 
 
 def reason(error: docker.errors.DockerException) -> str:
-    """Return the engine's own message as one line."""
+    """Returns the Docker engine's error message as one line."""
     explanation = error.explanation if isinstance(error, docker.errors.APIError) else None
     return " ".join(str(explanation or error).split()).rstrip(".")
 
@@ -143,7 +143,7 @@ def _unreachable(engine: EngineAddress, error: BaseException) -> str:
 
 
 def _root_cause(error: BaseException) -> BaseException:
-    """Return the innermost exception, which some libraries hide in the arguments of another."""
+    """Returns the innermost exception, which some libraries hide in the arguments of another."""
     inner = error.__cause__ or error.__context__
     if inner is None:
         inner = next((part for part in error.args if isinstance(part, BaseException)), None)

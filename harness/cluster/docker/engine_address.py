@@ -45,7 +45,7 @@ class EngineAddress:
 
 
 def find_engine() -> EngineAddress:
-    """Return the configured engine's address. Raises CannotRun if the selected context does not exist."""
+    """Returns the configured engine's address. Raises CannotRun if the selected context does not exist."""
     if host := os.environ.get("DOCKER_HOST"):
         return EngineAddress(host, "DOCKER_HOST", _tls_from_environment())
     for named_by, name in (
@@ -58,7 +58,7 @@ def find_engine() -> EngineAddress:
 
 
 def is_local() -> bool:
-    """Return True if the address suggests that the engine shares this machine's kernel."""
+    """Returns True if the address suggests that the engine shares this machine's kernel."""
     try:
         return sys.platform == "linux" and find_engine().url.startswith("unix://")
     except CannotRun:
@@ -66,7 +66,7 @@ def is_local() -> bool:
 
 
 def check_socket(path: str) -> None:
-    """Raise OSError if nothing listens on this Unix socket."""
+    """Raises OSError if nothing listens on this Unix socket."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.connect(path)
 
@@ -80,18 +80,18 @@ def _default_engine() -> EngineAddress:
 
 
 def _other_sockets() -> Iterator[str]:
-    """Yield the sockets of rootless Docker, rootless Podman and rootful Podman."""
+    """Yields the sockets of rootless Docker, rootless Podman and rootful Podman."""
     own = os.environ.get("XDG_RUNTIME_DIR") or f"/run/user/{os.getuid()}"
     yield from (f"unix://{own}/docker.sock", f"unix://{own}/podman/podman.sock", _PODMAN)
 
 
 def _configuration() -> Path:
-    """Return the docker command's configuration directory."""
+    """Returns the docker command's configuration directory."""
     return Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker")
 
 
 def _current_context() -> str | None:
-    """Return the current context. Like the docker command, ignore an unreadable configuration."""
+    """Returns the current context. Like the docker command, ignore an unreadable configuration."""
     with suppress(OSError, msgspec.DecodeError):
         config = msgspec.json.decode((_configuration() / "config.json").read_bytes())
         name = config.get("currentContext") if isinstance(config, dict) else None

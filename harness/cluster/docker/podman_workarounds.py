@@ -20,18 +20,20 @@ _PODMAN_FIELDS: Final = {
 
 
 def name_and_version(client: docker.DockerClient) -> str:
-    """Return a description such as `Docker 28.3.0`. Raises CannotRun."""
+    """Returns a description such as `Docker 28.3.0`. Raises CannotRun."""
     with engine_errors("report its version"):
         return f"{'Podman' if _is_podman(client) else 'Docker'} {client.version()['Version']}"
 
 
 def _is_podman(client: docker.DockerClient) -> bool:
-    """Podman names itself among the engine's components."""
+    """Returns True if the engine lists Podman among its components."""
     return any(part["Name"].startswith("Podman") for part in client.version().get("Components") or ())
 
 
 def limit(client: docker.DockerClient, container: str, **limits: Any) -> None:
-    """Apply docker-py's `update_container` arguments on either engine. Raises DockerException."""
+    """Applies resource limits, given as docker-py's `update_container` arguments, on Docker or Podman.
+
+    Raises DockerException."""
     try:
         client.api.update_container(container, **limits)
     except docker.errors.NotFound:
@@ -41,7 +43,9 @@ def limit(client: docker.DockerClient, container: str, **limits: Any) -> None:
 
 
 def _limit_by_podman(client: docker.DockerClient, container: str, limits: Mapping[str, int]) -> None:
-    """Old versions can do this only through Podman's own API, which uses the same socket."""
+    """Applies resource limits through Podman's native API, which older Podman versions require.
+
+    It uses the same socket as the Docker API."""
     resources: dict[str, dict[str, int]] = {}
     for name, (kind, field) in _PODMAN_FIELDS.items():
         if name in limits:

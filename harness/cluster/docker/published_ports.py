@@ -41,7 +41,7 @@ _CONTAINER: Final = re.compile(r"containers/([0-9a-f]{64})/\S* /etc/hostname ")
 
 
 def publish_address(client: docker.DockerClient) -> str:
-    """Return the address on which nodes should publish their ports. Raises CannotRun."""
+    """Returns the address on which nodes should publish their ports. Raises CannotRun."""
     container = _enclosing_container(client)
     if container is not None and container["HostConfig"]["NetworkMode"] != "host":
         return _gateway(container)
@@ -53,7 +53,7 @@ def publish_address(client: docker.DockerClient) -> str:
 
 @contextmanager
 def explain_bind_errors(host: str) -> Iterator[None]:
-    """Add advice to the error that occurs when the engine's machine does not have the address `host`."""
+    """Adds advice to the error that occurs when the engine's machine does not have the address `host`."""
     try:
         yield
     except CannotRun as error:
@@ -67,12 +67,12 @@ def explain_bind_errors(host: str) -> Iterator[None]:
 
 
 def published_port(inspected: dict[str, Any], port: int) -> int:
-    """Return the host port of a published port, given the container's inspect data."""
+    """Returns the host port of a published port, given the container's inspect data."""
     return int(inspected["NetworkSettings"]["Ports"][f"{port}/tcp"][0]["HostPort"])
 
 
 def check_reachable(client: docker.DockerClient, inspected: dict[str, Any], node: str, host: str, port: int) -> None:
-    """Raise CannotRun if the node listens but its published port is unreachable, since waiting would not help."""
+    """Raises CannotRun if the node listens but its published port is unreachable, since waiting would not help."""
     try:
         socket.create_connection((host, published_port(inspected, port)), _CONNECT_TIMEOUT_S).close()
     except OSError as error:
@@ -85,7 +85,7 @@ def check_reachable(client: docker.DockerClient, inspected: dict[str, Any], node
 
 
 def check_publishing(client: docker.DockerClient, image: str, labels: Mapping[str, str]) -> str:
-    """Test port publishing with a temporary container, and return the address used. Raises CannotRun."""
+    """Tests port publishing with a temporary container, and return the address used. Raises CannotRun."""
     host, port = publish_address(client), CLIENT_PORT
     ports: Any = {f"{port}/tcp": (host, None)}
     with explain_bind_errors(host), engine_errors("start a container"):
@@ -113,7 +113,7 @@ def _wait_greeting(host: str, port: int) -> str:
 
 
 def _listens(client: docker.DockerClient, container: str, port: int) -> bool:
-    """Return True if a process in the container listens on the port."""
+    """Returns True if a process in the container listens on the port."""
     command = ["grep", "-qsE", f":{port:04X} [0-9A-F]+:0000 0A ", "/proc/net/tcp", "/proc/net/tcp6"]
     with engine_errors("check whether a node listens"):
         exec_id = client.api.exec_create(container, command)["Id"]
@@ -122,7 +122,7 @@ def _listens(client: docker.DockerClient, container: str, port: int) -> bool:
 
 
 def _enclosing_container(client: docker.DockerClient) -> dict[str, Any] | None:
-    """Inspect the container in which raftstorm runs, if it belongs to this engine."""
+    """Inspects the container in which raftstorm runs, if it belongs to this engine."""
     with suppress(OSError):
         for name in _CONTAINER.findall(_MOUNTS.read_text("utf-8", "replace")):
             with engine_errors("inspect raftstorm's own container"), suppress(docker.errors.NotFound):
@@ -143,7 +143,7 @@ def _gateway(container: dict[str, Any]) -> str:
 
 
 def _address_of(host: str, port: int) -> str:
-    """Return the IP address that actually accepts connections, since a name may have several."""
+    """Returns the IP address that actually accepts connections, since a name may have several."""
     try:
         with socket.create_connection((host, port), _CONNECT_TIMEOUT_S) as connection:
             address = str(connection.getpeername()[0])

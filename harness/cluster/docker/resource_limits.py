@@ -56,7 +56,7 @@ echo "$quota $throttled $limit $used $kills $value"
 
 
 def unsupported_reason(engine: Mapping[str, Any]) -> str:
-    """Return why the engine cannot limit containers, or an empty string.
+    """Returns why the engine cannot limit containers, or an empty string.
 
     Rootless Podman on cgroup v1 claims to support limits, but ignores them.
     """
@@ -172,7 +172,7 @@ class ContainerLimits(NodeCapability):
             raise FaultError(f"{node.name}: {error}") from error
 
     async def _wait_for(self, node: Node, predicate: Callable[[CgroupStats], bool]) -> CgroupStats | None:
-        """Poll the cgroup until it satisfies the predicate. Return None on timeout."""
+        """Polls the cgroup until it satisfies the predicate. Returns None on timeout."""
         deadline_ns = self._world.now() + int(VERIFY_TIMEOUT_S * 1e9)
         while not predicate(now := await read_cgroup(node)):
             if self._world.now() > deadline_ns:
@@ -182,7 +182,7 @@ class ContainerLimits(NodeCapability):
 
 
 async def _exhaust_memory(node: Node, pid: int, limit_bytes: int) -> tuple[CgroupStats, str, str]:
-    """Exhaust the node's memory. Return the cgroup, the server's process state and the allocator's output."""
+    """Exhausts the node's memory. Returns the cgroup, the server's process state and the allocator's output."""
     command = (
         f"kill -STOP {pid}; {node.layout.python} -S -E - {pid} {limit_bytes} 2>&1; kill -CONT {pid} 2> /dev/null; echo"
     )
@@ -194,12 +194,12 @@ async def _exhaust_memory(node: Node, pid: int, limit_bytes: int) -> tuple[Cgrou
 
 
 async def read_cgroup(node: Node) -> CgroupStats:
-    """Read a node's cgroup. Raises FaultError, ControlError."""
+    """Reads a node's cgroup. Raises FaultError or ControlError."""
     return parse_cgroup(await run(node, _READ_CGROUP))
 
 
 def parse_cgroup(output: str) -> CgroupStats:
-    """Parse the script's output: quota, throttled periods, limit, usage, OOM kills and total memory in KiB."""
+    """Parses the script's output: quota, throttled periods, limit, usage, OOM kills and total memory in KiB."""
     quota, throttled, limit, used, kills, machine_kib = output.split()
     machine_bytes = int(machine_kib) * 1024
     return CgroupStats(

@@ -25,13 +25,13 @@ _UNMOUNT: Final = 'for path; do umount -lc "$path" || ! grep -qF " $path " /proc
 def create_shared_mount(
     client: docker.DockerClient, name: str, target: str, labels: Mapping[str, str], image: str
 ) -> Mount:
-    """Create a volume, and return a bind mount of it that propagates mounts to the host. Raises DockerException."""
+    """Creates a volume, and return a bind mount of it that propagates mounts to the host. Raises DockerException."""
     volume = client.api.create_volume(name, labels={**labels, UNMOUNT_LABEL: image})
     return Mount(target, volume["Mountpoint"], "bind", propagation="rshared")
 
 
 def unmount(client: docker.DockerClient, volumes: Sequence[Mapping[str, Any]]) -> None:
-    """Remove the mounts left on any of these volumes. Raises CannotRun, DockerException."""
+    """Removes the mounts left on any of these volumes. Raises CannotRun or DockerException."""
     shared = [volume for volume in volumes if UNMOUNT_LABEL in volume["Labels"]]
     if not shared:
         return

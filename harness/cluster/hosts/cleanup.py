@@ -27,7 +27,7 @@ class CleanedHosts:
 
 
 def clean_hosts(inventory: Inventory, *, force: bool = False) -> CleanedHosts:
-    """Clean every host, even if some are unreachable. Raises CannotRun if no login key is available."""
+    """Cleans every host, even if some are unreachable. Raises CannotRun if no login key is available."""
     return asyncio.run(_clean(inventory, force))
 
 

@@ -72,7 +72,7 @@ class _HostState:
 
 
 class HostsCluster(Cluster):
-    """Nodes on SSH hosts. `needs` lists the capabilities that the run's faults use."""
+    """A cluster whose nodes run on SSH hosts. `needs` lists the capabilities that the run's faults use."""
 
     def __init__(
         self,
@@ -135,7 +135,7 @@ class HostsCluster(Cluster):
         return RunChains(_claim_of(self._states[0]).chains, exempt_ports=self._exempt_ports(), probes=self._probes)
 
     def _exempt_ports(self) -> list[int]:
-        """Return the ports that firewall rules exempt: SSH, and client ports that nodes do not use themselves."""
+        """Returns the ports that firewall rules exempt: SSH, and client ports that nodes do not use themselves."""
         clients = {port for node in self._nodes for port in self._ports.client_listeners(node.layout)}
         peers = {port for node in self._nodes for port in self._ports.peer_listeners(node.layout)}
         return sorted({state.host.port for state in self._states} | (clients - peers))
@@ -164,7 +164,7 @@ class HostsCluster(Cluster):
             raise
 
     async def down(self) -> None:
-        """Clean up every host, and report those that are unreachable."""
+        """Cleans up every host, and report those that are unreachable."""
         states, self._states, self._nodes = self._states, [], ()
         results = await asyncio.gather(*(_remove(state) for state in states))
         errors = [error for error in results if error is not None]
@@ -214,7 +214,9 @@ class HostsCluster(Cluster):
         state.base, state.ephemeral_ports = base_directory(facts, state.host), facts.ports
 
     async def _claim(self, state: _HostState) -> None:
-        """Claim a host, first cleaning up after a dead run. Raises CannotRun if another run is using it."""
+        """Locks a host for this run, first removing the leftovers of a dead run.
+
+        Raises CannotRun if another run is using the host."""
         claim = new_claim(self._name, state.base, packets="packets" in self._needs, keep=self._keep)
         state.claim = claim  # recorded first, in case the connection breaks after the claim succeeds
         existing = await claims.acquire(state.control, state.base, claim)
@@ -232,7 +234,7 @@ class HostsCluster(Cluster):
 
 
 def _probe_ports(states: Sequence[_HostState], declared: DeclaredPorts) -> ProbePorts:
-    """Choose a range of probe ports that is free on all hosts. Raises CannotRun."""
+    """Chooses a range of probe ports that is free on all hosts. Raises CannotRun."""
     used = {port for state in states for port in (state.host.port, state.host.client_port, state.host.peer_port)}
     ports = free_ports([state.ephemeral_ports for state in states], used.union(declared.client, declared.peer))
     if ports is None:
@@ -253,7 +255,7 @@ def _layout(state: _HostState, clock_rate: float) -> Layout:
 
 
 async def _remove(state: _HostState) -> str | None:
-    """Release a host. Return an error message if that fails."""
+    """Releases a host. Returns an error message if that fails."""
     if state.claim is None:
         return None
     state.control.tags = {}  # the cleanup itself must not be removed
@@ -277,7 +279,7 @@ async def _node(state: _HostState, clock_rate: float, ports: DeclaredPorts) -> N
 
 
 async def _ipv4(host: Host) -> str:
-    """Resolve a host's peer address, because firewall rules need an IP address."""
+    """Resolves a host's peer address, because firewall rules need an IP address."""
     loop = asyncio.get_running_loop()
     try:
         found = await loop.getaddrinfo(host.peer_address, None, family=socket.AF_INET, type=socket.SOCK_STREAM)
@@ -317,7 +319,7 @@ def _folder(state: _HostState) -> str:
 
 
 async def _check_client_port(state: _HostState, node: Node) -> None:
-    """Check that the client port is reachable. Nothing listens yet, so a refusal counts as success."""
+    """Checks that the client port is reachable. Nothing listens yet, so a refusal counts as success."""
     try:
         _, writer = await asyncio.wait_for(asyncio.open_connection(node.host, node.port), CONNECTIVITY_TIMEOUT_S)
     except ConnectionRefusedError:

@@ -44,7 +44,9 @@ class HostConnections:
         )
 
     def _client_keys(self, host: Host) -> tuple[paramiko.PKey, ...]:
-        """Return the key that the inventory names, or else all of the agent's. Hosts may count failed attempts."""
+        """Returns the login key from the inventory, or else all keys of the SSH agent.
+
+        A configured key is tried alone, because hosts may limit failed attempts."""
         named = host.client_key
         if named is not None and named.can_sign():
             return (named,)
@@ -61,7 +63,7 @@ class HostConnections:
         )
 
     def _agent_keys(self) -> tuple[paramiko.PKey, ...]:
-        """Open a separate agent connection for each host, since they log in concurrently."""
+        """Returns the SSH agent's keys over a new agent connection, since hosts log in concurrently."""
         try:
             _check_agent()
             agent = paramiko.Agent()
@@ -83,7 +85,7 @@ class HostConnections:
 
 
 def _check_agent() -> None:
-    """Raise OSError if the configured agent is unreachable. paramiko would hide that and leak a socket."""
+    """Raises OSError if the configured agent is unreachable. paramiko would hide that and leak a socket."""
     if path := os.environ.get("SSH_AUTH_SOCK"):
         with socket.socket(socket.AF_UNIX) as connection:
             connection.connect(path)

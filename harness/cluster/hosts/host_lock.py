@@ -58,7 +58,7 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def new_claim(run: str, base: str, *, packets: bool = False, keep: bool) -> Claim:
-    """Create a claim owned by this process."""
+    """Creates a claim owned by this process."""
     owner_id = owner_process.owner()
     suffix = sha256(f"{run}\0{owner_id}".encode()).hexdigest()[:_SUFFIX_LENGTH]
     return Claim(
@@ -81,7 +81,7 @@ def _user() -> str:
 
 
 def read_claim(text: str) -> Claim | None:
-    """Parse a claim, or return None if it is malformed."""
+    """Parses a claim, or return None if it is malformed."""
     try:
         return msgspec.json.decode(text, type=Claim)
     except msgspec.MsgspecError:
@@ -89,24 +89,24 @@ def read_claim(text: str) -> Claim | None:
 
 
 async def acquire(control: SshControl, base: str, claim: Claim) -> str | None:
-    """Try to claim the host. Return None on success, otherwise the existing claim. Raises ControlError."""
+    """Tries to claim the host. Returns None on success, otherwise the existing claim. Raises ControlError."""
     existing = await run_helper(control, "claim", base, claim.text())
     return None if existing is None else str(existing)
 
 
 async def current_claim(control: SshControl, base: str) -> str | None:
-    """Return the text of the host's claim, or None. Raises ControlError."""
+    """Returns the text of the host's claim, or None. Raises ControlError."""
     existing = await run_helper(control, "held", base)
     return None if existing is None else str(existing)
 
 
 async def release(control: SshControl, base: str, text: str) -> dict[str, list[str]]:
-    """Remove a claim's processes, chains and directories, and return their names. Raises ControlError."""
+    """Removes a claim's processes, chains and directories, and return their names. Raises ControlError."""
     return msgspec.convert(await run_helper(control, "release", base, text), dict[str, list[str]])
 
 
 async def run_helper(control: SshControl, *arguments: str) -> Any:
-    """Run a command of the remote helper script and return its JSON result. Raises ControlError."""
+    """Runs a command of the remote helper script and returns its JSON result. Raises ControlError."""
     command = shlex.join(["python3", "-S", "-E", "-", *arguments])
     result = await control.run(command, input=_SOURCE, timeout_s=_TIMEOUT_S)
     if result.exit_code != 0:

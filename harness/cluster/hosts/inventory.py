@@ -100,7 +100,7 @@ _HOST_KEYS: Final = tuple(field.encode_name for field in msgspec.structs.fields(
 
 
 def read_inventory(path: str) -> Inventory:
-    """Read and validate an inventory file. Raises BadInput."""
+    """Reads and validates an inventory file. Raises BadInput."""
     file = read_toml("The inventory", path)
     shared = {name: value for name, value in file.content.items() if name != "host"}
     try:
@@ -131,7 +131,7 @@ def _host(file: TomlFile, location: str, shared: Mapping[str, Any], table: Mappi
 
 
 def _check_entry(entry: _Entry) -> None:
-    """Validate an entry. Raises BadInput with a clause, to which the caller adds the location."""
+    """Validates an entry. Raises BadInput with a clause, to which the caller adds the location."""
     if not _NAME.fullmatch(entry.name):
         raise BadInput(f"'name' may contain only letters, digits, '.', '_' and '-', not {entry.name!r}")
     for name, address in (("address", entry.address), ("peer-address", entry.peer_address)):
@@ -180,7 +180,7 @@ def _host_keys(entry: _Entry, address: str, folder: Path) -> tuple[paramiko.PKey
 
 
 def _client_address(entry: _Entry) -> tuple[str, int]:
-    """`client-address` is a host, or a host and a port: 10.0.0.1, 127.0.0.1:49153, [fd00::1]:8000."""
+    """Parses `client-address`, a host with an optional port, such as 10.0.0.1, 127.0.0.1:49153 or [fd00::1]:8000."""
     if entry.client_address is None:
         return entry.address.strip("[]"), entry.client_port
     host, colon, port = entry.client_address.rpartition(":")
@@ -194,7 +194,7 @@ def _client_address(entry: _Entry) -> tuple[str, int]:
 
 
 def _check_distinct(file: TomlFile, locations: Sequence[str], hosts: Sequence[Host]) -> None:
-    """Reject duplicate names and addresses, since firewall rules identify nodes by address."""
+    """Rejects duplicate names and addresses, since firewall rules identify nodes by address."""
     kinds: list[tuple[str, Callable[[Host], Any]]] = [
         ("name", lambda host: host.name),
         ("address for other nodes", lambda host: host.peer_address),

@@ -14,7 +14,9 @@ _MAX_NAME_LENGTH: Final = 28
 
 
 class RunChains(Chains):
-    """The chains of one run. `exempt_ports` are never filtered, since the harness may run on one of the hosts."""
+    """The iptables chains of one run.
+
+    `exempt_ports` are never filtered, since the harness may run on one of the hosts."""
 
     def __init__(self, prefix: str, *, exempt_ports: Iterable[int], probes: ProbePorts) -> None:
         super().__init__(exempt_ports=exempt_ports, probes=probes)
@@ -22,7 +24,7 @@ class RunChains(Chains):
         self._prefix = prefix
 
     def of(self, fault: str) -> str:
-        """Return a fault's chain name, hashing the id if it is too long."""
+        """Returns a fault's chain name, hashing the id if it is too long."""
         if len(self._prefix) + len(fault) > _MAX_NAME_LENGTH:
             fault = sha256(fault.encode()).hexdigest()[: _MAX_NAME_LENGTH - len(self._prefix)]
         return f"{self._prefix}{fault}"

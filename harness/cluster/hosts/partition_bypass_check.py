@@ -20,7 +20,7 @@ _SOURCE: Final = Path(sockets.__file__).read_text("utf-8")
 
 
 class FirewallBypassDetector:
-    """A `BypassDetector` for TCP connections over a second network, or to one of the `exempt_ports`."""
+    """Detects TCP connections that bypass a partition, over a second network or through one of the `exempt_ports`."""
 
     def __init__(self, nodes: Sequence[Node], exempt_ports: Collection[int]) -> None:
         self._nodes = nodes

@@ -48,7 +48,7 @@ class HostFacts:
 async def query_host(
     control: SshControl, host: Host, prerequisites: Mapping[str, str] | None = None, *, packet_filter: bool = False
 ) -> HostFacts:
-    """Query a host and run the test command of each prerequisite. Raises CannotRun, ControlError."""
+    """Queries a host and runs the test command of each prerequisite. Raises CannotRun or ControlError."""
     wanted = _all_prerequisites(prerequisites or {}, packet_filter)
     result = await control.run(f"{_FACTS}\n{check_script(wanted)}\nexit 0", timeout_s=TIMEOUT_S)
     if result.exit_code != 0:
@@ -57,14 +57,14 @@ async def query_host(
 
 
 def check(facts: HostFacts, host: Host) -> None:
-    """Raise CannotRun, listing every unmet prerequisite."""
+    """Raises CannotRun, listing every unmet prerequisite."""
     problems = _problems(facts, host)
     if problems:
         raise CannotRun(f"{_describe(host)} cannot run a node: {'; '.join(problems)}.")
 
 
 def base_directory(facts: HostFacts, host: Host) -> str:
-    """Return the parent of the run directories on a host. Raises CannotRun."""
+    """Returns the parent of the run directories on a host. Raises CannotRun."""
     base = host.folder or (ROOT_BASE if facts.uid == 0 else f"{facts.home}/{_USER_BASE}")
     if not FOLDER.fullmatch(base):
         raise CannotRun(

@@ -43,7 +43,7 @@ POLL_INTERVAL_S = 0.005
 
 
 def claim(base: str, text: str) -> str | None:
-    """Create the claim atomically. Return None on success, otherwise the existing claim."""
+    """Creates the claim atomically. Returns None on success, otherwise the existing claim."""
     scratch = f"{base}/{LOCK}.{os.getpid()}"
     for _ in range(ATTEMPTS):
         os.makedirs(base, exist_ok=True)
@@ -95,7 +95,7 @@ def port_in_use(port: int) -> bool:
 
 
 def release(base: str, text: str) -> dict[str, list[str]]:
-    """Remove a claim's resources. The claim goes last, so that an interrupted cleanup can be repeated."""
+    """Removes a claim's resources. The claim goes last, so that an interrupted cleanup can be repeated."""
     record = json.loads(text)
     prefix = record.get("devices")
     valid_names = CHAINS.fullmatch(record["chains"]) and (prefix is None or DEVICES.fullmatch(prefix))
@@ -119,7 +119,7 @@ def release(base: str, text: str) -> dict[str, list[str]]:
 
 
 def kill_run(folder: str) -> list[str]:
-    """Kill the run's processes until none is left, since they may be forking."""
+    """Kills the run's processes until none is left, since they may be forking."""
     tag, killed = f"{RUN_VARIABLE}={folder}".encode(), set()
     deadline = time.monotonic() + KILL_TIMEOUT_S
     while found := tagged_pids(tag):
@@ -130,7 +130,7 @@ def kill_run(folder: str) -> list[str]:
 
 
 def kill_and_wait(pids: Iterable[int], tag: bytes, deadline: float) -> list[int]:
-    """Kill the processes that have the run's tag, wait for them, and return their pids."""
+    """Kills the processes that have the run's tag, waits for them, and return their pids."""
     pidfds = [(pid, open_pidfd(pid)) for pid in pids]
     try:
         killed = [(pid, pidfd) for pid, pidfd in pidfds if kill(pid, pidfd, tag)]
@@ -144,7 +144,7 @@ def kill_and_wait(pids: Iterable[int], tag: bytes, deadline: float) -> list[int]
 
 
 def kill(pid: int, pidfd: int | None, tag: bytes) -> bool:
-    """Kill a process if it has the run's tag, and return True if it did.
+    """Kills a process if it has the run's tag, and return True if it did.
 
     The pidfd rules out pid reuse between the check and the signal. Without one (before Linux 5.3) a tiny race remains.
     """
@@ -177,7 +177,7 @@ def send_sigkill(pid: int, pidfd: int | None) -> None:
 
 
 def wait_for_exit(pid: int, pidfd: int | None, deadline: float) -> None:
-    """Wait for all threads to exit. One that is blocked on disk I/O can still create a file."""
+    """Waits for all threads to exit. One that is blocked on disk I/O can still create a file."""
     if pidfd is not None:
         poll = select.poll()
         poll.register(pidfd, select.POLLIN)
@@ -188,7 +188,7 @@ def wait_for_exit(pid: int, pidfd: int | None, deadline: float) -> None:
 
 
 def has_threads(pid: int) -> bool:
-    """Return True if any thread of the process is still alive."""
+    """Returns True if any thread of the process is still alive."""
     try:
         with open(f"/proc/{pid}/stat") as file:
             state = file.read().rpartition(")")[2].split()[0]
@@ -198,13 +198,13 @@ def has_threads(pid: int) -> bool:
 
 
 def tagged_pids(tag: bytes) -> list[int]:
-    """Return the other processes that have the run's tag in their environment."""
+    """Returns the other processes that have the run's tag in their environment."""
     pids = (int(name) for name in os.listdir("/proc") if name.isdecimal())
     return [pid for pid in pids if pid != os.getpid() and tag in environment(pid)]
 
 
 def environment(pid: int) -> list[bytes]:
-    """Return a process's environment, or nothing if it has exited or belongs to another user."""
+    """Returns a process's environment, or nothing if it has exited or belongs to another user."""
     try:
         with open(f"/proc/{pid}/environ", "rb") as file:
             return file.read().split(b"\0")
@@ -213,7 +213,7 @@ def environment(pid: int) -> list[bytes]:
 
 
 def remove_devices(folder: str, prefix: str) -> list[str]:
-    """Remove the network devices left by version 0.1.0, and return the affected peers."""
+    """Removes the network devices left by version 0.1.0, and return the affected peers."""
     program = f"{folder}/{SHAPER}"
     if not any(name.startswith(prefix) for name in os.listdir(INTERFACES)):
         return []

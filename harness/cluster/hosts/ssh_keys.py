@@ -17,12 +17,12 @@ OTHER_KNOWN_HOSTS: Final = ("~/.ssh/known_hosts2", "/etc/ssh/ssh_known_hosts", "
 
 
 def resolve_path(folder: Path, path: str) -> Path:
-    """Resolve a path relative to the inventory's directory."""
+    """Resolves a path relative to the inventory's directory."""
     return folder / Path(path).expanduser()
 
 
 def pinned_host_key(line: str) -> tuple[paramiko.PKey, ...]:
-    """Parse a `host-key` value. Raises BadInput."""
+    """Parses a `host-key` value. Raises BadInput."""
     try:
         return (parse_key(line),)
     except ValueError as error:
@@ -30,7 +30,7 @@ def pinned_host_key(line: str) -> tuple[paramiko.PKey, ...]:
 
 
 def known_host_keys(address: str, port: int, known_hosts: str | None, folder: Path) -> tuple[paramiko.PKey, ...]:
-    """Look up a host in the known_hosts files. Raises BadInput if it has no key there."""
+    """Looks up a host in the known_hosts files. Raises BadInput if it has no key there."""
     path = resolve_path(folder, known_hosts or KNOWN_HOSTS)
     if known_hosts is None:
         text = "\n".join(_read_or_empty(resolve_path(folder, default)) for default in (KNOWN_HOSTS, *OTHER_KNOWN_HOSTS))
@@ -57,7 +57,7 @@ def _read_or_empty(path: Path) -> str:
 
 @cache
 def private_key(path: Path) -> paramiko.PKey:
-    """Load a login key. For a public or encrypted key, return the public half for an agent. Raises BadInput."""
+    """Loads a login key. For a public or encrypted key, return the public half for an agent. Raises BadInput."""
     try:
         return paramiko.PKey.from_path(path)
     except OSError as error:

@@ -47,7 +47,7 @@ _MEASUREMENTS: Final = "127.83.1"
 
 
 class LocalCluster(Cluster):
-    """Nodes as local processes. `keep` protects them from the next run's cleanup."""
+    """A cluster whose nodes are local processes. `keep` protects them from the next run's cleanup."""
 
     def __init__(
         self,
@@ -166,7 +166,7 @@ class LocalCluster(Cluster):
         self._nodes = await self._clocks.install(self._nodes)
 
     def _routes(self, layouts: Mapping[str, Layout], relay_ports: Mapping[int, int]) -> dict[Address, Address]:
-        """Route clients straight to the servers, even if a server advertises a peer's relay port to them."""
+        """Returns routes that lead clients directly to the servers, even if a server advertises a peer's relay port."""
         return {
             (host, advertised): (HOST, port)
             for name, layout in layouts.items()
@@ -204,13 +204,13 @@ class LocalCluster(Cluster):
 
 
 def check_platform() -> None:
-    """Raise CannotRun if this platform cannot run the local backend."""
+    """Raises CannotRun if this platform cannot run the local backend."""
     if platform.system() != "Linux" or not Path("/proc/self/environ").exists():
         raise CannotRun("The local backend needs Linux with /proc: use --cluster docker.")
 
 
 async def check_prerequisites(prerequisites: Mapping[str, str]) -> None:
-    """Raise CannotRun if this machine lacks one of the system's prerequisites."""
+    """Raises CannotRun if this machine lacks one of the system's prerequisites."""
     nodes_python = f'python3() {{ {shlex.quote(sys.executable)} "$@"; }}'
     result = await LocalControl("here", {}).run(f"{nodes_python}\n{check_script(prerequisites)}")
     if lacks := describe_missing(prerequisites, result.stdout):
@@ -218,7 +218,7 @@ async def check_prerequisites(prerequisites: Mapping[str, str]) -> None:
 
 
 async def check_clock_skew() -> None:
-    """Raise CannotRun unless every method of clock skew passes its test on this machine."""
+    """Raises CannotRun unless every method of clock skew passes its test on this machine."""
     with TemporaryDirectory(prefix="raftstorm-clock-") as directory:
         layout = under(
             directory,
@@ -233,7 +233,7 @@ async def check_clock_skew() -> None:
 
 
 def _make_folders(layouts: Sequence[Layout], source: Path) -> None:
-    """Create the node directories. The sources are linked and compiled once, instead of by every server."""
+    """Creates the node directories. The sources are linked and compiled once, instead of by every server."""
     compileall.compile_dir(source, quiet=2)
     for layout in layouts:
         for folder in layout.folders:

@@ -18,7 +18,7 @@ POLL_INTERVAL_S: Final = 0.02
 
 
 class LocalResets:
-    """Implements `Resets` through the relay."""
+    """Injects connection resets through the relay."""
 
     def __init__(self, world: World, relay: RelayClient) -> None:
         self._world = world

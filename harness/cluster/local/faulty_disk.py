@@ -28,7 +28,7 @@ _MOUNT_TIMEOUT_S: Final = 60.0
 
 @cache
 def unavailable_reason() -> str | None:
-    """Return why faulty disks are unavailable on this machine, or None."""
+    """Returns why faulty disks are unavailable on this machine, or None."""
     if os.geteuid() != 0:
         return "only root can mount their disks"
     if not Path(DEVICE).is_char_device():
@@ -39,14 +39,14 @@ def unavailable_reason() -> str | None:
 
 
 def _python() -> str | None:
-    """Return an interpreter that has pyfuse3, if there is one."""
+    """Returns an interpreter that has pyfuse3, if there is one."""
     if find_spec("pyfuse3") is not None and find_spec("trio") is not None:
         return sys.executable
     return "/usr/bin/python3" if any(_DEBIAN_PACKAGES.glob("pyfuse3*")) else None
 
 
 def environment(layout: Layout) -> dict[str, str]:
-    """Return the variables that the `node-disk` command needs."""
+    """Returns the variables that the `node-disk` command needs."""
     return {
         "RAFTSTORM_DISK_STATE": layout.state,
         "RAFTSTORM_DISK_DATA": layout.data,
@@ -56,12 +56,12 @@ def environment(layout: Layout) -> dict[str, str]:
 
 
 def _socket_from_code(layout: Layout) -> str:
-    """Return a relative path for the control socket, since socket paths are limited to about 100 bytes."""
+    """Returns a relative path for the control socket, since socket paths are limited to about 100 bytes."""
     return os.path.relpath(f"{layout.state}/disk.sock", layout.code)
 
 
 async def mount(control: LocalControl, layout: Layout) -> list[str]:
-    """Mount a node's disk, and return the command prefix that enters its namespace. Raises CannotRun."""
+    """Mounts a node's disk, and return the command prefix that enters its namespace. Raises CannotRun."""
     store, log, tool = f"{layout.data}-store", f"{layout.logs}/disk.log", f"{layout.tools}/node-disk"
     arguments = ["--store", store, "--mount", layout.data, "--control", _socket_from_code(layout)]
     serve = [

@@ -22,7 +22,9 @@ _UNSUPPORTED: Final = "local nodes write to this machine's own disk, which canno
 
 @dataclass(frozen=True)
 class FileDamage:
-    """A change at offset `offset`, where `replacement` replaced `original`. An empty `replacement` means truncation."""
+    """A corruption of a file: `replacement` overwrote `original` at `offset`.
+
+    An empty `replacement` means truncation."""
 
     path: Path
     offset: int
@@ -35,7 +37,7 @@ class FileDamage:
         return {"file": self.path.name, "size_bytes": self.offset, "lost_bytes": len(self.original)}
 
     def write(self, data: bytes) -> None:
-        """Write at the damaged offset, replacing one byte or the truncated tail."""
+        """Writes at the damaged offset, replacing one byte or the truncated tail."""
         with self.path.open("r+b") as file:
             file.seek(self.offset)
             file.write(data)
@@ -45,13 +47,15 @@ class FileDamage:
 
 
 def synced_files(folder: Path) -> list[SyncedFile]:
-    """List the data files. Sync points are unknown, so the first half of a lone file counts as settled."""
+    """Lists the data files that can be corrupted.
+
+    Sync points are unknown on a plain disk, so if there is only one file, its first half is assumed to be durable."""
     sizes = {str(path.relative_to(folder)): path.stat().st_size for path in folder.rglob("*") if path.is_file()}
     return [SyncedFile(path, size, size // 2 if len(sizes) == 1 else 0) for path, size in sizes.items()]
 
 
 def apply_damage(folder: Path, damage: Damage) -> FileDamage:
-    """Corrupt a file and return the record needed to undo it."""
+    """Corrupts a file and returns the record needed to undo it."""
     path = folder / damage.path
     original = path.read_bytes()[damage.byte :]
     if damage.bit is None:
@@ -63,7 +67,7 @@ def apply_damage(folder: Path, damage: Damage) -> FileDamage:
 
 
 def repair(change: FileDamage) -> bool:
-    """Undo the damage and return True, unless the file has since been changed or removed."""
+    """Undoes the damage and returns True, unless the file has since been changed or removed."""
     if not change.path.exists():
         return False
     content = change.path.read_bytes()
@@ -78,7 +82,7 @@ def repair(change: FileDamage) -> bool:
 
 
 class LocalDisks(CorruptibleDisks):
-    """The subset of `Disks` that works on a plain directory."""
+    """The disk faults that work on a plain directory, without a FUSE disk."""
 
     def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
         super().__init__(world, nodes, system)
@@ -103,7 +107,7 @@ class LocalDisks(CorruptibleDisks):
         return change.describe()
 
     async def _repair(self, node: Node) -> Details:
-        """Undo the damage in reverse order, since changes may overlap."""
+        """Undoes the damage in reverse order, since changes may overlap."""
         damages, repaired = self._damages.get(node.name, []), []
         while damages:
             try:

@@ -65,7 +65,7 @@ class LocalPackets:
         return await self._relay.execute(GetPaths())
 
     async def _verify(self, links: Iterable[Link]) -> Evidence:
-        """Verify that each link shows exactly the impairments of its active faults."""
+        """Verifies that each link shows exactly the impairments of its active faults."""
         try:
             result = await self._verify_once(links)
             for _ in range(MAX_VERIFY_ATTEMPTS - 1):
@@ -89,7 +89,7 @@ class LocalPackets:
         return evidence({"seconds": by_link(result)}, [error for error in errors if error])
 
     async def _round_trips(self, expected: Mapping[Link, Impairment]) -> dict[Link, float | None]:
-        """Return each link's round-trip time, or None if there was no response."""
+        """Returns each link's round-trip time, or None if there was no response."""
         by_source: dict[str, dict[str, tuple[Node, int]]] = {}
         for link, impairment in expected.items():
             size = 1 + int(impairment.bytes_per_s * NARROW_S)
@@ -104,7 +104,7 @@ class LocalPackets:
 
 
 def _mismatch(link: Link, expected: Impairment, seconds: float | None, reverse_impaired: bool) -> str:
-    """Describe how a measurement contradicts the expected impairment, or return an empty string."""
+    """Describes how a measurement contradicts the expected impairment, or return an empty string."""
     traffic = f"traffic from {link.source} to {link.target}"
     if expected.clogged:
         return "" if seconds is None else f"{traffic} arrives after {seconds:.3f} s"

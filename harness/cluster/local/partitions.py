@@ -46,7 +46,7 @@ class RelayBarrier:
 
 
 class RelayBypassDetector:
-    """A `BypassDetector` for traffic that does not go through the relay. `known_ports` are the declared ones."""
+    """Detects node-to-node traffic that bypasses the relay. `known_ports` are the ports that the system declares."""
 
     def __init__(self, run_directory: str, known_ports: Collection[int]) -> None:
         self._run_directory = run_directory
@@ -60,7 +60,7 @@ class RelayBypassDetector:
         return [*found, *_udp_paths(sockets, links)]
 
     def _short_connections(self, fault: str, sockets: Sequence[Socket], links: Collection[Link]) -> Iterator[str]:
-        """Find connections to undeclared ports that closed during the partition. They stay visible for a minute."""
+        """Finds connections to undeclared ports that closed during the partition. They stay visible for a minute."""
         targets = {link.target for link in links}
         undeclared = {s.port: s.node for s in sockets if s.state == LISTEN and s.port not in self._known_ports}
         closed = {s for s in sockets if s.state == TIME_WAIT and undeclared.keys() & {s.port, s.remote_port}}
@@ -71,7 +71,7 @@ class RelayBypassDetector:
 
 
 def _udp_paths(sockets: Sequence[Socket], links: Collection[Link]) -> Iterator[str]:
-    """Report open UDP ports. Datagrams leave no trace, so a partition cannot be verified while one is open."""
+    """Reports open UDP ports. Datagrams leave no trace, so a partition cannot be verified while one is open."""
     targets = {link.target for link in links}
     for socket in sockets:
         if socket.protocol == "udp" and socket.state == UNCONNECTED and socket.node in targets:

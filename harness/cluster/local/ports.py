@@ -29,7 +29,7 @@ class Ports:
         self._bound: list[socket.socket] = []
 
     def reserve(self) -> int:
-        """Reserve a free port. Raises CannotRun."""
+        """Reserves a free port. Raises CannotRun."""
         random = SystemRandom()
         end = _first_ephemeral()
         for _ in range(_MAX_ATTEMPTS):

@@ -43,7 +43,7 @@ for name, _ in dialing.values():
 
 
 async def probe(source: Node, address: str, targets: Mapping[str, Node], *, timeout_s: float) -> dict[str, str]:
-    """Probe from `address`. Return "open", "refused", "silent" or an errno name for each target."""
+    """Tests connections from `address`, and returns "open", "refused", "silent" or an errno name for each target."""
     arguments = [f"{name},{node.peer_address.replace(':', ',')}" for name, node in targets.items()]
     output = await run(source, python_command(source, _SCRIPT, str(timeout_s), address, *arguments))
     return {name: outcome for name, _, outcome in (line.partition(" ") for line in output.splitlines())}
@@ -83,7 +83,7 @@ while pending:
 async def measure(
     source: Node, address: str, targets: Mapping[str, tuple[Node, int]], *, timeout_s: float
 ) -> dict[str, float | None]:
-    """Send each target the given number of bytes. Return the round-trip times, with None for a timeout."""
+    """Sends each target the given number of bytes. Returns the round-trip times, with None for a timeout."""
     arguments = [f"{name},{node.peer_address.replace(':', ',')},{size}" for name, (node, size) in targets.items()]
     output = await run(source, python_command(source, _MEASURE, str(timeout_s), address, *arguments))
     seconds = {name: float(elapsed) for name, elapsed in (line.split() for line in output.splitlines())}

@@ -32,11 +32,11 @@ class RelayClient:
         self._listening = asyncio.ensure_future(self._listen())
 
     async def execute(self, command: Command) -> list[PathState]:
-        """Run a command and return the path states in its response. Raises ControlError."""
+        """Runs a command and returns the path states in its response. Raises ControlError."""
         return (await self.request(command)).paths
 
     def send(self, command: Command) -> None:
-        """Send a command without waiting. The relay handles commands in order."""
+        """Sends a command without waiting. The relay handles commands in order."""
         self._send(Request(0, command))
 
     def _send(self, request: Request) -> None:
@@ -44,7 +44,7 @@ class RelayClient:
         self._process.stdin.write(msgspec.json.encode(request) + b"\n")
 
     async def request(self, command: Command | Start) -> Response:
-        """Send a command and wait for its response. Raises ControlError."""
+        """Sends a command and waits for its response. Raises ControlError."""
         if self._listening.done():
             raise self._error("has exited")
         number = next(self._numbers)
@@ -60,7 +60,7 @@ class RelayClient:
             del self._pending[number]
 
     async def _listen(self) -> None:
-        """Dispatch responses until the relay exits."""
+        """Dispatches responses until the relay exits."""
         assert self._process.stdout is not None
         while line := await self._process.stdout.readline():
             response = msgspec.json.decode(line, type=Response)
@@ -77,13 +77,13 @@ class RelayClient:
         return ControlError(f"The network relay {problem}{detail}.")
 
     def detach(self) -> None:
-        """Close the relay's stdin. It then exits, unless it was started with `stay`."""
+        """Closes the relay's stdin, which makes it exit unless it was started with `stay`."""
         self._listening.cancel()
         if self._process.stdin is not None:
             self._process.stdin.close()
 
     async def end(self) -> None:
-        """Kill the relay. Idempotent."""
+        """Kills the relay. Idempotent."""
         if self._process.returncode is None:
             with suppress(ProcessLookupError):
                 self._process.kill()
@@ -92,7 +92,7 @@ class RelayClient:
 
 
 async def start_relay(start: Start, environment: Mapping[str, str]) -> tuple[RelayClient, dict[int, int]]:
-    """Start the relay. Return its client and the relay port for each peer port. Raises CannotRun."""
+    """Starts the relay. Returns its client and the relay port for each peer port. Raises CannotRun."""
     log = Path(start.folder) / LOG
     with log.open("ab") as file:
         process = await asyncio.create_subprocess_exec(

@@ -28,7 +28,7 @@ _ON_DISK: Final = Path("/var/tmp")
 
 
 def base() -> Path:
-    """Return the parent of this user's run directories. A tmpfs is avoided, because instant syncs hide bugs."""
+    """Returns the parent of this user's run directories. A tmpfs is avoided, because instant syncs hide bugs."""
     default = private_directory_path()
     if "TMPDIR" in os.environ or not on_tmpfs(default.parent):
         return default
@@ -36,7 +36,7 @@ def base() -> Path:
 
 
 def on_tmpfs(folder: Path) -> bool:
-    """Return True if the directory is on a tmpfs."""
+    """Returns True if the directory is on a tmpfs."""
     device = folder.stat().st_dev
     number = f"{os.major(device)}:{os.minor(device)}"
     with suppress(OSError):
@@ -46,7 +46,7 @@ def on_tmpfs(folder: Path) -> bool:
 
 
 def claim(name: str, *, keep: bool) -> Path:
-    """Create the run's directory atomically. Raises CannotRun if the name is taken."""
+    """Creates the run's directory atomically. Raises CannotRun if the name is taken."""
     folder = ensure_private_directory(base()) / re.sub(r"[^a-zA-Z0-9_.-]", "-", name)
     try:
         new = Path(tempfile.mkdtemp(prefix=_NEW, dir=base()))
@@ -67,7 +67,7 @@ def claim(name: str, *, keep: bool) -> Path:
 
 
 def remove(folder: Path) -> list[int]:
-    """Kill a run's processes, delete its directory, and return the pids. Raises CannotRun."""
+    """Kills a run's processes, deletes its directory, and return the pids. Raises CannotRun."""
     try:
         killed = kill_all(str(folder))
         if folder.exists():
@@ -78,7 +78,7 @@ def remove(folder: Path) -> list[int]:
 
 
 def remove_all(chosen: Iterable[Path]) -> list[str]:
-    """Remove several runs and return their names. Raises CannotRun."""
+    """Removes several runs and returns their names. Raises CannotRun."""
     names = []
     for folder in chosen:
         remove(folder)
@@ -87,12 +87,12 @@ def remove_all(chosen: Iterable[Path]) -> list[str]:
 
 
 def crashed() -> list[Path]:
-    """Return the run directories whose harness has died, except those left by --keep."""
+    """Returns the run directories whose harness has died, except those left by --keep."""
     return [folder for folder in abandoned() if not (folder / _KEPT).exists()]
 
 
 def abandoned() -> list[Path]:
-    """Return the run directories whose harness has exited, including those left by --keep."""
+    """Returns the run directories whose harness has exited, including those left by --keep."""
     return [folder for folder in _folders() if not _in_use(folder)]
 
 

@@ -23,14 +23,14 @@ class RunProcess(NamedTuple):
 
 
 def run_processes(folder: str) -> Iterator[RunProcess]:
-    """Yield the run's processes, except the current one."""
+    """Yields the run's processes, except the current one."""
     for name in os.listdir("/proc"):
         if name.isdecimal() and int(name) != os.getpid() and (found := run_process(int(name), folder)):
             yield found
 
 
 def run_process(pid: int, folder: str) -> RunProcess | None:
-    """Return the process if it is alive and belongs to the run."""
+    """Returns the process if it is alive and belongs to the run."""
     variables = environment(pid)
     if variables.get(RUN) != folder:
         return None
@@ -38,7 +38,7 @@ def run_process(pid: int, folder: str) -> RunProcess | None:
 
 
 def environment(pid: int) -> dict[str, str]:
-    """Return a process's environment, or nothing if it has exited or belongs to another user."""
+    """Returns a process's environment, or nothing if it has exited or belongs to another user."""
     with suppress(OSError), open(f"/proc/{pid}/environ", "rb") as file:
         pairs = (entry.partition(b"=") for entry in file.read().split(b"\0"))
         return {os.fsdecode(name): os.fsdecode(value) for name, _, value in pairs}
@@ -46,7 +46,7 @@ def environment(pid: int) -> dict[str, str]:
 
 
 def kill_all(folder: str) -> list[int]:
-    """Kill all of the run's processes and return their pids. Raises TimeoutError."""
+    """Kills all of the run's processes and returns their pids. Raises TimeoutError."""
     killed: list[int] = []
     tag = os.fsencode(f"{RUN}={folder}")
     deadline = time.monotonic() + _KILL_TIMEOUT_S

@@ -1,4 +1,4 @@
-"""Start a cluster and check its nodes, operations and faults, one after another."""
+"""Starts a cluster and checks its nodes, operations and faults, one after another."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ POLL_S: Final = 0.1
 
 
 async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Check], None]) -> None:
-    """Report each check as it completes. Raises RaftstormError if the cluster cannot be started."""
+    """Reports each check as it completes. Raises RaftstormError if the cluster cannot be started."""
     system = plugins.load("system", plan.experiment.system)
     async with deploy_cluster(Deployment(plan, name, display, Progress(), lambda _: nullcontext()), system) as cluster:
         world = RealWorld(0)
@@ -107,7 +107,7 @@ class _Diagnosis:
         return Check(item, False, found, hint)
 
     async def _try_fault(self, kind: FaultKind) -> tuple[bool | None, str]:
-        """Inject and heal the first variant that hits a single node or link, if there is one."""
+        """Injects and heals the first variant that hits a single node or link, if there is one."""
         variant = min(kind.variants, key=lambda name: not has_single_target(name))
         view = ClusterView(tuple(self.nodes), self._serving_node())
         try:

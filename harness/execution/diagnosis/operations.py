@@ -1,4 +1,4 @@
-"""Call each of a system's operations on a healthy cluster and compare the results with what workloads expect."""
+"""Calls each of a system's operations on a healthy cluster and compares the results with what workloads expect."""
 
 from __future__ import annotations
 

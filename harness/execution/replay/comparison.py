@@ -25,7 +25,7 @@ class Recurrence(msgspec.Struct):
 
 
 class Comparison(msgspec.Struct, kw_only=True):
-    """The outcome of a replay; `replay` in the JSON output."""
+    """The outcome of a replay compared with the recorded run. It appears as `replay` in the JSON output."""
 
     source: str
     recorded_verdict: str | None

@@ -92,7 +92,7 @@ def _runs_in_archive(file: Path, scratch: Path) -> list[LocatedRun]:
 
 
 def _unpack(run: LocatedRun) -> LocatedRun:
-    """Extracts the large files, which are needed only for the chosen run."""
+    """Extracts the chosen run's large files, which were skipped while searching the archive."""
     if run.archive is not None:
         inner = run.path.relative_to(run.archive)
         target = (run.folder.path / "run.json").parents[len(inner.parts)]
@@ -101,7 +101,8 @@ def _unpack(run: LocatedRun) -> LocatedRun:
 
 
 def _best_matches(runs: Sequence[LocatedRun], path: Path) -> list[LocatedRun]:
-    """Returns the runs that share the longest path suffix, or else those recorded under that name."""
+    """Returns the runs whose paths share the longest suffix with the requested one, or else the runs recorded under
+    that name."""
 
     def shared_parts(run: LocatedRun) -> int:
         pairs = zip(reversed(run.path.parts), reversed(path.parts), strict=False)
@@ -134,7 +135,7 @@ def _failure_titles(run: LocatedRun) -> tuple[str, ...]:
 
 
 def _field(run: LocatedRun, name: str) -> object:
-    """Reads a field of run.json. One damaged run must not hide the others."""
+    """Reads a field of run.json, tolerating a corrupt file so that other runs can still be found."""
     try:
         return run.folder.run().get(name)
     except StoreError:

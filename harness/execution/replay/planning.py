@@ -50,7 +50,7 @@ class _SimulationRecord(msgspec.Struct):
 
 
 def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) -> tuple[Plan, str]:
-    """Like `prepare_plan`, with the recorded options as defaults. Raises BadInput, CannotRun or StoreError."""
+    """Builds the plan for a replay, with the recorded options as defaults. Raises BadInput, CannotRun or StoreError."""
     run = folder.run()
     metadata, experiment = parse_metadata(run), parse_options(run)
     if not metadata.options:
@@ -117,7 +117,7 @@ def _simulation_record(folder: RunFolder, run: Mapping[str, Any]) -> _Simulation
 
 
 def _commands(simulation: _SimulationRecord, metadata: RunMetadata, steered: bool) -> tuple[RecordedCommand, ...]:
-    """Returns what the user did during a simulated run, including how they ended it."""
+    """Returns the interactive commands recorded in a simulated run, including the one that ended it."""
     if not steered:
         main = metadata.phase("main")
         if metadata.interrupted is None or main is None:
@@ -169,7 +169,8 @@ def _truncate(script: Script, length_s: float) -> Script:
 
 
 def _schedule_options(script: Script, scratch: Path) -> dict[str, Any]:
-    """Passes the script through a file, so that it is validated against the overrides like any other schedule."""
+    """Writes the script to a file and returns the options that load it, so that it is validated like any other
+    schedule."""
     if script == Script():
         return {"nemesis": NONE}
     write_atomically(scratch / SCHEDULE, write_script(script).encode())

@@ -42,7 +42,9 @@ class PendingCommand:
 
 
 class LiveScreen(App[None]):
-    """The live screen. Ctrl-C calls `interrupt`, or detaches if there is none."""
+    """The terminal interface of a live run.
+
+    Ctrl-C calls `interrupt` if it is given, and otherwise detaches from the run."""
 
     CSS = """
     #head { height: 1; background: $primary-darken-2; color: $text; text-style: bold; }

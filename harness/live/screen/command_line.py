@@ -11,7 +11,9 @@ from raftstorm.harness.live.screen.completion import complete
 
 
 class CommandLine(Input):
-    """Passes each entered line to `submit`. `candidates` lists the completions of a line's last word."""
+    """The command prompt, which passes each entered line to `submit`.
+
+    `candidates` lists the completions of a line's last word."""
 
     def __init__(self, candidates: Callable[[str], list[str]], submit: Callable[[str], object]) -> None:
         super().__init__(

@@ -21,7 +21,7 @@ _NO_COMPLETION: Final = ("help", "note", "heal", "status", "stop", "step", "mess
 
 
 def candidates(line: str, vocabulary: Mapping[str, Any], faults: Sequence[str]) -> list[str]:
-    """Lists the completions of the last word, given the response to `words` and the active fault ids."""
+    """Lists the completions of a line's last word, given the run's command vocabulary and the active fault ids."""
     *before, prefix = line.split(" ")
     before = [word for word in before if word]
     return [word for word in _next(before, vocabulary, faults) if word.startswith(prefix) and word != prefix]

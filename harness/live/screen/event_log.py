@@ -44,7 +44,7 @@ class EventLog(RichLog):
         self.anchor()  # follows new entries until the user scrolls up
 
     def add(self, event: Mapping[str, Any]) -> None:
-        """Appends an entry. One without a time is treated as simultaneous with the previous entry."""
+        """Appends a log entry. An entry without a time gets the time of the previous entry."""
         at_s = event.get("at_s")
         self._entries.append((self._entries[-1][0] if at_s is None and self._entries else at_s or 0.0, event))
         self.write(_render(event))

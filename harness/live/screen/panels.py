@@ -135,7 +135,7 @@ def clients(status: Status) -> Text:
 
 
 def _share(count: int, peak: int) -> int:
-    """Rounds up, so that any nonzero count is visible."""
+    """Scales a count for a sparkline, rounding up so that any nonzero count is visible."""
     return min(8, -(-8 * count // peak))
 
 

@@ -36,7 +36,9 @@ def main() -> None:
 
 
 def _run(request: StartRequest, channel: SimulatorConnection) -> None:
-    """Raises StoreError if the run cannot be stored, and BadInput if the node source cannot be simulated."""
+    """Runs the simulation under the debugger and stores it.
+
+    Raises StoreError if the run cannot be stored, and BadInput if the node source cannot be simulated."""
     folder, experiment = RunFolder(Path(request.folder)), request.experiment
     if experiment.node_source is not None:
         node_loader.load_node_source(experiment.node_source)

@@ -60,7 +60,8 @@ def leader_changes(observer: Observer) -> Condition:
 
 
 def response_arrives(observer: Observer) -> Condition:
-    """Triggers on the response to the user's pending request, or else on any client's."""
+    """Creates a breakpoint for the response to the user's pending request or, if there is none, to any client's
+    request."""
     if observer.client.waiting:
         waiting = observer.client.waiting
         return lambda: observer.client.last_response if observer.client.waiting < waiting else None
@@ -92,7 +93,7 @@ def entry_commits(observer: Observer) -> Condition:
 
 
 def message_arrives(observer: Observer) -> Condition:
-    """Triggers when a message reaches a node, or a response reaches the user."""
+    """Creates a breakpoint for the next message that reaches a node, or response that reaches the user."""
     before, answered = observer.network.arrived, observer.client.last_response
 
     def check() -> str | None:

@@ -81,7 +81,9 @@ class Checkpoints:
         os._exit(EXIT_REWIND)
 
     def _wait_for_target(self, child: int, here: SeekTarget) -> SeekTarget:
-        """Waits for the child and returns its target. Exits if the run is over or the target is earlier."""
+        """Waits for the child process and returns the point that it asked to rewind to.
+
+        Exits if the run is over or that point precedes this checkpoint."""
         _, status = os.waitpid(child, 0)
         code = os.waitstatus_to_exitcode(status)
         if code == 0:

@@ -33,7 +33,10 @@ SavePosition = Callable[[Sequence[LoggedCommand], int], object]
 
 
 class Debugger:
-    """First pauses at `opening`, or at the main phase. `save` lets a killed run be reopened where it was."""
+    """Runs a simulation under interactive control.
+
+    It first pauses at `opening`, or else at the start of the main phase. `save` stores the position, so that a
+    killed run can be reopened there."""
 
     def __init__(
         self, plan: Plan, channel: SimulatorConnection, save: SavePosition, opening: SeekTarget | None = None
@@ -214,7 +217,7 @@ class Debugger:
         return self._end() if verb == "stop" else advance or self._apply(words)
 
     def _check(self, verb: str, rest: Sequence[str]) -> Advance | None:
-        """Validates a command, and returns its advance if it only moves time. Raises BadInput."""
+        """Validates a command. Returns an `Advance` if the command only moves time forward. Raises BadInput."""
         if verb == "run":
             return self._stepper.run(rest)
         if verb == "step":

@@ -47,7 +47,8 @@ def reopen_request(folder: RunFolder, into: RunFolder, command: str) -> StartReq
 
 
 def _seek_target(folder: RunFolder, run: Mapping[str, Any], stored: _StoredSimulation) -> SeekTarget:
-    """Chooses the first that exists of: the point of a kill, the first anomaly, the last command, and the start."""
+    """Chooses where a reopened run pauses: where it was killed, or else at its first anomaly, its last command or
+    its start."""
     if stored.stood_ns is not None:
         return SeekTarget(stored.by_hand, NEVER, stored.stood_ns, {"text": "paused where the run was killed"})
     at_ns, why = min(_anomaly_times(folder, stored), default=(None, ""))

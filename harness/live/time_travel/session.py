@@ -33,7 +33,7 @@ MAX_MESSAGE_BYTES: Final = 64 * 1024 * 1024
 
 
 class VirtualSession:
-    """The simulated counterpart of the `Runner` for real nodes."""
+    """Records a simulated live run, as `Runner` does for real nodes."""
 
     def __init__(
         self, plan: Plan, folder: RunFolder, progress: Progress, display: Display, control: ControlServer

@@ -35,7 +35,9 @@ class Advance:
 
 
 class Stepper:
-    """Turns commands into advances. `status` is the default response; `interrupted` detects a new command."""
+    """Converts `run` and `step` commands into `Advance` objects.
+
+    `status` provides the default response, and `interrupted` detects a new command."""
 
     def __init__(
         self, world: SteppingWorld, observer: Observer, status: Callable[[], Response], interrupted: Callable[[], bool]

@@ -9,7 +9,9 @@ from raftstorm.harness.world.virtual import VirtualWorld
 
 
 class SteppingWorld(VirtualWorld):
-    """Calls `before` ahead of each event. The hook may block, and may change the simulation."""
+    """A virtual world that calls the hook `before` ahead of each event.
+
+    The hook may block, and may change the simulation."""
 
     def __init__(self, seed: int, forks: Sequence[Fork], before: Callable[[], object]) -> None:
         super().__init__(seed, forks=forks)

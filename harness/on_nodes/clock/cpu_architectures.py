@@ -8,7 +8,9 @@ from typing import NamedTuple
 
 
 class Machine(NamedTuple):
-    """Registers are indexes into the kernel's `user_regs_struct`."""
+    """The register layout and system call numbers of a CPU architecture.
+
+    Registers are given as indexes into the kernel's `user_regs_struct`."""
 
     register_count: int
     program_counter: int

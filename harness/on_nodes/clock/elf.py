@@ -46,7 +46,7 @@ class Elf:
         return self._data.find(data) >= 0
 
     def functions(self, table: str) -> Iterator[Symbol]:
-        """Yield the functions in a symbol table, such as ".dynsym"."""
+        """Yields the functions in a symbol table, such as ".dynsym"."""
         section = self.sections[table]
         for offset in range(section.offset, section.offset + section.size, _SYMBOL.size):
             name, info, _, _, value, _ = _SYMBOL.unpack_from(self._data, offset)

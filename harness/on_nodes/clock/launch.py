@@ -23,7 +23,7 @@ _TEST_OFFSET_S = 100_000
 
 
 def launch(directory: str, command: Sequence[str]) -> NoReturn:
-    """Replace this process with a command under the tracer, so that the server keeps this pid. Raises OSError."""
+    """Replaces this process with a command under the tracer, so that the server keeps this pid. Raises OSError."""
     pid = os.getpid()
     _start_daemon(directory, lambda: Tracer(directory, pid))
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these, which exec would pass on
@@ -33,7 +33,9 @@ def launch(directory: str, command: Sequence[str]) -> NoReturn:
 
 
 def adopt(directory: str, pid: int, placeholder: str, command: Sequence[str]) -> None:
-    """Replace a container's first process, once it runs the `placeholder` executable. Raises OSError."""
+    """Replaces a container's first process with a traced command, once that process runs the `placeholder` executable.
+
+    Raises OSError."""
     deadline = time.monotonic() + TIMEOUT_S
     while os.readlink(f"/proc/{pid}/exe") != placeholder:
         if time.monotonic() > deadline:
@@ -49,7 +51,7 @@ def adopt(directory: str, pid: int, placeholder: str, command: Sequence[str]) ->
 
 
 def self_test(directory: str) -> None:
-    """Raise OSError unless a launched program sees the offset on its wall clock."""
+    """Raises OSError unless a launched program sees the offset on its wall clock."""
     control = Control(directory)
     control.set_offset(_TEST_OFFSET_S * 10**9)
     command = [sys.executable, "-S", "-E", sys.argv[0], "launch", directory, "date", "+%s"]
@@ -61,7 +63,7 @@ def self_test(directory: str) -> None:
 
 
 def _start_daemon(directory: str, attach: Callable[[], Tracer]) -> None:
-    """Run a tracer in a grandchild, which the server will not see as its own child. Return once it is attached."""
+    """Runs a tracer in a grandchild, which the server will not see as its own child. Returns once it is attached."""
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     if child := os.fork():
         theirs.close()

@@ -41,11 +41,11 @@ class Control:
         self._words[OFFSET] = offset_ns
 
     def request_record(self) -> None:
-        """Make the server's next clock reading record the true and the returned time."""
+        """Asks the server's next clock read to record both the true and the skewed time."""
         self._words[STATE] = REQUESTED
 
     def wait_record(self, timeout_s: float) -> int | None:
-        """Return the recorded offset in nanoseconds, or None if the server does not read a clock in time."""
+        """Returns the recorded offset in nanoseconds, or None if the server does not read a clock in time."""
         deadline = time.monotonic() + timeout_s
         while self._words[STATE] != RECORDED:
             if time.monotonic() > deadline:

@@ -33,12 +33,12 @@ def ptrace(request: int, pid: int, address: int = 0, data: int = 0) -> None:
 
 
 def allow_tracer(pid: int) -> None:
-    """Let a process that is not an ancestor trace this one. Kernels without Yama reject this, and do not need it."""
+    """Lets a process that is not an ancestor trace this one. Kernels without Yama reject this, and do not need it."""
     _LIBC.prctl(_PR_SET_PTRACER, *map(ctypes.c_ulong, (pid, 0, 0, 0)))
 
 
 def read_mappings(pid: int) -> list[tuple[range, str]]:
-    """Return the addresses and the path of each memory mapping."""
+    """Returns the addresses and the path of each memory mapping."""
     with open(f"/proc/{pid}/maps", errors="surrogateescape") as file:
         rows = [line.rstrip("\n").split(maxsplit=5) for line in file]
     return [(range(*(int(end, 16) for end in row[0].split("-"))), "".join(row[5:])) for row in rows]
@@ -46,7 +46,7 @@ def read_mappings(pid: int) -> list[tuple[range, str]]:
 
 @contextmanager
 def open_tracee(pid: int) -> Iterator[Tracee]:
-    """Access a stopped process. Signals that arrive meanwhile are sent again afterwards."""
+    """Gives access to a process in a ptrace stop. Signals that arrive in the meantime are redelivered afterwards."""
     memory = os.open(f"/proc/{pid}/mem", os.O_RDWR)
     tracee = Tracee(pid, memory)
     try:
@@ -79,7 +79,7 @@ class Tracee:
         self.write(address, struct.pack(f"<{len(words)}Q", *words))
 
     def write_strings(self, strings: Sequence[bytes]) -> list[int]:
-        """Copy strings to new memory in the process, and return their addresses."""
+        """Copies strings to new memory in the process, and return their addresses."""
         address = self.allocate(sum(len(string) + 1 for string in strings))
         self.write(address, b"\0".join(strings))
         addresses = []
@@ -107,7 +107,7 @@ class Tracee:
         raise OSError("the kernel provides no vDSO")
 
     def syscall(self, name: str, *arguments: int) -> int:
-        """Make a system call in the process, and restore its registers."""
+        """Makes a system call in the process, and restore its registers."""
         saved = self.registers()
         self.enter_syscall(name, *arguments)
         self.resume_until_stop()
@@ -130,7 +130,7 @@ class Tracee:
         self.resume_until_stop()
 
     def resume_until_stop(self) -> int:
-        """Run until the process enters or leaves a system call, or execs. Return the ptrace event, or 0."""
+        """Runs until the process enters or leaves a system call, or execs. Returns the ptrace event, or 0."""
         while True:
             ptrace(SYSCALL, self.pid)
             _, status = os.waitpid(self.pid, WAIT_ALL)

@@ -30,13 +30,15 @@ class InitialStack:
         return next((entry[len(name) + 1 :] for entry, _ in self._environment if entry.startswith(name + b"=")), b"")
 
     def replace_variables(self, names: Collection[bytes], entries: Sequence[bytes]) -> None:
-        """Remove the named environment variables, and add entries of the form NAME=VALUE."""
+        """Removes the named environment variables, and add entries of the form NAME=VALUE."""
         self._environment = [item for item in self._environment if item[0].partition(b"=")[0] not in names]
         if entries:
             self._environment += zip(entries, self._tracee.write_strings(entries), strict=True)
 
     def save(self) -> None:
-        """Write the stack back. It grows downwards, since the strings that it points to lie above it."""
+        """Writes the modified stack back to the process.
+
+        It grows downwards, since the strings that it points to lie above it."""
         words, registers = self._words(), self._tracee.registers()
         address = (self._address - _WORD * max(0, len(words) - self._size)) // _ALIGNMENT * _ALIGNMENT
         self._tracee.write_words(address, words)

@@ -25,7 +25,9 @@ _GO_SECTIONS = {".go.buildinfo", ".note.go.buildid", ".gopclntab"}
 
 
 class TimedWaits:
-    """Adjusts the environment of each new program. Without the library in `directory`, it preloads nothing."""
+    """Preloads libfaketime into new programs by editing their environment.
+
+    It does nothing if the library is not in `directory`."""
 
     def __init__(self, directory: str) -> None:
         self._library = os.fsencode(f"{directory}/{LIBRARY}")
@@ -43,7 +45,8 @@ class TimedWaits:
             self._versions = {name for name in names if name.startswith(b"GLIBC_")}
 
     def configure(self, pid: int, stack: InitialStack) -> None:
-        """Add the library to a program that needs it, and remove an inherited one from all others."""
+        """Adds libfaketime to the environment of a program that needs it, and removes it from programs that merely
+        inherited it."""
         preloads = [path for path in re.split(rb"[: ]", stack.variable(_PRELOAD)) if path and path != self._library]
         variables = {}
         with suppress(KeyError, IndexError):  # a program without section headers cannot be examined
@@ -55,7 +58,7 @@ class TimedWaits:
         stack.replace_variables({_PRELOAD, *self._settings}, [b"=".join(item) for item in variables.items()])
 
     def _applies_to(self, pid: int) -> bool:
-        """Return True for a dynamically linked glibc program, other than Go, that can load the library."""
+        """Returns True for a dynamically linked glibc program, other than Go, that can load the library."""
         loaders = [path for _, path in read_mappings(pid) if re.search(r"/ld-(linux|2\.)[^/]*$", path)]
         if not self._needed or not loaders or _GO_SECTIONS & _read_elf(f"/proc/{pid}/exe").sections.keys():
             return False
@@ -68,7 +71,7 @@ class TimedWaits:
 
 
 def _uses_jemalloc(pid: int, preloads: Sequence[bytes]) -> bool:
-    """Return True if jemalloc replaces malloc. It and libfaketime call each other while starting, and deadlock."""
+    """Returns True if the program uses jemalloc, which deadlocks with libfaketime at startup."""
     program = _read_elf(f"/proc/{pid}/exe")
     if any(b"libjemalloc" in names for names in (*preloads, program.content(".dynstr"))):
         return True

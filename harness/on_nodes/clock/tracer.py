@@ -41,7 +41,7 @@ class Tracer:
         ptrace(pt.SEIZE, pid, 0, pt.OPTIONS)
 
     def replace_program(self, command: Sequence[str]) -> None:
-        """Make the process exec a command from its own PATH, in place of what it runs now. Raises OSError."""
+        """Makes the process exec a command from its own PATH, in place of what it runs now. Raises OSError."""
         ptrace(pt.INTERRUPT, self._root)
         os.waitpid(self._root, pt.WAIT_ALL)
         with open_tracee(self._root) as tracee:
@@ -82,7 +82,9 @@ class Tracer:
             ptrace(pt.CONT, pid, 0, 0 if event else number)
 
     def _try_prepare_program(self, pid: int) -> None:
-        """A program that cannot be skewed still runs. If it is the server, no clock fault will be verified."""
+        """Installs the skewed clock in a new program, if possible.
+
+        On failure the program still runs with the true clock, so clock faults on it cannot be verified."""
         try:
             self._prepare_program(pid)
         except ProcessLookupError:
@@ -134,7 +136,7 @@ def _listens(pid: int) -> bool:
 
 
 def _execvp(tracee: Tracee, command: Sequence[bytes]) -> None:
-    """Run execve in the process for each directory of its PATH, until one leaves it at the exec event."""
+    """Makes the traced process call execve with each directory of its PATH, until one call succeeds."""
     environment = read_environment(tracee.pid)
     search_path = next((entry[5:] for entry in environment if entry.startswith(b"PATH=")), os.defpath.encode())
     paths = [os.path.join(entry, command[0]) for entry in ([b""] if b"/" in command[0] else search_path.split(b":"))]

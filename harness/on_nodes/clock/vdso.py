@@ -34,7 +34,7 @@ class PrivateVdso:
         self._entries = {symbol.name.removeprefix("skewed_"): symbol.value for symbol in stub.functions(".symtab")}
 
     def install(self, tracee: Tracee) -> int:
-        """Map the private vDSO into a process, and return its address."""
+        """Maps the private vDSO into a process, and return its address."""
         original, image = tracee.vdso
         base = tracee.allocate(len(image) + 3 * mmap.PAGESIZE)
         code, context, control = (base + len(image) + page * mmap.PAGESIZE for page in range(3))
@@ -56,7 +56,7 @@ class PrivateVdso:
         return base
 
     def enable_records(self, tracee: Tracee) -> None:
-        """Mark a process as the server, whose clock readings count as evidence."""
+        """Marks a process as the server, whose clock readings count as evidence."""
         for addresses, path in read_mappings(tracee.pid):
             if path == self._control_path:
                 tracee.write_words(addresses.start - mmap.PAGESIZE + _RECORDS_OFFSET, [1])

@@ -26,7 +26,7 @@ EXIT_TIMEOUT_S: Final = 2.0
 
 
 def impair(path: str, impairments: ImpairmentsByPeer, number: int = DEFAULT_QUEUE_NUMBER) -> dict[str, Any]:
-    """Apply the impairments, starting or stopping the agent as needed. Raises QueueUnavailable, OSError."""
+    """Applies the impairments, starting or stopping the agent as needed. Raises QueueUnavailable or OSError."""
     os.chdir(os.path.dirname(path))  # socket paths are limited to 107 bytes
     path = os.path.basename(path)
     counts = send_request(path, impairments) if os.path.exists(path) else None
@@ -38,7 +38,7 @@ def impair(path: str, impairments: ImpairmentsByPeer, number: int = DEFAULT_QUEU
 
 
 def counters() -> dict[str, int]:
-    """The kernel's counters of TCP and of received pings."""
+    """Returns the kernel's TCP and ICMP counters."""
     protocols: dict[str, dict[str, int]] = {}
     lines = [line.split() for line in COUNTERS.read_text().splitlines()]
     for names, numbers in zip(lines[::2], lines[1::2], strict=True):
@@ -51,7 +51,7 @@ def counters() -> dict[str, int]:
 
 
 def _start_agent(path: str, impairments: ImpairmentsByPeer, number: int) -> dict[str, dict[str, int]]:
-    """Start the agent as a daemon."""
+    """Starts the agent as a daemon."""
     agent = Agent(path, number)
     counts = agent.impair(impairments)
     if os.fork() == 0:
@@ -62,7 +62,7 @@ def _start_agent(path: str, impairments: ImpairmentsByPeer, number: int) -> dict
 
 
 def _daemonize(path: str) -> None:
-    """Detach from the calling shell, and log to a file next to the socket."""
+    """Detaches from the calling shell, and log to a file next to the socket."""
     os.setsid()
     devnull = os.open(os.devnull, os.O_RDWR)
     log = os.open(f"{path}.log", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
@@ -71,7 +71,7 @@ def _daemonize(path: str) -> None:
 
 
 def _wait_for_exit(number: int) -> None:
-    """Wait until the kernel no longer lists the agent's queue. The harness verifies the result."""
+    """Waits until the kernel no longer lists the agent's queue. The harness verifies the result."""
     deadline_s = monotonic() + EXIT_TIMEOUT_S
     while monotonic() < deadline_s and _is_bound(number):
         sleep(0.002)

@@ -42,7 +42,9 @@ class Inject(Protocol):
 
 
 class Arrival(NamedTuple):
-    """A pending delivery. `number` is None for a duplicate, which the kernel does not hold."""
+    """A pending packet delivery.
+
+    `number` is the packet's id in the kernel's queue, or None for an injected duplicate."""
 
     due_ns: int
     order: int
@@ -75,7 +77,7 @@ class PacketScheduler:
         return bool(self._links)
 
     def impair(self, impairments: ImpairmentsByPeer, now_ns: int) -> dict[str, dict[str, int]]:
-        """Replace the impairments, release packets that are no longer affected, and return each peer's counters."""
+        """Replaces the impairments, releases packets that are no longer affected, and return each peer's counters."""
         by_source = {socket.inet_aton(source): Impairment(**fields) for source, fields in impairments.items()}
         for source, impairment in by_source.items():
             self._links.setdefault(source, LinkModel(self._rng)).impairment = impairment
@@ -100,7 +102,7 @@ class PacketScheduler:
         self.release(now_ns)
 
     def release(self, now_ns: int) -> None:
-        """Deliver all packets that are due."""
+        """Delivers all packets that are due."""
         while self._due and self._due[0].due_ns <= now_ns:
             arrival = heappop(self._due)
             if arrival.number is None:
@@ -142,7 +144,7 @@ class Loopback:
 
 
 class Agent:
-    """Connects the scheduler to the kernel's queue and the control socket. Raises QueueUnavailable, OSError."""
+    """Connects the scheduler to the kernel's queue and the control socket. Raises QueueUnavailable or OSError."""
 
     def __init__(self, path: str, number: int = DEFAULT_QUEUE_NUMBER) -> None:
         self._path = path
@@ -160,7 +162,7 @@ class Agent:
         return counts
 
     def serve(self) -> None:
-        """Process packets until no impairment is left."""
+        """Processes packets until no impairment is left."""
         queue, listener = self._queue.fileno(), self._listener.fileno()
         poll = select.poll()
         poll.register(queue, select.POLLIN)
@@ -190,7 +192,7 @@ class Agent:
 
 
 def send_request(path: str, impairments: ImpairmentsByPeer) -> dict[str, dict[str, int]] | None:
-    """Send impairments to the agent. Return its counters, or None if it is not running."""
+    """Sends impairments to the agent. Returns its counters, or None if it is not running."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         connection.settimeout(REQUEST_TIMEOUT_S)
         try:
@@ -203,7 +205,7 @@ def send_request(path: str, impairments: ImpairmentsByPeer) -> dict[str, dict[st
 
 
 def _read_line(connection: socket.socket) -> bytes:
-    """Read one line. Raises OSError if it is incomplete or too long."""
+    """Reads one line. Raises OSError if it is incomplete or too long."""
     received = b""
     while not received.endswith(b"\n"):
         more = connection.recv(_MAX_REQUEST_BYTES)

@@ -52,7 +52,7 @@ class LinkModel:
         """The time at which a bandwidth-limited link finishes its backlog."""
 
     def deliveries(self, size: int, now_ns: int) -> list[Delivery]:
-        """Return zero, one or two deliveries for a packet of `size` bytes."""
+        """Returns zero, one or two deliveries for a packet of `size` bytes."""
         impairment = self.impairment
         self.counts.seen += 1
         if impairment.loss and self._happens(impairment.loss):
@@ -83,7 +83,7 @@ class LinkModel:
         return Delivery(due_ns, corrupt)
 
     def _transmit(self, size: int, now_ns: int, bytes_per_s: float) -> int | None:
-        """Return when the packet finishes transmitting, or None if the backlog is full."""
+        """Returns when the packet finishes transmitting, or None if the backlog is full."""
         if self._free_ns - now_ns > MAX_BACKLOG_NS:
             return None
         self._free_ns = max(self._free_ns, now_ns) + round(size / bytes_per_s * NS)
@@ -103,7 +103,7 @@ class LinkModel:
 
 
 def flip_bit(packet: bytes, rng: Random) -> bytes:
-    """Flip one payload bit of an IPv4 packet. The header is kept, so that the packet is still routed."""
+    """Flips one payload bit of an IPv4 packet. The header is kept, so that the packet is still routed."""
     header = (packet[0] & 0x0F) * 4
     if len(packet) <= header:
         return packet

@@ -70,13 +70,13 @@ def message(kind: int, flags: int, queue: int, attributes: bytes) -> bytes:
 
 
 def verdict(queue: int, number: int, *, accept: bool, data: bytes | None = None) -> bytes:
-    """Encode a verdict. `data` replaces the packet's content."""
+    """Encodes a verdict. `data` replaces the packet's content."""
     encoded = attribute(_VERDICT_HEADER, struct.pack(">II", _ACCEPT if accept else _DROP, number))
     return message(_VERDICT, _REQUEST, queue, encoded if data is None else encoded + attribute(_PAYLOAD, data))
 
 
 def configuration(queue: int) -> list[bytes]:
-    """Encode the requests that bind a queue, set its length and ask for whole packets."""
+    """Encodes the requests that bind a queue, set its length and ask for whole packets."""
     parts = (
         (_COMMAND, struct.pack(">BBH", _BIND, 0, socket.AF_INET)),
         (_LENGTH, struct.pack(">I", MAX_QUEUE_LENGTH)),
@@ -86,7 +86,7 @@ def configuration(queue: int) -> list[bytes]:
 
 
 def parts(datagram: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the type and body of each netlink message in a datagram."""
+    """Yields the type and body of each netlink message in a datagram."""
     at = 0
     while at + _HEADER.size <= len(datagram):
         length, kind, _, _, _ = _HEADER.unpack_from(datagram, at)
@@ -95,7 +95,7 @@ def parts(datagram: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def packets(datagram: bytes) -> list[Packet]:
-    """Parse the packets in a datagram. This is the hot path."""
+    """Parses the packets in a datagram. This is the hot path."""
     found, at = [], 0
     while at < len(datagram):
         length, kind = _LENGTH_AND_KIND.unpack_from(datagram, at)
@@ -106,7 +106,7 @@ def packets(datagram: bytes) -> list[Packet]:
 
 
 def _packet(datagram: bytes, at: int, end: int) -> Packet:
-    """Parse a packet's attributes. The payload always comes last."""
+    """Parses a packet's attributes. The payload always comes last."""
     number = 0
     while at < end:
         length, kind = _ATTRIBUTE.unpack_from(datagram, at)
@@ -119,7 +119,7 @@ def _packet(datagram: bytes, at: int, end: int) -> Packet:
 
 
 def _enlarge_buffer(netlink: socket.socket) -> None:
-    """Enlarge the receive buffer. Rootless containers are capped at net.core.rmem_max, and may drop bursts."""
+    """Enlarges the receive buffer. Rootless containers are capped at net.core.rmem_max, and may drop bursts."""
     try:
         netlink.setsockopt(socket.SOL_SOCKET, getattr(socket, "SO_RCVBUFFORCE", 33), _BUFFER_BYTES)
     except PermissionError:
@@ -151,7 +151,7 @@ class Queue:
         return self._socket.fileno()
 
     def received(self) -> list[Packet]:
-        """Return a batch of waiting packets."""
+        """Returns a batch of waiting packets."""
         found, self._early = self._early, []
         with suppress(BlockingIOError):
             for _ in range(_BATCH_SIZE):
@@ -159,18 +159,18 @@ class Queue:
         return found
 
     def accept(self, number: int, data: bytes | None = None) -> None:
-        """Buffer a verdict that accepts a packet."""
+        """Buffers a verdict that accepts a packet."""
         if data is None:
             self._buffer(self._accepted + number.to_bytes(4, "big"))
         else:
             self._buffer(verdict(self._number, number, accept=True, data=data))
 
     def drop(self, number: int) -> None:
-        """Buffer a verdict that drops a packet."""
+        """Buffers a verdict that drops a packet."""
         self._buffer(verdict(self._number, number, accept=False))
 
     def flush(self) -> None:
-        """Send the buffered verdicts. The kernel applies them before this returns."""
+        """Sends the buffered verdicts. The kernel applies them before this returns."""
         if self._verdicts:
             encoded, self._verdicts = self._verdicts, b""
             self._send(encoded)
@@ -184,7 +184,7 @@ class Queue:
         self._socket.sendto(request, (0, 0))
 
     def _request(self, request: bytes) -> None:
-        """Raises OSError if the kernel refuses."""
+        """Sends a netlink request. Raises OSError if the kernel rejects it."""
         self._send(request)
         while True:
             response = self._socket.recv(_MESSAGE_BYTES)

@@ -37,10 +37,12 @@ _HEADER: Final = struct.Struct(">BBHHH")
 
 
 class Train:
-    """The pings sent to one peer and their replies."""
+    """A series of pings sent to one peer, and their replies."""
 
     def __init__(self, impairment: Impairment, link: Impairment | None = None) -> None:
-        """Look for the given impairment. `link` is the link's total impairment, if other faults add to it."""
+        """Creates a ping series that tests for the given impairment.
+
+        `link` is the link's total impairment, if other faults add to it."""
         self.impairment = impairment
         self.link = impairment if link is None else link
         self._sent: list[float] = []
@@ -54,13 +56,13 @@ class Train:
 
     @property
     def length(self) -> int:
-        """The number of pings per train."""
+        """The number of pings in one burst."""
         if self.impairment == Impairment():
             return HEALTHY_THRESHOLD
         return LARGE_TRAIN_LENGTH if self.large else TRAIN_LENGTH
 
     def send(self, now_s: float) -> int:
-        """Record a ping and return its sequence number."""
+        """Records a ping and returns its sequence number."""
         self._sent.append(now_s)
         return len(self._sent) - 1
 
@@ -109,7 +111,7 @@ class Train:
 
     @property
     def bytes_per_s(self) -> float | None:
-        """The bandwidth, from the trains of large pings."""
+        """The bandwidth, estimated from bursts of large pings."""
         arrivals = sorted(times[0] for times in self._replies.values())
         if not self.large or len(arrivals) < LARGE_TRAIN_LENGTH:
             return None
@@ -117,7 +119,7 @@ class Train:
         return (LARGE_TRAIN_LENGTH - 1) * (LARGE_BYTES + 28) / max(spent_s, 1e-6)
 
     def shows(self, now_s: float) -> bool:
-        """Return True once all expected effects have been observed."""
+        """Returns True once all expected effects have been observed."""
         expected, trips = self.impairment, self.round_trips_s
         if expected == Impairment():
             return self.clean
@@ -133,7 +135,7 @@ class Train:
         )
 
     def silent(self, now_s: float) -> bool:
-        """Return True if so many pings went unanswered that measuring is pointless."""
+        """Returns True if so many pings went unanswered that measuring is pointless."""
         return len(self._sent) >= SILENT_THRESHOLD and not self._replies and now_s - self._sent[0] > self.timeout_s
 
     def done(self, now_s: float) -> bool:
@@ -165,7 +167,7 @@ class Train:
 
 
 def measure(links: Mapping[str, Sequence[Mapping[str, Any]]], seconds: float) -> dict[str, dict[str, Any]]:
-    """Measure links, given the expected and total impairment for each peer address. Raises OSError."""
+    """Measures links, given the expected and total impairment for each peer address. Raises OSError."""
     trains = {address: Train(*(Impairment(**fields) for fields in both)) for address, both in links.items()}
     icmp, ident = _open()
     with icmp:
@@ -176,7 +178,7 @@ def measure(links: Mapping[str, Sequence[Mapping[str, Any]]], seconds: float) ->
 
 
 def _open() -> tuple[socket.socket, int]:
-    """Return a ping socket and its ICMP id. A datagram socket is preferred, as it sees only its own replies."""
+    """Returns a ping socket and its ICMP id. A datagram socket is preferred, as it sees only its own replies."""
     try:
         icmp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM, socket.IPPROTO_ICMP)
     except PermissionError:
@@ -207,7 +209,7 @@ class _Pinger:
                 self._wait_for_replies(pending, deadline_s)
 
     def _waits(self, address: str) -> bool:
-        """Return True if this train's replies must arrive before the next train is useful."""
+        """Returns True if the replies to this burst of pings must arrive before the next burst is sent."""
         link = self._trains[address].link
         return bool(link.bytes_per_s or link.delay_s or link.clogged)
 
@@ -243,7 +245,7 @@ def echo_request(ident: int, number: int, size: int) -> bytes:
 
 
 def parse_reply(packet: bytes, ident: int) -> int | None:
-    """Return the sequence number of an echo reply, or None if it is not ours. The IP header is optional."""
+    """Returns the sequence number of an echo reply, or None if it is not ours. The IP header is optional."""
     start = (packet[0] & 0x0F) * 4 if packet[0] >> 4 == 4 else 0
     number: int
     kind, _, _, reply_id, number = _HEADER.unpack_from(packet, start)

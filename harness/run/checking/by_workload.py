@@ -30,7 +30,9 @@ def check_by_workload(source: str, history: History, time_limit_s: float, jobs: 
 
 
 def _by_workload(workload: Workload, history: History, budget: Budgets) -> Iterator[Result]:
-    """Checks the reads of each mode separately, together with all writes, since each mode has its own guarantee."""
+    """Checks a history with its workloads' checkers.
+
+    The reads of each mode are checked separately, together with all writes, since each mode has its own guarantee."""
     modes = _read_modes(workload, history)
     for mode in modes:
         subset = history if len(modes) == 1 else filter_history(history, partial(_without_other_reads, mode))

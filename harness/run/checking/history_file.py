@@ -59,9 +59,10 @@ class CheckOptions:
 def check_file(
     source: str, data: bytes, options: CheckOptions, workload: str | None = None
 ) -> tuple[dict[str, Any], History]:
-    """Returns the object that --json prints, and the history. Raises BadInput.
+    """Checks a history file, and returns the object that --json prints together with the history.
 
-    `source` names the data in messages. `workload` is the Maelstrom workload that its path indicates."""
+    Raises BadInput. `source` names the data in messages. `workload` is the Maelstrom workload that its path
+    indicates."""
     began = time.monotonic()
     try:
         model = None if options.model is None else load_model(options.model)

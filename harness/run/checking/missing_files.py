@@ -82,7 +82,7 @@ class RunMetadata(msgspec.Struct):
     """The details of faults that a user injected into real nodes, by id. None if the user named a variant."""
 
     def phase(self, name: str) -> Phase | None:
-        """The last phase of that name, if it has ended."""
+        """Returns the last phase with this name, if it has ended."""
         return next((phase for phase in reversed(self.phases) if phase.name == name and phase.end is not None), None)
 
 

@@ -1,4 +1,4 @@
-"""Check a stored run of a user's system without importing that system.
+"""Checks a stored run of a user's system without importing that system.
 
 A run directory may come from somebody else, so the file or module that run.json names is never executed. Instead,
 run.json records the few facts about the system that checking needs.
@@ -54,7 +54,7 @@ def record_system(system: System) -> Any:
 
 
 def with_recorded_system(experiment: Experiment, run: Mapping[str, Any]) -> Experiment:
-    """Replace a system that this process has not loaded with its description. Raises BadInput."""
+    """Replaces a system that this process has not loaded with its description. Raises BadInput."""
     if plugins.is_available(experiment.system):
         return experiment
     try:

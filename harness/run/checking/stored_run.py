@@ -113,7 +113,8 @@ def _evidence(
 
 
 def incomplete_run_results(harness_error: str | None, interrupted: Interrupted | None) -> list[Result]:
-    """A run is unknown if the harness itself failed, if it could not be healed, or if it was interrupted."""
+    """Returns the results that make a run's verdict unknown: a harness failure, a failure to heal, or an
+    interruption."""
     reasons = filter(None, [harness_error, interrupted_text(msgspec.to_builtins(interrupted))])
     reason = "; ".join(reasons)
     return [Result(checker="run", verdict=Verdict.UNKNOWN, reason=reason)] if reason else []
@@ -200,7 +201,9 @@ def workload_results(
 
 
 def filter_history(history: History, kind: Callable[[Operation], bool]) -> History:
-    """The history with only one kind of operations, and what the nemesis did. Event indexes do not change."""
+    """Returns the history restricted to the selected operations and the nemesis's events.
+
+    Event indexes do not change."""
     kept = {event.index for event in history.nemesis}
     for operation in history.operations:
         if kind(operation):

@@ -34,7 +34,9 @@ CHUNKS_PER_PROCESS: Final = 16
 
 @dataclass(frozen=True)
 class Deadline:
-    """Returns the seconds left until a monotonic time. A class rather than a closure, so that it can be pickled."""
+    """A callable that returns the seconds left until a monotonic deadline.
+
+    It is a class rather than a closure so that it can be pickled."""
 
     at_s: float
 
@@ -44,7 +46,7 @@ class Deadline:
 
 @dataclass
 class KeyProgress:
-    """How many keys have been checked so far."""
+    """The number of keys checked so far."""
 
     done: int = 0
     of: int = 0
@@ -89,7 +91,8 @@ def _map_serial(function: Callable[[Any], Any], items: Iterable[Any]) -> Iterato
 
 
 def _map_parallel(pool: Executor, jobs: int, function: Callable[[Any], Any], items: Iterable[Any]) -> Iterator[Any]:
-    """Maps over keys in the pool, unless a sample shows that they are quicker to check than to send."""
+    """Checks keys in the process pool, unless a sample shows that checking them locally is quicker than sending
+    them."""
     items = list(items)
     sample = items[:SAMPLE_SIZE] if len(items) >= SAMPLE_THRESHOLD else []
     began = time.monotonic()

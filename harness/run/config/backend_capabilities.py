@@ -62,7 +62,9 @@ def unavailable_reason(cluster: str) -> str:
 
 
 def limited_variants(cluster: str, *, faulty_disks: bool) -> Mapping[str, tuple[str, ...]]:
-    """Returns the backend's `LIMITED_VARIANTS`. With faulty disks, every disk variant is available."""
+    """Returns the fault variants to which the backend is restricted.
+
+    With faulty disks, every disk variant is available."""
     shapes = LIMITED_VARIANTS.get(cluster, {})
     return {kind: prefixes for kind, prefixes in shapes.items() if kind != "disk" or not faulty_disks}
 

@@ -44,13 +44,16 @@ class _Reading(NamedTuple):
 
 
 async def verify_drift(world: World, system: System, nodes: Sequence[Node]) -> Mapping[str, float]:
-    """The measured rates of the servers' monotonic clocks, by node. Raises CannotRun if one is not as requested."""
+    """Measures the rates of the servers' monotonic clocks and returns them by node.
+
+    Raises CannotRun if a rate is not as requested."""
     return await gather(world, {node.name: _rate(world, system, node) for node in nodes}, name="drift")
 
 
 async def _rate(world: World, system: System, node: Node) -> float:
-    """Any two readings give a lower and an upper bound for the rate; the further apart they are, the closer the
-    bounds."""
+    """Estimates a clock's rate from its readings.
+
+    Any two readings bound the rate, and readings further apart give tighter bounds."""
     expected, deadline_ns = node.layout.clock_rate, world.now() + int(DEADLINE_S * 1e9)
     readings: list[_Reading] = []
     lower, upper = 0.0, inf

@@ -116,12 +116,14 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
 
     @property
     def interval_s(self) -> float:
-        """The mean time between two faults of one kind, before `rarity` is applied."""
+        """The mean time between two faults of one kind, before it is scaled by `rarity`."""
         return INTERVAL_S if self.nemesis_interval is None else self.nemesis_interval
 
     @property
     def rarity(self) -> float:
-        """The factor that stretches `interval_s` with many fault kinds; 1 if the user or swarm sets the interval."""
+        """The factor by which the fault interval grows when many kinds of fault are selected.
+
+        It is 1 if the user or swarm testing sets the interval."""
         return 1.0 if self.swarm or self.nemesis_interval is not None else rarity_of(len(self.nemesis))
 
     def stored_options(self) -> dict[str, Any]:
@@ -165,7 +167,8 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
 
     @property
     def lease_share(self) -> float | None:
-        """The fraction of a lease that is guaranteed: a clock that is 10% fast counts a second in 0.91 s."""
+        """The fraction of a lease's duration that is guaranteed despite clock drift, such as 0.91 if clocks may run
+        10% fast."""
         share = 1 - (DRIFT_BOUND if self.drift_bound is None else self.drift_bound) / 100
         return share if 1 / (1 + (self.drift or 0) / 100) >= share else None
 

@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 
 
 def load_file(path: str) -> dict[str, Any]:
-    """The options in a TOML file. Raises BadInput, which names the file."""
+    """Reads the options in a TOML file. Raises BadInput with a message that names the file."""
     if path.endswith((".yml", ".yaml")):
         raise BadInput(f"{path} is not a TOML experiment: pass a compose file with --compose {path}.")
     file = read_toml("The experiment", path)

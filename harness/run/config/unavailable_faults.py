@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 
 
 class Limitation(NamedTuple):
-    """The parts of the error message "{subject} cannot do ... faults: {reason}"."""
+    """The reason why a capability is unavailable, as parts of the message "{subject} cannot do ... faults:
+    {reason}"."""
 
     subject: str
     reason: str

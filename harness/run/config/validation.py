@@ -32,7 +32,7 @@ MAX_NODES: Final = 15
 
 
 def check(experiment: Experiment, inventory: Inventory | None) -> None:
-    """Validates everything except workloads and faults, which are resolved later. Raises BadInput."""
+    """Validates all options except workloads and faults, which are resolved later. Raises BadInput."""
     _check_numbers(experiment)
     _check_choices(experiment, inventory)
     if experiment.node_command is not None:

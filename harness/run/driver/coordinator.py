@@ -69,7 +69,9 @@ class Environment:
 
 
 class Interrupted(msgspec.Struct, frozen=True):
-    """Records that the main phase was stopped after `seconds` out of `of`. Stored in run.json and verdict.json."""
+    """A record that the main phase was interrupted after `seconds` of its planned length `of`.
+
+    It is stored in run.json and verdict.json."""
 
     seconds: float
     of: float

@@ -25,7 +25,9 @@ class RestartFailed(CannotRun):
 
 
 def wants_final_restart(plan: Plan) -> bool:
-    """Returns the user's choice. The default is yes in the simulator, and when random faults include crashes."""
+    """Returns whether to restart all nodes at the end of the run.
+
+    Unless the user chose, the answer is True in the simulator and when the random faults include crashes."""
     experiment = plan.experiment
     if experiment.final_restart is not None:
         return experiment.final_restart
@@ -33,7 +35,9 @@ def wants_final_restart(plan: Plan) -> bool:
 
 
 async def restart_all(names: Sequence[str], capabilities: Capabilities, sink: EventSink, *, power_loss: bool) -> None:
-    """Records the restart without a fault id, so that it is not counted or replayed as a fault."""
+    """Crashes and restarts all nodes.
+
+    The restart is recorded without a fault id, so that it is not counted or replayed as a fault."""
     power, processes = capabilities.power if power_loss else None, capabilities.processes
     if power is not None:
         crash, start = power.cut, power.restore

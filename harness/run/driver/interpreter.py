@@ -30,7 +30,7 @@ Log = Callable[[str, BaseException | None], None]
 
 
 def silent(message: str, error: BaseException | None) -> None:
-    """A log that discards everything."""
+    """Returns a logger that discards all records."""
 
 
 class GeneratorStuck(AssertionError):
@@ -78,26 +78,26 @@ class Interpreter:
 
     @property
     def keys(self) -> tuple[str, ...]:
-        """All keys with at least one operation, the oldest first."""
+        """All keys with at least one operation, oldest first."""
         return tuple(self._keys)
 
     @property
     def issued(self) -> int:
-        """How many operations were issued."""
+        """The number of operations issued so far."""
         return self._issued
 
     @property
     def in_flight(self) -> int:
-        """How many operations have not completed."""
+        """The number of operations that have not completed."""
         return (self._all_threads & ~self._free).bit_count()
 
     async def run(self, source: Source) -> None:
-        """Issues the generator's operations until it is exhausted or `stop` is called, then waits for those in
-        flight, at most for the call timeout; what has not completed by then is recorded as unknown.
+        """Issues the generator's operations until it is exhausted or `stop` is called.
 
-        One run at a time. Raises CannotRun where the history cannot be written, Stuck, and what the generator
-        raises."""
-        assert not self._running, "one run at a time"
+        It then waits up to the call timeout for operations in flight, and records those that do not complete as
+        unknown. Calls must not overlap. Raises CannotRun if the history cannot be written, GeneratorStuck, or the
+        generator's own exception."""
+        assert not self._running, "the interpreter is already running"
         self._running, self._begun, self._generator = True, True, lift(source)
         tasks = [self._world.spawn(thread.serve(), name=f"thread-{thread.number}") for thread in self._threads]
         try:
@@ -109,21 +109,19 @@ class Interpreter:
                 task.cancel()
 
     def stop(self) -> None:
-        """Stops issuing operations in the current `run` and lets those in flight finish.
+        """Stops issuing operations and lets those in flight finish.
 
-        If called before the first `run`, that one issues nothing. Between two runs it has no effect.
-        """
+        If called before the first `run`, that run issues nothing. Between two runs it has no effect."""
         if self._running or not self._begun:
             self._stopping = True
             self.changed()
 
     def observe(self, event: Event) -> None:
-        """Passes an event to the generator that none of this interpreter's processes caused."""
+        """Passes an external event, such as a nemesis event, to the generator."""
         self._generator = self._generator.update(self._context(), event)
         self.changed()
 
     async def close(self) -> None:
-        """Closes all clients."""
         for thread in self._threads:
             await thread.close_client()
 
@@ -171,7 +169,7 @@ class Interpreter:
                 await thread.abandon()
 
     async def _wait(self, until: int | None) -> None:
-        """Waits until something has changed, or until this time (ns)."""
+        """Waits until the state changes or the given run time, in nanoseconds, is reached."""
         if until is None and not self.in_flight and not self._changed:
             raise GeneratorStuck(f"the generator is pending and nothing is in flight: {self._generator}")
         if not self._changed:
@@ -200,7 +198,7 @@ class Interpreter:
     # Callbacks from the threads.
 
     def completed(self, invocation: Invocation, completion: Completion) -> None:
-        """Records the outcome of an invocation. The thread is not free yet."""
+        """Records the outcome of an invocation. The thread stays busy until `freed` is called."""
         event = self._recorder.record(
             process=invocation.process,
             type=completion.type,
@@ -231,14 +229,14 @@ class Interpreter:
         self.changed()
 
     def changed(self) -> None:
-        """Wakes the issuing side."""
+        """Wakes the loop that issues operations."""
         self._changed = True
         if self._wake is not None and not self._wake.done():
             self._wake.set_result(None)
 
 
 class _Thread:
-    """A logical thread, which acts as one process after another."""
+    """A logical client thread. After an indeterminate outcome, it continues under a new process number."""
 
     def __init__(
         self,
@@ -264,7 +262,7 @@ class _Thread:
         self._submitted.set_result(None)
 
     async def serve(self) -> None:
-        """Carries out one invocation after another until it is cancelled."""
+        """Executes invocations one at a time until it is cancelled."""
         try:
             while True:
                 await self._submitted
@@ -301,7 +299,7 @@ class _Thread:
             await self._complete(invocation, completion, retire)
 
     async def _call(self, invocation: Invocation) -> tuple[Completion, bool]:
-        """The outcome, and whether the client can be used again."""
+        """Performs an invocation, and returns its outcome and whether the client can be reused."""
         try:
             if self._client is None:
                 assert isinstance(self.process, int)

@@ -23,8 +23,9 @@ Observer = Callable[[Event], None]
 
 
 class Recorder:
-    """Appends to a new file at `path`. `now` returns nanoseconds since the run began. Raises CannotRun if the file
-    exists or cannot be created."""
+    """Appends history events to a new file at `path`.
+
+    `now` returns nanoseconds since the run began. Raises CannotRun if the file exists or cannot be created."""
 
     def __init__(self, path: Path, now: Callable[[], int]) -> None:
         self._path = path
@@ -119,7 +120,7 @@ class Recorder:
 
 
 class MemoryRecorder(Recorder):
-    """Keeps the lines in memory, for runs that need not survive being killed."""
+    """A recorder that keeps the history in memory, for runs that do not need to survive a crash."""
 
     def __init__(self, now: Callable[[], int]) -> None:
         self.lines: list[bytes] = []

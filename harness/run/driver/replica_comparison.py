@@ -28,10 +28,9 @@ States = Mapping[str, Mapping[str, ReplicaSummary] | None]
 
 
 async def collect_final_states(world: World, system: ReportsState, nodes: Sequence[Node]) -> States | None:
-    """Polls until the states agree or time runs out, and returns the last ones.
+    """Polls the nodes until their states agree or time runs out, and returns the last states.
 
-    Returns None if all responses are empty, as from an older node that does not know the request.
-    """
+    Returns None if all responses are empty, as from older nodes that do not support the request."""
     end = world.now() + int(CONVERGENCE_TIMEOUT_S * 1e9)
     while True:
         requests = {node.name: system.state(world, node, timeout_s=REQUEST_TIMEOUT_S) for node in nodes}
@@ -42,7 +41,10 @@ async def collect_final_states(world: World, system: ReportsState, nodes: Sequen
 
 
 def compare_states(states: States) -> Result:
-    """Returns invalid if states differ at the same index, and unknown if indexes differ or a node did not respond."""
+    """Compares the nodes' final states.
+
+    The result is invalid if they differ at the same index, and unknown if the indexes differ or a node did not
+    respond."""
     silent = [node for node, parts in states.items() if parts is None]
     parts = sorted({part for reported in states.values() if reported is not None for part in reported})
     anomalies = [
@@ -111,7 +113,7 @@ def _describe(held: ReplicaSummary, names: Sequence[str]) -> str:
 
 
 def keep_first_conflict(states: States) -> States:
-    """Drop all `Held.entries` except the first on which nodes disagree, so that run.json stays small."""
+    """Drops the nodes' log entries except the first one on which they disagree, so that run.json stays small."""
 
     def trim(part: str, held: ReplicaSummary) -> ReplicaSummary:
         name = _first_conflict(part, states)

@@ -72,18 +72,18 @@ class Monitor:
         return self._samples
 
     def view(self) -> dict[str, Status | None]:
-        """The newest status of each node; None if there is no recent one."""
+        """Returns the newest status of each node, or None for a node without a recent status."""
         horizon = self._world.now() - MAX_SAMPLE_AGE_NS
         latest = {name: sample.status for name, sample in self._samples.items() if sample.time >= horizon}
         return {node.name: latest.get(node.name) for node in self._nodes}
 
     def leader(self) -> Status | None:
-        """The node that leads in the highest term, as far as is known."""
+        """Returns the known leader with the highest term."""
         leaders = [status for status in self.view().values() if status is not None and status.role == "leader"]
         return max(leaders, key=lambda status: status.term, default=None)
 
     def is_ready(self) -> bool:
-        """Whether there is a leader or, in a system that does not report one, a node that serves requests."""
+        """Returns whether there is a leader or, in a system that does not report one, a node that serves requests."""
         return any(status is not None and status.role in ("leader", READY) for status in self.view().values())
 
     def raise_error(self) -> None:
@@ -97,7 +97,8 @@ class Monitor:
         self._samples.clear()
 
     def caught_up(self, since_ns: int, at_least: int = 0) -> bool:
-        """Returns True if every node has responded since then, and applied all committed entries and `at_least`."""
+        """Returns True if every node has responded since the given time, and has applied all committed entries and
+        the index `at_least`."""
         latest = [self._samples.get(node.name) for node in self._nodes]
         statuses = [sample.status for sample in latest if sample is not None and sample.time >= since_ns]
         known = [status for status in statuses if status is not None and status.role != UNAVAILABLE]

@@ -75,7 +75,8 @@ class WorkloadMix:
 
 
 def _client_block(number: int, home: int) -> int:
-    """Returns 0 for the process's own workload, and a distinct positive number for each other one."""
+    """Returns the block of process numbers that a workload's client uses: 0 for the process's own workload, and a
+    distinct positive number for each other workload."""
     return 0 if number == home else number + 1
 
 

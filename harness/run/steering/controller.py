@@ -55,7 +55,9 @@ class ActiveFault:
 
 
 class Controller:
-    """Controls one run. `put` enqueues a nemesis command, and `give_up` makes the nemesis lift all faults."""
+    """Executes interactive commands for one run.
+
+    `put` enqueues a nemesis command, and `give_up` makes the nemesis end all faults."""
 
     def __init__(
         self,
@@ -369,7 +371,9 @@ class Controller:
         self._publish("leader", f"{node} leads term {term}{since}", node=node, term=term, after_ms=after_ms)
 
     def _check_clients(self, quiet_since: int | None) -> int | None:
-        """Reports the start or end of an outage. Takes and returns the start of the current one."""
+        """Reports the start or end of a client outage.
+
+        Both the argument and the result are the start time of the current outage, if any."""
         last_ok, now = self._stats.last_ok_ns, self._world.now()
         if last_ok is None:
             return None
@@ -386,7 +390,8 @@ class Controller:
 
 
 def _elapsed(now_ns: int, *causes: tuple[int, str] | None) -> tuple[int | None, str]:
-    """Returns the milliseconds since the first cause that is recent enough, and a phrase that states them."""
+    """Returns the milliseconds since the first of the possible causes that is recent enough, and a phrase that
+    describes the delay."""
     for time_ns, description in filter(None, causes):
         if 0 <= now_ns - time_ns <= FAST_POLL_PERIOD_S * NS:
             after_ms = round((now_ns - time_ns) / 1e6)

@@ -25,7 +25,9 @@ _UNITS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
 class FaultRequest(NamedTuple):
-    """A requested fault, given by variant or exact parameters. With `seconds` None, it lasts until undone."""
+    """A requested fault, given by variant or by exact parameters.
+
+    If `seconds` is None, the fault lasts until it is undone."""
 
     kind: str
     variant: str | None

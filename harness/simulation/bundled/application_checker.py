@@ -19,7 +19,7 @@ RESPONDS: Final = "requests-get-responses"
 
 
 class KeyValueChecker:
-    """Implements `ApplicationChecker` for the bundled node."""
+    """Checks the key-value store and client protocol of the bundled node."""
 
     def __init__(self, ledger: Ledger, session_ttl_entries: int) -> None:
         self._note = ledger.note
@@ -66,7 +66,7 @@ class KeyValueChecker:
             self._duplicates.on_response(node, request, response)
 
     def on_close(self, node: Node, connection: int) -> None:
-        """Checks that the node owed no response to a client that gave up waiting."""
+        """Checks that a client which gave up waiting was not owed a response by the node."""
         name = node.raft.id
         for number, request in self._open.pop((name, connection), {}).items():
             index = self._failures.proposed_index(name, connection, number)

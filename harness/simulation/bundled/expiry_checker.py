@@ -18,7 +18,7 @@ NS_IN_MS: Final = 1_000_000
 
 
 class ExpiryChecker:
-    """Checks committed expiries, allowing for the rate of the `fastest` clock."""
+    """Checks that committed expiries are not premature, allowing for the rate of the `fastest` clock."""
 
     def __init__(self, note: Report, fastest: float) -> None:
         self._note = note
@@ -27,7 +27,7 @@ class ExpiryChecker:
         """Index -> when its entry was first applied (ns), and its time to live (ms)."""
 
     def on_commit(self, entry: Entry, now: int) -> None:
-        """Called when the first node applies the entry."""
+        """Checks a newly committed entry. Called when the first node applies it."""
         if entry.kind is not EntryKind.COMMAND:
             return
         try:

@@ -46,7 +46,9 @@ def _is_in_node(frame: FrameType) -> bool:
 
 
 class BundledImplementation:
-    """An `Implementation`. A `modified` copy may take longer than the original to abandon a leadership transfer."""
+    """The simulator's `Implementation` for the bundled node.
+
+    A `modified` copy is allowed more time to abandon a leadership transfer."""
 
     name = "the bundled node"
     codec: interface.MessageCodec = message_codec
@@ -87,7 +89,9 @@ class BundledImplementation:
         return False
 
     def is_node_failure(self, error: Exception) -> bool:
-        """Raises BadInput if a modified copy lacks an attribute that the simulator needs."""
+        """Returns True if the node under test caused the exception.
+
+        Raises BadInput if a modified copy lacks an attribute that the simulator needs."""
         *_, (frame, _) = traceback.walk_tb(error.__traceback__)
         if isinstance(error, AttributeError) and frame.f_globals["__name__"].startswith(f"{interface.__package__}."):
             raise BadInput(f"The node in --node-source lacks something that the simulator needs: {error}.") from error

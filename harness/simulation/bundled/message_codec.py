@@ -40,10 +40,10 @@ def summarize(message: Any) -> MessageSummary:
 
 
 def may_duplicate(message: Any) -> bool:
-    """Raft tolerates duplicates, but request forwarding relies on at-most-once delivery, as TCP provides.
+    """Returns whether the network may duplicate this message.
 
-    A deposed leader would refuse the second copy, and the follower would take that for the outcome of the first.
-    """
+    Raft tolerates duplicates, but request forwarding relies on at-most-once delivery, as TCP provides. A deposed
+    leader would refuse the second copy, and the follower would mistake that for the outcome of the first."""
     return not isinstance(message, replica.ReplicaMessage)
 
 

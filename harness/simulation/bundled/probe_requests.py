@@ -27,7 +27,9 @@ _AMOUNTS: Final = (0, 1, 1, -1, -1, MAX_COUNTER, -MAX_COUNTER - 1)
 
 
 class RequestGenerator:
-    """Draws values from small sets, so that comparisons and conditions both hold and fail."""
+    """Generates client requests.
+
+    Values are drawn from small sets, so that conditions are sometimes true and sometimes false."""
 
     def __init__(self, rng: Random, model: ProtocolModel) -> None:
         self._rng = rng

@@ -14,7 +14,7 @@ _EMPTY: Final[dict[str, Any]] = {"plain": None, "set": [], "counter": 0, "queue"
 
 
 class _Refusal(Exception):
-    """Aborts a request with the error that is its argument."""
+    """Raised to abort a request with the given error code."""
 
 
 class ProtocolModel:
@@ -115,7 +115,7 @@ class ProtocolModel:
         self._set(request["key"], "lock", None)
 
     def _generate(self, request: Request, index: int) -> None:
-        """The id is opaque. The unique-ids workload checks it."""
+        """Models a `generate` request without predicting the id, which the unique-ids workload checks."""
 
     def _txn(self, request: Request, index: int) -> dict[str, Any]:
         return {"value": [[name, key, self._step(name, key, argument)] for name, key, argument in request["steps"]]}

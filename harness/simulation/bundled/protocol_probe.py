@@ -53,7 +53,9 @@ class ProbeFailed(Exception):
 
 
 class ProtocolProbe:
-    """Its methods raise ProbeFailed."""
+    """Sends every kind of request to an idle cluster and checks the responses.
+
+    Its methods raise ProbeFailed on a wrong response."""
 
     def __init__(self, cluster: SimulatedCluster) -> None:
         self._cluster = cluster
@@ -95,12 +97,15 @@ class ProtocolProbe:
                 self._read_modes.append("lease")
 
     def _has_lasting_leases(self) -> bool:
-        """A large drift bound makes a lease end before the next heartbeat can renew it."""
+        """Returns True if leases last until the next heartbeat renews them, which a large drift bound prevents."""
         config: Any = self._cluster.machines[self._node].config
         return "leases" in self._features and config.raft.lease_s > 1.5 * config.heartbeat_interval_s
 
     async def check_requests(self) -> None:
-        """Leaves keys with short times to live behind, so the cluster must come to rest before `check_state`."""
+        """Sends every kind of request and checks the responses.
+
+        Some keys are left with a short time to live, so the cluster must come to rest before `check_state` is
+        called."""
         self._index, self._stable_term = len(self._cluster.safety.committed), self._term()
         for request in MALFORMED:
             await self._expect(request, {"ok": False, "error": BAD_REQUEST, "definite": True})

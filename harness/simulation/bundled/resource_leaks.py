@@ -38,7 +38,9 @@ def find_leftovers(node: Node, read_files: Callable[[], Mapping[str, bytes]]) ->
 
 
 def _covered_segment(files: Mapping[str, bytes]) -> str | None:
-    """Returns the oldest segment if it is obsolete. Only that one is recovered, because a whole log takes long."""
+    """Returns the oldest log segment if a snapshot has made it obsolete.
+
+    Only that segment is read, because reading a whole log is slow."""
     segments = sorted(files.keys() - {SNAPSHOT_FILE})
     if SNAPSHOT_FILE not in files or len(segments) < 2:
         return None

@@ -19,7 +19,9 @@ _LEASE: Final = "lease"
 
 
 class ResponseChecker:
-    """Checks each successful response. `stored` finds out whether any node stored a matching command at an index."""
+    """Checks each successful response against the log.
+
+    The `stored` callback returns whether any node stored a matching command at an index."""
 
     def __init__(
         self, note: Report, committed: Sequence[Any], stored: Callable[[int, Callable[[bytes], bool]], bool]
@@ -92,7 +94,7 @@ class ResponseChecker:
 
 
 def _holds(data: bytes, request: dict[str, Any]) -> bool:
-    """Whether an entry's command is this request."""
+    """Returns whether an entry's command is this request."""
     if request.get("session"):
         command = decode(data)
         return (command.session, command.seq) == (request["session"], request["seq"])
@@ -100,7 +102,7 @@ def _holds(data: bytes, request: dict[str, Any]) -> bool:
 
 
 def _part(entry: Entry, request: dict[str, Any]) -> int:
-    """How many of the transaction's steps are in the entry."""
+    """Returns how many of the transaction's steps are in the entry."""
     if entry.kind is not EntryKind.COMMAND:
         return 0
     command: Command = decode(entry.data)

@@ -25,7 +25,7 @@ _KINDS: Final = tuple(EntryKind)
 
 
 class Consensus(Protocol):
-    """The operations that the state machine needs from Raft. All but `read` are called on leaders only."""
+    """The operations that the state machine needs from Raft. All except `read` are called only on leaders."""
 
     @property
     def raft(self) -> RaftState: ...
@@ -92,7 +92,7 @@ class HostedStateMachine(Replica):
 
 class _HostedTracer(Tracer):
     def _members(self) -> dict[str, list[str]]:
-        """Omits the members, because trace checkers assume that a configuration takes effect when it is appended."""
+        """Reports no members, because trace checkers assume that a configuration takes effect when it is appended."""
         return {}
 
 

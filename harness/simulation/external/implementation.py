@@ -13,7 +13,7 @@ from raftstorm.harness.simulation.interface import Clocks, Ledger, MessageCodec,
 
 
 class ExternalImplementation:
-    """An `Implementation` that owns `process` and closes it."""
+    """The simulator's `Implementation` for an external Raft library. It owns the adapter `process` and closes it."""
 
     codec: MessageCodec = message_codec
 
@@ -33,7 +33,7 @@ class ExternalImplementation:
         observations.on_start(node.raft, node.raft.recovered)
 
     def application_checker(self, ledger: Ledger, config: NodeSettings) -> None:
-        """The state machine belongs to the harness, so it is not under test."""
+        """Returns no checker, because the state machine belongs to the harness and is not under test."""
 
     def configuration_of(self, entry: Entry) -> Configuration:
         assert entry.configuration is not None
@@ -43,7 +43,7 @@ class ExternalImplementation:
         return node.transfer_overdue
 
     def is_node_failure(self, error: Exception) -> bool:
-        """The library runs in another process, so every exception here is a harness or adapter error."""
+        """Returns False: the library runs in another process, so every exception here is a harness or adapter error."""
         return False
 
     def close(self) -> None:

@@ -33,7 +33,8 @@ REMOVED_LEADER_TICKS: Final = ELECTION_TICKS // 2
 
 @dataclass(slots=True)
 class _Batch:
-    """One sync: the adapter's number for it, the last Ready that it covers, and the messages that wait for it."""
+    """The writes of one disk sync: the adapter's batch number, the last Ready that it covers, and the messages that
+    wait for it."""
 
     sync: int = 0
     ready: int = 0
@@ -50,7 +51,9 @@ class _Change:
 
 
 class ExternalNode:
-    """Implements `Node` for the machine and `Consensus` for the state machine."""
+    """A simulated node backed by an external Raft library.
+
+    It implements `Node` for the machine and `Consensus` for the state machine."""
 
     def __init__(
         self,
@@ -131,7 +134,9 @@ class ExternalNode:
         return [self.replica.tracer.record("stop", clocks.monotonic)]
 
     def deadline(self) -> float:
-        """Ticks are frequent enough for the timers of the state machine and the tracer, too."""
+        """Returns the time of the next tick.
+
+        Ticks are frequent enough to drive the timers of the state machine and the tracer too."""
         return self._next_tick
 
     def client_line(self, connection: int, request: dict[str, Any], clocks: Any) -> list[Effect]:
@@ -244,7 +249,9 @@ class ExternalNode:
     # Membership
 
     def _configuration_is_final(self) -> bool:
-        """Until a leader commits in its own term, a predecessor's change can still be committed."""
+        """Returns True if no earlier membership change can still be committed.
+
+        That holds once the leader has committed an entry in its own term."""
         return not self.raft.pending_changes and self.raft.term_at(self.replica.applied) == self.raft.term
 
     def _advance_membership(self) -> None:
@@ -265,7 +272,9 @@ class ExternalNode:
             self._call("change_membership", changes=changes, joint=step.joint, target=wire_target)
 
     def _is_removed_leader(self) -> bool:
-        """Some libraries let a removed leader stay in office, and expect the application to stop using it."""
+        """Returns True if this node still leads although it has been removed.
+
+        Some libraries allow that, and expect the application to stop using the node."""
         raft = self.raft
         return raft.role == LEADER and not (
             raft.applied_configuration.has_voter(raft.id) or raft.configuration.has_voter(raft.id)

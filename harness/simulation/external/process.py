@@ -75,7 +75,9 @@ class AdapterProcess:
         self.hello = self._launch()
 
     def request(self, request: dict[str, Any]) -> Response:
-        """Sends a request to one node. Raises AdapterError or AdapterCrashed, and then again on every later call."""
+        """Sends a request to one node.
+
+        Raises AdapterError or AdapterCrashed; after that, every later call raises too."""
         if self._failure is not None:
             raise self._failure
         if os.getpid() != self._owner:
@@ -212,7 +214,7 @@ class AdapterProcess:
         return newline >= 0
 
     def _read_stderr(self) -> bool:
-        """Returns False at the end of the stream."""
+        """Reads available output from the adapter's stderr. Returns False at the end of the stream."""
         chunk = os.read(self._errors, 1 << 16)
         self._stderr = (self._stderr + chunk)[-STDERR_BYTES:]
         return bool(chunk)
@@ -232,7 +234,7 @@ class AdapterProcess:
 
 
 def _spawn(command: str) -> tuple[subprocess.Popen[bytes], subprocess.Popen[bytes]]:
-    """Returns the watchdog and the adapter."""
+    """Starts the adapter and its watchdog, and returns both processes."""
     try:
         words = shlex.split(command)
     except ValueError as error:

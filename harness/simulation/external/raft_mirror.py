@@ -26,7 +26,9 @@ class Ready(msgspec.Struct, frozen=True, gc=False):
 
 
 class RaftMirror:
-    """A `RaftState`. The configuration is derived from the log, so quorums are checked against the correct one."""
+    """The harness's copy of an external node's Raft state.
+
+    The configuration is derived from the log, so that quorums are checked against the correct members."""
 
     def __init__(self, name: str, session: AdapterSession, wal: WriteAheadLog, fail: Report) -> None:
         self.id = name
@@ -54,7 +56,7 @@ class RaftMirror:
         return self._terms.at(index) if self.first_index - 1 <= index <= self.last_index else None
 
     def lease_read(self, now: float, wall: float) -> None:
-        """External nodes have no leases."""
+        """Returns None, because external nodes have no leases."""
 
     def set_state(self, state: protocol.State) -> None:
         self.state = state
@@ -68,7 +70,7 @@ class RaftMirror:
         self._syncing_index = self._terms.last
 
     def end_sync(self) -> bool:
-        """Returns True if deferred commits need another call of `advance`."""
+        """Records that a disk sync has completed. Returns True if deferred commits need another call of `advance`."""
         self.durable_index = self._syncing_index
         return bool(self._deferred)
 
@@ -144,7 +146,9 @@ class RaftMirror:
         self._syncing_index = min(self._syncing_index, index)
 
     def _commit(self, output: protocol.Output) -> list[Entry]:
-        """Returns the entries to apply. A library with synchronous writes relies on its caller to sync first."""
+        """Returns the newly committed entries to apply.
+
+        With a library that writes synchronously, they must be synced first."""
         self._deferred.append((output.state.commit, self._session.entries(output.committed, with_configurations=True)))
         sole_voter = self.role == LEADER and self.configuration.voters | self.configuration.outgoing == {self.id}
         committed: list[Entry] = []

@@ -34,7 +34,9 @@ _decode: Final = msgspec.msgpack.Decoder(Record).decode
 
 
 class WriteAheadLog:
-    """`hard_state`, `snapshot` and `entries` include records that are not durable yet."""
+    """An external node's log on the simulated disk.
+
+    `hard_state`, `snapshot` and `entries` include records that are not durable yet."""
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
         self.hard_state = HardState()

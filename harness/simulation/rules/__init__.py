@@ -36,7 +36,9 @@ _NO_MESSAGE: Final = ("", MessageSummary("other"))
 
 
 class Rules:
-    """Routes observations to the checker of each topic. `fail` ends the run; after `note` it continues."""
+    """Routes observations to the checker for each part of the Raft protocol.
+
+    Checkers call `fail` for a violation that ends the run, and `note` for one that does not."""
 
     def __init__(
         self, implementation: Implementation, fail: Report, note: Report, committed: Sequence[Committed] = ()
@@ -80,7 +82,7 @@ class Rules:
         self._replication.leaders.pop(term, None)
 
     def on_receive(self, raft: RaftState, sender: str, message: MessageSummary, clocks: Clocks) -> None:
-        """Called before the node handles the message."""
+        """Records a received message. Called before the node handles it."""
         self._received, self._received_at = (sender, message), clocks.monotonic
         kind = message.kind
         node = self._nodes.get(raft.id)

@@ -59,7 +59,7 @@ class CommitmentChecker:
 
 
 def _counted_non_voters(configuration: Configuration, holders: set[str]) -> list[str]:
-    """Returns the non-voters among the holders, if there is a majority only when they are counted."""
+    """Returns the non-voters that hold the entry, if it is on a majority only when they are counted."""
     for voters in filter(None, (configuration.voters, configuration.outgoing)):
         if len(holders & voters) <= len(voters) // 2 < len(holders):
             return sorted(holders - voters)

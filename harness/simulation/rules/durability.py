@@ -50,7 +50,8 @@ class DurabilityChecker:
             self._fail("entries-are-kept", what + found, node=raft.id, **promised, **recovered)
 
     def check_recovered_log(self, previous: NodeState, raft: RaftState) -> None:
-        """Checks that durable entries survive a restart unless being overwritten, and truncated ones stay gone."""
+        """Checks a restarted node's log: durable entries must survive unless they were being overwritten, and
+        truncated entries must not reappear."""
         for index in range(max(raft.first_index, 1), raft.last_index + 1):
             earlier, own = raft.term_at(index - 1), raft.term_at(index)
             if earlier is not None and own is not None and own < earlier:

@@ -24,7 +24,7 @@ from raftstorm.harness.simulation.rules.node_state import NodeState
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """An entry with a configuration."""
+    """A log entry that changes the cluster configuration."""
 
     index: int
     term: int

@@ -17,7 +17,9 @@ Outgoing = Sequence[tuple[str, MessageSummary]]
 
 
 def has_quorum(configuration: Configuration, nodes: Collection[str]) -> bool:
-    """Returns True for a majority of each voter set. The node's own quorum code is under test, so it is not used."""
+    """Returns True if the nodes form a majority of each voter set.
+
+    It avoids the node's own quorum code, which is under test."""
     voter_sets = (configuration.voters, configuration.outgoing)
     return all(len(voters.intersection(nodes)) > len(voters) // 2 for voters in voter_sets if voters)
 
@@ -75,7 +77,9 @@ class NodeState:
         self.transfer_target: str | None = None
 
     def is_quorum(self, nodes: Collection[str]) -> bool:
-        """Also accepts a quorum of the last Ready's configuration, which may have changed in this step."""
+        """Returns True if the nodes form a quorum.
+
+        The configuration may have changed in this step, so a quorum of the last Ready's configuration also counts."""
         return has_quorum(self.raft.configuration, nodes) or has_quorum(self.configuration, nodes)
 
 

@@ -93,7 +93,7 @@ class ReadChecker:
             self._report_expired_lease(node, raft, monotonic, wall)
 
     def lease_ends(self, node: NodeState) -> float:
-        """The time, by the leader's monotonic clock, at which any lease that it may have is over."""
+        """Returns the latest time, on the leader's monotonic clock, at which its lease may expire."""
         last = _last_of_a_quorum(node)
         return inf if last is None else last.monotonic + node.lease_s
 

@@ -44,7 +44,9 @@ class ReplicationChecker:
     def on_follower_ready(
         self, node: NodeState, raft: RaftState, ready: Ready, message: MessageSummary, outgoing: Outgoing
     ) -> None:
-        """Checks a Ready of any non-leader. `message` is the one that it has just received."""
+        """Checks a Ready (a batch of Raft output) from a node that is not the leader.
+
+        `message` is the message that the node has just received."""
         if ready.snapshot is not None:
             self._check_snapshot(node, raft, ready.snapshot)
             node.log = LogTerms.after_snapshot(ready.snapshot.index, ready.snapshot.term)

@@ -55,7 +55,7 @@ class RequiredResponseChecker:
                 self._open = None
 
     def on_step(self, node: Node) -> None:
-        """Reports the current request if it got no response."""
+        """Reports a violation if the node did not respond to the request that it just handled."""
         if self._open is None:
             return
         (raft, sender, message), self._open = self._open, None

@@ -36,7 +36,7 @@ class Action(Protocol):
     async def apply(self) -> Evidence: ...
 
     async def undo(self) -> Evidence:
-        """Called even if `apply` had no effect, and again until it succeeds."""
+        """Undoes the action. Called even if `apply` had no effect, and repeated until it succeeds."""
 
 
 def create_action(context: ActionContext, fault: str, step: Step, targets: tuple[str, ...]) -> Action:
@@ -119,7 +119,9 @@ class _MachineAction:
 
 @dataclass
 class _Replacement:
-    """Unlike a `replace` fault, this adds the empty node without a new term, so the same leader knows its name."""
+    """A trigger action that replaces a node with an empty one.
+
+    Unlike a `replace` fault, it does not force a new term, so the same leader sees both the old and the new node."""
 
     context: ActionContext
     fault: str
@@ -186,7 +188,9 @@ class _OperatorRequest:
 
 
 async def _confirm_members(membership: RaftMembership) -> Evidence:
-    """Until a leader has committed its configuration in its own term, an earlier request can still take effect."""
+    """Waits until the membership is final.
+
+    Until a leader has committed its configuration in its own term, an earlier request can still take effect."""
     leader = membership.leader(await membership.statuses())
     settled = leader is not None and not leader["changing"] and leader["voters"] == membership.desired_members()
     return Evidence(effective=settled, reason="a membership change is still in progress")

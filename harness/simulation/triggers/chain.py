@@ -26,7 +26,7 @@ RETRY_S: Final = 0.1
 
 @dataclass
 class SimulatedTriggers:
-    """Implements `Triggers`. `busy` returns the nodes that active faults hold."""
+    """Runs trigger faults in the simulator. `busy` returns the nodes that active faults are using."""
 
     context: ActionContext
     busy: Callable[[], Collection[str]]
@@ -52,7 +52,7 @@ class _FiredStep:
 
 
 class RunningChain:
-    """Implements `TriggerChain`."""
+    """The state of one trigger fault whose steps are in progress."""
 
     def __init__(
         self, context: ActionContext, busy: Callable[[], Collection[str]], fault: str, steps: Sequence[Step]

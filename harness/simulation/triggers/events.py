@@ -30,7 +30,9 @@ Listener = Callable[[Occurrence], None]
 
 
 class ProtocolEvents:
-    """Machines skip all reporting while `listeners` is empty, so that runs without triggers pay nothing."""
+    """Dispatches protocol events to triggers.
+
+    Machines skip all reporting while `listeners` is empty, so runs without triggers have no overhead."""
 
     def __init__(self, codec: MessageCodec) -> None:
         self.listeners: dict[str, list[Listener]] = {}
@@ -40,7 +42,7 @@ class ProtocolEvents:
         self.listeners.setdefault(event, []).append(listener)
 
     def unsubscribe(self, event: str, listener: Listener) -> None:
-        """Idempotent."""
+        """Removes a listener. Idempotent."""
         if remaining := [other for other in self.listeners.pop(event, ()) if other is not listener]:
             self.listeners[event] = remaining
 

@@ -23,7 +23,7 @@ RECOVERY_NS: Final = NS // 5
 
 @dataclass(eq=False)
 class Rule:
-    """One active message action."""
+    """An active trigger action that drops, holds, duplicates or replays messages."""
 
     step: Step
     targets: Collection[str]

@@ -35,20 +35,20 @@ class Client:
     """The harness abandons a call after this many seconds. Pass it to your library too."""
 
     def connect(self) -> Any:
-        """Open the connection. If this raises or times out, the operation counts as not sent."""
+        """Opens the connection. If this raises or times out, the operation counts as not sent."""
 
     def close(self) -> Any:
-        """Release the connection. This is also called after `connect` failed, and to interrupt a stuck call."""
+        """Releases the connection. This is also called after `connect` failed, and to interrupt a stuck call."""
 
     def endpoint(self, port: int) -> tuple[str, int]:
-        """Return the host and port that lead to another of this node's `client_ports`."""
+        """Returns the host and port that lead to another of this node's `client_ports`."""
         return self.node.client_endpoint(port)
 
     def resolve(self, host: str, port: int | str) -> tuple[str, int]:
-        """Translate an address that the cluster advertises into one that the harness can reach."""
+        """Translates an address that the cluster advertises into one that the harness can reach."""
         return self.node.resolve(host, int(port))
 
     @classmethod
     def as_system(cls) -> ClientSystem:
-        """Wrap this class in a system whose servers come from a compose file."""
+        """Wraps this class in a system whose servers come from a compose file."""
         return ClientSystem(cls)

@@ -1,4 +1,4 @@
-"""Run a user's client on its own thread, where it cannot block the harness.
+"""Runs a user's client on its own thread, where it cannot block the harness.
 
 Asyncio clients get a thread too, with a private event loop, because a coroutine can block or ignore cancellation. The
 threads are daemons and are never joined, so a stuck call delays neither the run nor the exit of the process.
@@ -40,13 +40,13 @@ class ClientThread:
         return future
 
     def cancel(self) -> bool:
-        """Cancel the current coroutine. Return False if the client has only made blocking calls."""
+        """Cancels the current coroutine. Returns False if the client has only made blocking calls."""
         if self._task is not None:
             self._call_in_loop(self._task.cancel)
         return self._task is not None
 
     def stop(self) -> None:
-        """End the thread after the jobs submitted so far."""
+        """Ends the thread after the jobs submitted so far."""
         self._jobs.put(None)
         self._call_in_loop(self._wake.set)
 

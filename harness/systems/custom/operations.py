@@ -44,14 +44,14 @@ def implemented(client: type[Any]) -> list[str]:
 
 
 def accepted_keywords(client: type[Any], name: str) -> set[str]:
-    """Return the keyword arguments of an operation, such as `mode`, that the client's method declares."""
+    """Returns the keyword arguments of an operation, such as `mode`, that the client's method declares."""
     declared = signature(getattr(client, name)).parameters
     offered = {p.name for p in signature(OPERATIONS[name]).parameters.values() if p.kind is Parameter.KEYWORD_ONLY}
     return offered if any(p.kind is Parameter.VAR_KEYWORD for p in declared.values()) else offered & declared.keys()
 
 
 def validate(client: type[Any]) -> None:
-    """Raise BadInput for the errors in a client class that are evident without a cluster."""
+    """Raises BadInput for the errors in a client class that are evident without a cluster."""
     label, names = client.__name__, implemented(client)
     if not names:
         raise BadInput(f"{label} has no operations: add read(key) and write(key, value), for example.")
@@ -86,7 +86,7 @@ def _validate_signature(client: type[Any], name: str) -> None:
 
 
 def to_response(client: type[Any], name: str, result: Any) -> Response:
-    """Convert what a method returned. Raises Refused for a failed compare-and-set, and BadResult."""
+    """Converts what a method returned. Raises Refused for a failed compare-and-set, and BadResult."""
     method = getattr(client, name)
     if name == "cas" and not isinstance(result, Response):
         if result not in (True, False):
@@ -106,7 +106,10 @@ def to_response(client: type[Any], name: str, result: Any) -> Response:
 
 
 def _is_recordable(value: object, *, text: bool) -> bool:
-    """Reject non-JSON values and undecoded numbers, which a checker would blame on the system as invented values."""
+    """Returns whether a value can go into the history.
+
+    Non-JSON values and undecoded numbers cannot, because a checker would report them as values that were never
+    written."""
     if isinstance(value, list | tuple | dict):
         return all(_is_recordable(item, text=text) for item in (value.values() if isinstance(value, dict) else value))
     if isinstance(value, str):

@@ -44,7 +44,7 @@ class ClientErrors:
         return describe_exception(error, self._packages() - {"raftstorm"})
 
     def is_bug(self, error: BaseException) -> bool:
-        """Return True for an error such as a NameError that does not come from within a third-party library."""
+        """Returns True for an error such as a NameError that does not come from within a third-party library."""
         known = self._packages() | sys.stdlib_module_names
         frames = walk_tb(error.__traceback__)
         return type(error) in PROGRAMMING_ERRORS and all(package_of(frame) in known for frame, _ in frames)
@@ -79,7 +79,7 @@ class ClientSession:
         self._connection: _Connection | None = None
 
     async def call(self, method: str, /, *arguments: Any, **keywords: Any) -> Any:
-        """Call a method of the client. Raises Definite, Indefinite, or the client's programming error."""
+        """Calls a method of the client. Raises Definite, Indefinite, or the client's programming error."""
         connection = self._connection = self._connection or _Connection()
 
         def invoke() -> Any:
@@ -123,7 +123,7 @@ class ClientSession:
         raise (Definite if definite else Indefinite)(reason) from error
 
     def close(self) -> None:
-        """Close the client in the background."""
+        """Closes the client in the background."""
         connection, self._connection = self._connection, None
         if connection is None:
             return
@@ -147,7 +147,7 @@ class ClientSession:
 
 
 def session_class(client: type[Any]) -> type[ClientSession]:
-    """Create a session class with the client's operations, from which workloads can tell what it supports."""
+    """Creates a session class with the client's operations, from which workloads can tell what it supports."""
 
     def forward(name: str) -> Callable[..., Any]:
         accepted = operations.accepted_keywords(client, name) if hasattr(client, name) else set()

@@ -1,4 +1,4 @@
-"""Poll a node's status through a user's client."""
+"""Polls a node's status through a user's client."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class StatusPoller:
         world.spawn(self._close_with_the_loop(), name=f"status-client-{node.name}")
 
     async def poll(self, timeout_s: float) -> Status | None:
-        """Wait for the probe in progress, or start one. Raises the client's programming errors."""
+        """Waits for the probe in progress, or start one. Raises the client's programming errors."""
         probing = self._probing = self._probing or asyncio.create_task(self._probe())
         await asyncio.wait([probing], timeout=timeout_s)
         result = None

@@ -40,7 +40,7 @@ class ClientSystem(BaseSystem):
         self._pollers: dict[str, StatusPoller] = {}
 
     async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None:
-        """Copy configuration files to the nodes. By default there are none."""
+        """Copies configuration files to the nodes. By default there are none."""
 
     async def start(self, node: Node) -> int:
         raise BadInput(f"The system {self.name} defines only a client: add --compose FILE to provide its servers.")
@@ -57,13 +57,13 @@ class ClientSystem(BaseSystem):
         return await self._pollers[node.name].poll(timeout_s)
 
     async def wait_closed(self) -> None:
-        """Give clients a moment to close, and raise any programming error in their `close`."""
+        """Gives clients a moment to close, and raise any programming error in their `close`."""
         if pending := [asyncio.wrap_future(future) for future in self._errors.closing.copy()]:
             await asyncio.wait(pending, timeout=CLOSE_TIMEOUT_S)
         if self._errors.close_bug is not None:
             raise self._errors.close_bug
 
     def _enter(self, world: World) -> None:
-        """Forget the previous run, since one system object serves a whole series."""
+        """Resets the state of the previous run, since one system object serves a whole series of runs."""
         if world is not self._world:
             self._world, self._pollers, self._errors = world, {}, ClientErrors(self._errors.client)

@@ -8,4 +8,4 @@ from raftstorm.harness.systems.etcd.watches import Watches
 
 
 class EtcdSession(Keys, Locks, Watches):
-    """A `KeyValue`, with sets, transactions, locks and watches. One call at a time."""
+    """A key-value session with an etcd node, with sets, transactions, locks and watches. Calls must not overlap."""

@@ -23,7 +23,7 @@ OK: Final = 200
 
 
 def decode(body: bytes) -> Any:
-    """Parse a JSON body. Raises Indefinite if it is malformed."""
+    """Parses a JSON body. Raises Indefinite if it is malformed."""
     try:
         return msgspec.json.decode(body)
     except msgspec.DecodeError:
@@ -39,14 +39,14 @@ class EtcdConnection:
         return self._http.alive
 
     def send(self, path: str, request: Mapping[str, Any] | None) -> None:
-        """Send a request. Raises Disconnected only if nothing was sent."""
+        """Sends a request. Raises Disconnected only if nothing was sent."""
         if request is None:
             self._http.send("GET", path)
         else:
             self._http.send("POST", path, msgspec.json.encode(request))
 
     async def receive(self) -> Message:
-        """Return the response to the last request. Raises Disconnected, Definite or Indefinite."""
+        """Returns the response to the last request. Raises Disconnected, Definite or Indefinite."""
         reply = await self._http.receive()
         response = decode(reply.body)
         if reply.status != OK:
@@ -56,11 +56,11 @@ class EtcdConnection:
         return response
 
     async def receive_status(self) -> int:
-        """Return the HTTP status of a streaming response. Raises Disconnected."""
+        """Returns the HTTP status of a streaming response. Raises Disconnected."""
         return await self._http.receive_status()
 
     async def receive_part(self) -> bytes:
-        """Return the next chunk of a streaming response. Raises Disconnected."""
+        """Returns the next chunk of a streaming response. Raises Disconnected."""
         return await self._http.receive_part()
 
     def close(self) -> None:
@@ -68,7 +68,7 @@ class EtcdConnection:
 
 
 async def dial(world: World, host: str, port: int, *, timeout_s: float) -> EtcdConnection:
-    """Connect and verify that the server is etcd. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
+    """Connects and verifies that the server is etcd. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
     http = await connect_http(world, host, port, timeout_s=timeout_s)
     with handshake(http, Indefinite):
         http.send("GET", VERSION)

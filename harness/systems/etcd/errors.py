@@ -1,4 +1,4 @@
-"""Classify etcd's errors as definite or indeterminate.
+"""Classifies etcd's errors as definite or indeterminate.
 
 An error is definite if etcd returns it before proposing anything (etcdserver/v3_server.go, etcdserver/api/v3rpc, and
 etcdserver/server.go for membership changes), or if applying the entry changed nothing (etcdserver/apply.go, corrupt.go,
@@ -103,7 +103,7 @@ NOT_HELD: Final = "not-held"
 
 
 def classify_error(response: Any) -> Definite | Indefinite:
-    """Convert the body of an error response into an exception."""
+    """Converts the body of an error response into an exception."""
     text = response.get("message") or response.get("error") if isinstance(response, dict) else None
     if not isinstance(text, str):
         return Indefinite(MALFORMED)

@@ -61,7 +61,7 @@ class Keys(SessionBase):
     # Sets: an element is a key below the set's key
 
     async def set_add(self, key: str, element: Any) -> Response:
-        """Add an element after a comparison over all keys, which widens the crash window of etcd issue 13766."""
+        """Adds an element after a comparison over all keys, which widens the crash window of etcd issue 13766."""
         always_true = {**wire.EVERYTHING, "target": "MOD", "result": "LESS", "mod_revision": NEVER}
         put = {"request_put": _pair(_member(key, element), element)}
         response = await self._requester.call(TXN, {"compare": [always_true], "success": [put]})
@@ -120,7 +120,7 @@ class Keys(SessionBase):
         return Response(value=values, log_index=wire.revision(response))
 
     async def _snapshot(self, keys: Sequence[str]) -> tuple[dict[str, Any], dict[str, int], int]:
-        """Return the keys' values, their modification revisions and the store revision.
+        """Returns the keys' values, their modification revisions and the store revision.
 
         Nothing has been written yet, so every failure raises Definite.
         """
@@ -136,13 +136,13 @@ class Keys(SessionBase):
             raise Definite(str(error)) from error
 
     async def _read_all(self, keys: Sequence[str], mode: str, min_index: int) -> Message:
-        """Read several keys at one revision. A transaction of only serializable reads is itself served locally."""
+        """Reads several keys at one revision. A transaction of only serializable reads is itself served locally."""
         local = {"serializable": True} if mode != LINEARIZABLE else {}
         ranges = [{"request_range": {"key": wire.key(key), **local}} for key in keys]
         return await self._read(TXN, {"success": ranges}, mode, min_index)
 
     async def _read(self, path: str, request: Mapping[str, Any], mode: str, min_index: int) -> Message:
-        """Send a read. A sequential read is repeated until the node reaches `min_index`."""
+        """Sends a read. A sequential read is repeated until the node reaches `min_index`."""
         if mode not in READ_MODES:
             raise Definite(NO_SUCH_MODE)
         body = {**request, "serializable": mode != LINEARIZABLE} if path == RANGE else request
@@ -166,7 +166,9 @@ def _member(key: str, element: Any) -> str:
 
 
 def _has_value(key: str, value: Any) -> Message:
-    """Build the comparison that the key has this value. None means that it was never created."""
+    """Builds an etcd comparison that is true if the key has this value.
+
+    None stands for a key that was never created."""
     if value is None:
         return {"key": wire.key(key), "target": "CREATE", "result": "EQUAL", "create_revision": "0"}
     return {"key": wire.key(key), "target": "VALUE", "result": "EQUAL", "value": wire.value(value)}
@@ -177,7 +179,7 @@ def _unchanged(key: str, revision: int) -> Message:
 
 
 def _range_of(response: Mapping[str, Any], position: int) -> Message:
-    """Return the result of one read within a transaction."""
+    """Returns the result of one read within a transaction."""
     responses = wire.messages(response, "responses")
     if position >= len(responses):
         raise Indefinite(MALFORMED)

@@ -89,7 +89,7 @@ class Locks(SessionBase):
         )
 
     async def _acquire(self, key: str, seconds: float, wait_s: float = LOCK_WAIT_S) -> tuple[Response, int]:
-        """Acquire the lock and return its token and lease."""
+        """Acquires the lock and returns its token and lease."""
         lease, revision = await self._lease(ceil(seconds))
         locked = None
         try:
@@ -110,12 +110,15 @@ class Locks(SessionBase):
         return response, lease
 
     async def _refusal(self, key: str, revision: int) -> Refused:
-        """Explain a wait that timed out, which a slow server can also cause. HELD requires one owner throughout."""
+        """Returns the error for a lock wait that timed out.
+
+        The lock is reported as held only if it had one owner throughout, since a slow server can also cause the
+        timeout."""
         owner = await self._owner(key)
         return Refused(HELD if owner and wire.integer(owner, "create_revision") <= revision else CONTENDED)
 
     async def _lease(self, seconds: int) -> tuple[int, int]:
-        """Grant a lease, and return it with the store's revision. It holds no lock yet, so failures raise Definite."""
+        """Grants a lease, and return it with the store's revision. It holds no lock yet, so failures raise Definite."""
         try:
             response = await self._requester.call(GRANT, {"TTL": str(seconds)})
         except Indefinite as error:
@@ -125,7 +128,7 @@ class Locks(SessionBase):
         return wire.integer(response, "ID"), wire.revision(response)
 
     def _revoke_in_background(self, lease: int, seconds: float) -> None:
-        """Revoke a lease in a background task, which may outlive the session."""
+        """Revokes a lease in a background task, which may outlive the session."""
         self._world.spawn(self._retry_revoke(lease, seconds), name="revoke-lease")
 
     async def _retry_revoke(self, lease: int, seconds: float) -> None:
@@ -135,7 +138,7 @@ class Locks(SessionBase):
                 await self._world.sleep(REVOKE_RETRY_INTERVAL_S)
 
     async def _token(self, locked: wire.Message) -> Response | None:
-        """Return the lock's fencing token, or None if the lock is no longer held."""
+        """Returns the lock's fencing token, or None if the lock is no longer held."""
         response = await self._requester.call(RANGE, {"key": locked.get("key")})
         pairs = wire.messages(response, "kvs")
         if not pairs:
@@ -144,7 +147,7 @@ class Locks(SessionBase):
         return Response(value=created, log_index=created)  # the response's own revision may be another client's write
 
     async def _keep_alive(self, lease: int, every_s: float) -> None:
-        """Renew a lease over a separate connection. Failures are ignored, as in a naive user of a mutex."""
+        """Renews a lease over a separate connection. Failures are ignored, as a naive application would ignore them."""
         with closing(Requester(self._world, self._node, timeout_s=every_s)) as requester:
             while True:
                 await self._world.sleep(every_s)
@@ -152,7 +155,7 @@ class Locks(SessionBase):
                     await requester.call(KEEP_ALIVE, {"ID": str(lease)})
 
     async def _owner(self, key: str) -> wire.Message | None:
-        """Return the key that holds the lock. Nothing has changed yet, so every failure raises Definite."""
+        """Returns the key that holds the lock. Nothing has changed yet, so every failure raises Definite."""
         first = {"sort_order": "ASCEND", "sort_target": "CREATE", "limit": "1"}
         try:
             pairs = wire.messages(await self._requester.call(RANGE, {**wire.prefix(f"{key}/"), **first}), "kvs")
@@ -162,7 +165,7 @@ class Locks(SessionBase):
 
 
 async def _revoke(requester: Requester, lease: int) -> bool:
-    """Revoke a lease, and return True if it certainly no longer exists and so cannot hold a key."""
+    """Revokes a lease, and return True if it certainly no longer exists and so cannot hold a key."""
     try:
         await requester.call(REVOKE, {"ID": str(lease)})
     except (Definite, Indefinite) as error:

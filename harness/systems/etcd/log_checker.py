@@ -1,4 +1,4 @@
-"""Check etcd's logs, ignoring what a server writes after it was removed from the cluster.
+"""Checks etcd's logs, ignoring what a server writes after it was removed from the cluster.
 
 A removed server closes its store while still serving reads and may panic (etcd issues 14256 and 17223). Reporting that
 known, harmless crash would hide other findings.
@@ -28,7 +28,7 @@ class EtcdLogs:
 
 
 def _lines_while_member(log: str) -> Iterator[str]:
-    """Yield the log's lines, blanking those between a removal and the next start."""
+    """Yields the log's lines, blanking those between a removal and the next start."""
     removed = False
     for line in log.split("\n"):
         removed = (removed or REMOVED in line) and BEGINS not in line

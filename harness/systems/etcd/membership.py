@@ -1,4 +1,4 @@
-"""Change etcd's membership through the leader's cluster API.
+"""Changes etcd's membership through the leader's cluster API.
 
 A removed member exits and cannot return. Its node rejoins as a new member with an empty disk. Each step reconciles the
 actual members with the desired ones:
@@ -58,7 +58,7 @@ class MemberLifecycle(Protocol):
     """The system methods needed to add a member. All except `status` raise ControlError."""
 
     async def renew(self, node: Node, members: Sequence[Node]) -> None:
-        """Stop the server, delete its data and configure it to join `members`."""
+        """Stops the server, deletes its data and configures it to join `members`."""
 
     async def start(self, node: Node) -> int: ...
     async def pid(self, node: Node) -> int | None: ...
@@ -66,7 +66,9 @@ class MemberLifecycle(Protocol):
 
 
 class EtcdMembership:
-    """Implements `Membership`. The desired members are the nodes that no active fault has removed."""
+    """Changes etcd's membership for membership faults.
+
+    The desired members are the nodes that no active fault has removed."""
 
     leavers_end: Final = True
 
@@ -126,7 +128,7 @@ class EtcdMembership:
         return self._world.now() + int(PROGRESS_TIMEOUT_S * 1e9)
 
     async def _reconcile(self) -> Evidence:
-        """Apply changes one at a time until the members are the desired ones. Raises ControlError."""
+        """Applies changes one at a time until the members are the desired ones. Raises ControlError."""
         since_ns, before = self._world.now(), list[str]()
         self._progress_ns = since_ns
         while True:
@@ -149,7 +151,7 @@ class EtcdMembership:
         return now_ns - self._progress_ns >= PROGRESS_TIMEOUT_S * 1e9 or now_ns - since_ns >= MAX_RECONCILE_S * 1e9
 
     async def _step(self) -> tuple[list[Member], bool, str]:
-        """Attempt one change. Return the members, whether a change was made, and any error."""
+        """Attempts one change. Returns the members, whether a change was made, and any error."""
         members: list[Member] = []
         try:
             leader = (await self._leader()).id
@@ -159,7 +161,9 @@ class EtcdMembership:
             return members, False, str(error)
 
     async def _change(self, leader: str, members: Sequence[Member]) -> bool:
-        """Make the next change, if any. The last voter is kept, because etcd panics with only learners."""
+        """Makes the next membership change, if any.
+
+        The last voter is never removed, because etcd panics if it has only learners."""
         desired = self._desired_members()
         leaving = [member for member in members if member.node not in desired or member.id in self._must_remove]
         if not any(not member.learner for member in members if member not in leaving):
@@ -175,7 +179,7 @@ class EtcdMembership:
         return bool(leaving or learners or missing)
 
     async def _remove_one(self, leader: str, leaving: Sequence[Member], members: Sequence[Member]) -> None:
-        """Remove one member, the leader last.
+        """Removes one member, the leader last.
 
         With two voters, the remaining one must lead first. Otherwise the leader might exit before replicating its own
         removal, and no election could ever succeed.
@@ -212,7 +216,7 @@ class EtcdMembership:
         raise Definite(f"{to} is not a member")
 
     async def _leader(self) -> Status:
-        """Return the status of the leader of the highest term. Raises Definite."""
+        """Returns the status of the leader of the highest term. Raises Definite."""
         requests = {
             name: self._system.status(self._world, node, timeout_s=REQUEST_TIMEOUT_S)
             for name, node in self._nodes.items()
@@ -224,7 +228,7 @@ class EtcdMembership:
         return max(leading, key=lambda status: status.term)
 
     async def _members(self, leader: str) -> list[Member]:
-        """Return the current members in node order. Raises Definite or Indefinite.
+        """Returns the current members in node order. Raises Definite (no effect) or Indefinite (unknown outcome).
 
         A no-op delete goes through the log first, so that the list is not stale. It also makes the last removal
         durable: a sole member that forgot it would wait for its peer forever.

@@ -1,4 +1,4 @@
-"""Replace a permanently lost etcd node with an empty one of the same name.
+"""Replaces a permanently lost etcd node with an empty one of the same name.
 
 The replacement gets a new member id, so the old data can be deleted as soon as the old member is removed.
 """
@@ -17,7 +17,7 @@ from raftstorm.harness.world import World
 
 
 class EtcdReplacements:
-    """Implements `Replacements`. `membership` is shared with membership faults."""
+    """Replaces etcd nodes that have lost their data. `membership` is shared with membership faults."""
 
     def __init__(self, world: World, nodes: Sequence[Node], processes: Processes, membership: EtcdMembership) -> None:
         self._world = world
@@ -48,7 +48,7 @@ class EtcdReplacements:
         return Evidence(effective=not left, details=details, reason="; ".join(left) or None)
 
     async def replace(self, fault: str, names: Collection[str]) -> Evidence:
-        """Bring the nodes back. Those that still have data start first, since the quorum may need them."""
+        """Brings the lost nodes back. Nodes that still have data start first, since the quorum may need them."""
         if fault not in self._lost:
             return Evidence(effective=True)
         with suppress(ServerEnded):

@@ -1,4 +1,4 @@
-"""Send requests to one etcd node, each exactly once, and classify their failures.
+"""Sends requests to one etcd node, each exactly once, and classify their failures.
 
 Nothing is sent until the node has reported its version, so earlier failures are definite. Afterwards only the errors
 that errors.py lists as definite are.
@@ -43,7 +43,9 @@ class Requester:
         self._guard = RequestGuard(world, self.close, _reason)
 
     async def call(self, path: str, request: Mapping[str, Any] | None, *, timeout_s: float | None = None) -> Message:
-        """POST the request, or GET the path if it is None. Raises Definite or Indefinite."""
+        """POSTs the request, or GET the path if it is None.
+
+        Raises Definite (no effect) or Indefinite (unknown outcome)."""
         async with self._lock:
             return await self._guard.run(
                 self._exchange(path, request), self._timeout_s if timeout_s is None else timeout_s
@@ -60,7 +62,7 @@ class Requester:
         return await connection.receive()
 
     async def _send(self, path: str, request: Mapping[str, Any] | None) -> EtcdConnection:
-        """Send on the open connection, or on a new one if it is known to be broken."""
+        """Sends a request over the open connection, or reconnects first if the connection is known to be broken."""
         if self._connection is not None and self._connection.alive:
             try:
                 self._connection.send(path, request)

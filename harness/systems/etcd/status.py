@@ -1,4 +1,4 @@
-"""Query an etcd node's Raft status and a hash of its store.
+"""Queries an etcd node's Raft status and a hash of its store.
 
 The status comes from /debug/vars, because Maintenance/Status makes a just-removed server panic (etcd issue 21966).
 """
@@ -28,7 +28,7 @@ RANGE: Final = "/v3/kv/range"
 
 
 async def query_status(requester: Requester, name: str) -> Status:
-    """Return the status of the node called `name`. Raises Definite or Indefinite."""
+    """Returns the status of the node called `name`. Raises Definite (no effect) or Indefinite (unknown outcome)."""
     raft = wire.submessage(await requester.call(VARIABLES, None), RAFT)
     return Status(
         id=name,
@@ -41,10 +41,10 @@ async def query_status(requester: Requester, name: str) -> Status:
 
 
 async def query_state(requester: Requester) -> ReplicaSummary | None:
-    """Return the node's revision and hash, or None if it applied entries meanwhile.
+    """Returns the node's revision and hash, or None if it applied entries meanwhile.
 
-    This uses Maintenance/Status, so call it only on current members. Raises Definite or Indefinite.
-    """
+    This uses Maintenance/Status, so call it only on current members. Raises Definite (no effect) or Indefinite
+    (unknown outcome)."""
     before = wire.integer(await requester.call(STATUS, {}), "raftAppliedIndex")
     content = await _hash_keys(requester)
     after = wire.integer(await requester.call(STATUS, {}), "raftAppliedIndex")
@@ -54,7 +54,7 @@ async def query_state(requester: Requester) -> ReplicaSummary | None:
 
 
 async def _hash_keys(requester: Requester) -> dict[str, int | str]:
-    """Hash all revisions with HashKV or, on older servers, the current keys as this member stores them."""
+    """Hashes all revisions with HashKV or, on older servers, the current keys as this member stores them."""
     version = wire.text(await requester.call(VERSION, None), "etcdserver")
     if tuple(map(int, re.findall(r"\d+", version))) >= HASH_KV_SINCE:
         response = await requester.call(HASH_KV, {})
@@ -65,7 +65,7 @@ async def _hash_keys(requester: Requester) -> dict[str, int | str]:
 
 
 async def _names(requester: Requester) -> dict[str, str]:
-    """Return member names by hexadecimal id. Learners report none. Raises Indefinite."""
+    """Returns member names by hexadecimal id. Learners report none. Raises Indefinite."""
     with suppress(Definite):
         members = wire.messages(await requester.call(MEMBERS, {}), "members")
         return {f"{wire.integer(member, 'ID'):x}": str(member["name"]) for member in members if "name" in member}

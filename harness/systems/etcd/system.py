@@ -1,4 +1,4 @@
-"""Install, start and inspect etcd."""
+"""Installs, starts and inspects etcd."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class EtcdSystem(BaseSystem):
         return EtcdReplacements(world, nodes, processes, membership)
 
     async def renew(self, node: Node, members: Sequence[Node]) -> None:
-        """Stop the server, delete its data and configure it to join `members`. Raises ControlError."""
+        """Stops the server, deletes its data and configures it to join `members`. Raises ControlError."""
         await kill_server(node)
         if remaining := (await remove_data(node))["left"]:
             raise ControlError(f"Could not remove the data of {node.name}: {', '.join(remaining)} are still there.")
@@ -74,7 +74,7 @@ class EtcdSystem(BaseSystem):
         await node.control.write_file(config_path(node), msgspec.json.encode(config))
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
-        """Query the status over a new connection, which also proves that the node accepts clients."""
+        """Queries the status over a new connection, which also proves that the node accepts clients."""
         try:
             with closing(Requester(world, node, timeout_s=timeout_s)) as requester:
                 return await query_status(requester, node.name)
@@ -102,7 +102,7 @@ def config_path(node: Node) -> str:
 
 
 def configuration(node: Node, nodes: Sequence[Node]) -> dict[str, Any]:
-    """Return the contents of etcd's configuration file. It is written as JSON, which is valid YAML."""
+    """Returns the contents of etcd's configuration file. It is written as JSON, which is valid YAML."""
     layout = node.layout
     host = node.peer_address.rpartition(":")[0]
     return {

@@ -1,4 +1,4 @@
-"""Evaluate transaction steps on the client, for optimistic transactions on etcd.
+"""Evaluates transaction steps on the client, for optimistic transactions on etcd.
 
 The writes of an etcd transaction cannot depend on its reads. We therefore read a snapshot, compute the writes here, and
 commit them on the condition that none of the keys has changed.
@@ -14,7 +14,7 @@ from raftstorm.harness.systems.etcd.errors import CONDITION
 
 
 def keys_needed(steps: Sequence[Sequence[Any]]) -> list[str]:
-    """Return the keys that must be read: those whose first step is not a blind write."""
+    """Returns the keys that must be read: those whose first step is not a blind write."""
     first: dict[str, str] = {}
     for step in steps:
         first.setdefault(step[1], step[0])
@@ -22,7 +22,7 @@ def keys_needed(steps: Sequence[Sequence[Any]]) -> list[str]:
 
 
 def perform(steps: Sequence[Sequence[Any]], values: Mapping[str, Any]) -> tuple[list[list[Any]], dict[str, Any]]:
-    """Apply the steps to the current values, and return the completed steps and the writes.
+    """Applies the steps to the current values, and return the completed steps and the writes.
 
     Raises Refused if a condition is false.
     """

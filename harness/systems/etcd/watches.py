@@ -45,14 +45,14 @@ class WatchStream:
         self._connection.close()
 
     def take(self) -> list[WatchEvent]:
-        """Return the buffered events and advance `last`."""
+        """Returns the buffered events and advances `last`."""
         taken, self._buffered = self._buffered, []
         if taken:
             self.last = taken[-1][0]
         return taken
 
     async def receive(self) -> int:
-        """Wait for data and return the number of buffered events. It is safe to cancel and call again."""
+        """Waits for data and returns the number of buffered events. It is safe to cancel and call again."""
         part = await self._connection.receive_part()
         if not part:
             self.close()
@@ -117,13 +117,13 @@ class Watches(SessionBase):
         self._streams.pop(prefix).close()
 
     async def _newest(self, prefix: str) -> int:
-        """Return the revision of the last write under a prefix, or 0."""
+        """Returns the revision of the last write under a prefix, or 0."""
         last = {"sort_order": "DESCEND", "sort_target": "MOD", "limit": "1", "keys_only": True}
         pairs = wire.messages(await self._requester.call(RANGE, {**wire.prefix(prefix), **last}), "kvs")
         return wire.integer(pairs[0], "mod_revision") if pairs else 0
 
     async def _stream(self, prefix: str, after: int) -> WatchStream:
-        """Reuse or open the stream for a prefix. A watch changes nothing, so failures raise Definite."""
+        """Reuses or opens the stream for a prefix. A watch changes nothing, so failures raise Definite."""
         stream = self._streams.get(prefix)
         if stream is not None and stream.alive and stream.last == after:
             return stream
@@ -153,7 +153,7 @@ class Watches(SessionBase):
 
 
 def _events(message: Any) -> list[WatchEvent]:
-    """Parse one line of a watch stream. Raises Definite or Indefinite for errors and cancellations."""
+    """Parses one line of a watch stream. Raises Definite or Indefinite for errors and cancellations."""
     if not isinstance(message, dict):
         raise Indefinite(MALFORMED)
     if "error" in message:

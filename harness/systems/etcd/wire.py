@@ -1,4 +1,4 @@
-"""Encode and decode the JSON of etcd's gateway.
+"""Encodes and decodes the JSON of etcd's gateway.
 
 Keys and values are base64, 64-bit integers are strings, and default values are omitted. A missing or mistyped field
 raises Indefinite, because a malformed response proves nothing.
@@ -32,7 +32,7 @@ EVERYTHING: Final[Message] = {"key": b64encode(b"\0").decode(), "range_end": b64
 
 
 def prefix(text: str) -> Message:
-    """Return the range of all keys with a non-empty ASCII prefix."""
+    """Returns the range of all keys with a non-empty ASCII prefix."""
     return {"key": key(text), "range_end": key(text[:-1] + chr(ord(text[-1]) + 1))}
 
 
@@ -48,7 +48,7 @@ def value_of(pair: Mapping[str, Any]) -> Any:
 
 
 def integer(message: Mapping[str, Any], name: str) -> int:
-    """Return an integer field, or 0 if it is omitted."""
+    """Returns an integer field, or 0 if it is omitted."""
     field = message.get(name, 0)
     if isinstance(field, int) and not isinstance(field, bool):
         return field
@@ -79,7 +79,7 @@ def messages(message: Mapping[str, Any], name: str) -> list[Message]:
 
 
 def succeeded(response: Mapping[str, Any]) -> bool:
-    """Return True if a transaction's comparisons held."""
+    """Returns True if a transaction's comparisons held."""
     field = response.get("succeeded", False)
     if not isinstance(field, bool):
         raise Indefinite(MALFORMED)
@@ -87,7 +87,7 @@ def succeeded(response: Mapping[str, Any]) -> bool:
 
 
 def revision(message: Mapping[str, Any]) -> int:
-    """Return the store revision from a response's header."""
+    """Returns the store revision from a response's header."""
     return integer(submessage(message, "header"), "revision")
 
 

@@ -37,7 +37,7 @@ class NatsConnection:
         self.version = ""
 
     async def log_in(self, user: str) -> None:
-        """Log in and subscribe to the reply inbox. Raises Disconnected."""
+        """Logs in and subscribes to the reply inbox. Raises Disconnected."""
         info_line = await self._read_line()
         if not info_line.startswith(b"INFO "):
             raise Disconnected(MALFORMED)
@@ -51,7 +51,7 @@ class NatsConnection:
             pass
 
     def send_request(self, subject: str, body: bytes, headers: Mapping[str, str] | None = None) -> None:
-        """Publish a request. Raises Disconnected only if nothing was sent."""
+        """Publishes a request. Raises Disconnected only if nothing was sent."""
         self._request_id += 1
         head = b""
         if headers:
@@ -62,7 +62,7 @@ class NatsConnection:
         self._connection.send(line.encode() + head + body + b"\r\n")
 
     async def receive_reply(self) -> Message:
-        """Return the next reply to the last request, which may have several. Raises Disconnected."""
+        """Returns the next reply to the last request, which may have several. Raises Disconnected."""
         while True:
             fields = (await self._read_line()).split()
             if fields and fields[0] in (b"MSG", b"HMSG"):
@@ -73,7 +73,7 @@ class NatsConnection:
                 self._connection.send(b"PONG\r\n")
 
     async def _message(self, fields: list[bytes]) -> Message:
-        """Read the payload after `MSG subject sid [reply] size` or `HMSG subject sid [reply] header-size size`."""
+        """Reads the payload after `MSG subject sid [reply] size` or `HMSG subject sid [reply] header-size size`."""
         try:
             size = int(fields[-1])
             head_size = int(fields[-2]) if fields[0] == b"HMSG" else 0
@@ -102,7 +102,7 @@ class NatsConnection:
 
 
 async def dial(world: World, host: str, port: int, user: str, *, timeout_s: float) -> NatsConnection:
-    """Connect and log in. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
+    """Connects and logs in. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
     connection = NatsConnection(await world.connect(host, port, timeout_s=timeout_s))
     with handshake(connection):
         await connection.log_in(user)

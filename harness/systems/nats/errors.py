@@ -1,4 +1,4 @@
-"""Classify JetStream's errors as definite or indeterminate.
+"""Classifies JetStream's errors as definite or indeterminate.
 
 A stream's leader checks a message before proposing it (checkMsgHeadersPreClusteredProposal in
 server/jetstream_batching.go, processClusteredInboundMsg in server/jetstream_cluster.go), and those errors are definite.
@@ -47,7 +47,7 @@ class ApiError(msgspec.Struct, frozen=True):
 
 
 def classify_error(error: ApiError) -> Definite | Indefinite:
-    """Convert a JetStream API error into an exception."""
+    """Converts a JetStream API error into an exception."""
     number = error.err_code
     if number in REJECTED:
         return Refused(REJECTED[number])
@@ -57,7 +57,7 @@ def classify_error(error: ApiError) -> Definite | Indefinite:
 
 
 def decode(body: bytes, type_: Any) -> Any:
-    """Parse a JSON body. Raises Indefinite if it is malformed."""
+    """Parses a JSON body. Raises Indefinite if it is malformed."""
     try:
         return msgspec.json.decode(body, type=type_)
     except msgspec.MsgspecError:

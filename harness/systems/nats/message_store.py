@@ -1,4 +1,4 @@
-"""Read the messages that one replica has on disk.
+"""Reads the messages that one replica has on disk.
 
 No API addresses a particular replica: a direct get goes to a random one. To compare replicas we therefore parse their
 block files, whose record format is defined by `msgFromBuf` in NATS's server/filestore.go.
@@ -24,14 +24,14 @@ DELETED: Final = 0b11 << 62
 
 
 async def read_messages(node: Node, directory: str) -> dict[int, str]:
-    """Return the messages in a stream's block directory, by sequence number. Raises ControlError."""
+    """Returns the messages in a stream's block directory, by sequence number. Raises ControlError."""
     names = (await run_checked(node, "list the stream's files", f"ls {shlex.quote(directory)}")).split()
     numbers = sorted(int(name.removesuffix(".blk")) for name in names if name.endswith(".blk"))
     return parse_blocks([await node.control.read_file(f"{directory}/{number}.blk") for number in numbers])
 
 
 def parse_blocks(blocks: Iterable[bytes]) -> dict[int, str]:
-    """Return "subject payload" by sequence number. Later records override earlier ones."""
+    """Returns "subject payload" by sequence number. Later records override earlier ones."""
     messages: dict[int, str] = {}
     for block in blocks:
         for sequence, message in _records(block):
@@ -43,7 +43,7 @@ def parse_blocks(blocks: Iterable[bytes]) -> dict[int, str]:
 
 
 def _records(block: bytes) -> Iterator[tuple[int, str]]:
-    """Yield the records of a block, up to the first incomplete one."""
+    """Yields the records of a block, up to the first incomplete one."""
     offset = 0
     while offset + RECORD_HEADER.size <= len(block):
         length, sequence, _, subject_length = RECORD_HEADER.unpack_from(block, offset)

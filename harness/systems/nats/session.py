@@ -58,7 +58,7 @@ class StreamInfo(msgspec.Struct, frozen=True):
 
 
 class NatsSession:
-    """Implements `Registers` and `Streams`, one call at a time."""
+    """A NATS session that implements `Registers` and `Streams`. Calls must not overlap."""
 
     def __init__(self, world: World, node: Node, *, timeout_s: float, session: str, replicas: int) -> None:
         self.session = session
@@ -107,7 +107,9 @@ class NatsSession:
     # Requests
 
     async def _publish(self, subject: str, message: Any, headers: Mapping[str, str]) -> int:
-        """Publish a message and return its sequence number. Raises Definite or Indefinite."""
+        """Publishes a message and returns its sequence number.
+
+        Raises Definite (no effect) or Indefinite (unknown outcome)."""
         connection = await self._connected()
         connection.send_request(subject, msgspec.json.encode(message), headers)
         self._guard.sent = True
@@ -117,14 +119,14 @@ class NatsSession:
         return int(response.seq)
 
     async def _last(self, subject: str, mode: str) -> tuple[int, Any]:
-        """Return the sequence number and value of the last message, or (0, None)."""
+        """Returns the sequence number and value of the last message, or (0, None)."""
         if mode == STALE:
             found = await self._direct({"last_by_subj": subject})
             return found[-1] if found else (0, None)
         return await self._from_leader({"last_by_subj": subject}) or (0, None)
 
     async def _all(self, subject: str, mode: str) -> list[tuple[int, Any]]:
-        """Fetch all messages on a subject, oldest first."""
+        """Fetches all messages on a subject, oldest first."""
         found: list[tuple[int, Any]] = []
         while True:
             after = {"seq": found[-1][0] + 1 if found else 1, "next_by_subj": subject}
@@ -150,7 +152,7 @@ class NatsSession:
         return response.message.seq, decode(b64decode(response.message.data), Any)
 
     async def _direct(self, query: Mapping[str, Any]) -> list[tuple[int, Any]]:
-        """Fetch one message, or a batch that ends with a status, from any replica."""
+        """Fetches one message, or a batch that ends with a status, from any replica."""
         connection = await self._connected()
         connection.send_request(f"$JS.API.DIRECT.GET.{STREAM}", msgspec.json.encode(query))
         found = []
@@ -163,7 +165,7 @@ class NatsSession:
         return found
 
     async def _connected(self) -> NatsConnection:
-        """Return a connection through which the stream is reachable. Raises Unreachable or Disconnected."""
+        """Returns a connection through which the stream is reachable. Raises Unreachable or Disconnected."""
         if self._connection is None:
             self._connection = await dial(
                 self._world, self._node.host, self._node.port, USER, timeout_s=self._timeout_s
@@ -172,7 +174,7 @@ class NatsSession:
         return self._connection
 
     async def _find_stream(self, connection: NatsConnection) -> None:
-        """Wait for the stream, creating it if necessary. A new cluster needs a few seconds for that."""
+        """Waits for the stream, creating it if necessary. A new cluster needs a few seconds for that."""
         while True:
             connection.send_request(f"$JS.API.STREAM.INFO.{STREAM}", b"")
             response = _parse_stream_info(await connection.receive_reply())
@@ -198,7 +200,7 @@ def stream_config(replicas: int) -> dict[str, Any]:
 
 
 def _require_responder(message: Message) -> Message:
-    """Return the reply, or raise Definite if the request had no responder."""
+    """Returns the reply, or raise Definite if the request had no responder."""
     if message.status == NO_RESPONDERS:
         raise Definite(errors.NO_RESPONDERS)
     return message

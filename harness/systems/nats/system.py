@@ -1,4 +1,4 @@
-"""Install, start and inspect NATS.
+"""Installs, starts and inspects NATS.
 
 The status is that of the stream's Raft group, or of JetStream's meta group until the stream exists. It is queried
 through the system account. Servers gossip their addresses, so `cluster.advertise` must be the backend's peer address,
@@ -162,7 +162,7 @@ class NatsSystem(BaseSystem):
     async def _inspect(
         self, world: World, node: Node, timeout_s: float
     ) -> tuple[RaftGroup | None, Stream | None] | None:
-        """Return the node's Raft group and stream, or None if it does not respond in time."""
+        """Returns the node's Raft group and stream, or None if it does not respond in time."""
         connection = None
         try:
             async with world.timeout(timeout_s):
@@ -176,7 +176,9 @@ class NatsSystem(BaseSystem):
 
 
 async def _query_stream(connection: NatsConnection, name: str) -> tuple[RaftGroup | None, Stream | None]:
-    """Query the stream, then its Raft group. If entries are applied in between, the next poll differs."""
+    """Queries the stream's state, then its Raft group.
+
+    Entries applied between the two queries show up as a difference at the next poll."""
     server: Server = (
         await _monitoring_request(connection, "JSZ", {"accounts": True, "streams": True, "raft": True}, Server)
         or Server()
@@ -193,7 +195,8 @@ async def _query_stream(connection: NatsConnection, name: str) -> tuple[RaftGrou
 
 
 def _approximate_group(cluster: ClusterInfo, stream: Stream | None, name: str) -> RaftGroup:
-    """Approximate the group for a server without RAFTZ: no term, and the stream length as the index."""
+    """Approximates the Raft group's state for a server without the RAFTZ endpoint, with no term and the stream
+    length as the index."""
     state = "LEADER" if cluster.leader == name else "FOLLOWER"
     last = 0 if stream is None else stream.state.last_seq
     leader = {cluster.leader: {"name": cluster.leader}} if cluster.leader else {}
@@ -201,7 +204,7 @@ def _approximate_group(cluster: ClusterInfo, stream: Stream | None, name: str) -
 
 
 async def _monitoring_request(connection: NatsConnection, endpoint: str, options: Mapping[str, Any], type_: Any) -> Any:
-    """Send a monitoring request. Return None if the server does not support it."""
+    """Sends a monitoring request. Returns None if the server does not support it."""
     connection.send_request(f"$SYS.REQ.SERVER.{connection.server_id}.{endpoint}", msgspec.json.encode(options))
     message: Message = await connection.receive_reply()
     if message.status == NO_RESPONDERS:
@@ -221,7 +224,7 @@ def config_path(node: Node) -> str:
 
 
 def configuration(node: Node, nodes: Sequence[Node], sync_interval: str | None) -> bytes:
-    """Return the contents of the server's configuration file."""
+    """Returns the contents of the server's configuration file."""
     layout = node.layout
     jetstream: dict[str, Any] = {"store_dir": f"{layout.data}/nats", "max_file_store": 2**33, "max_memory_store": 2**26}
     if sync_interval is not None:

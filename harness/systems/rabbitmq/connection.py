@@ -36,7 +36,7 @@ class RabbitConnection:
         self.version = ""
 
     async def log_in(self) -> None:
-        """Log in, open the channel and enable confirms. Raises Disconnected."""
+        """Logs in, opens the channel and enables confirms. Raises Disconnected."""
         self._stream.send(ProtocolHeader().marshal())
         started = await self.receive(Connection.Start)
         self.version = str((started.server_properties or {}).get("version"))
@@ -49,12 +49,14 @@ class RabbitConnection:
         await self.request(Confirm.Select(), Confirm.SelectOk)
 
     async def declare(self, queue: str, members: int) -> None:
-        """Create the quorum queue unless it exists. Raises Disconnected."""
+        """Creates the quorum queue unless it exists. Raises Disconnected."""
         arguments = {"x-queue-type": "quorum", "x-quorum-initial-group-size": members}
         await self.request(Queue.Declare(queue=queue, durable=True, arguments=arguments), Queue.DeclareOk)
 
     async def publish(self, queue: str, body: bytes) -> type:
-        """Return Basic.Ack once a majority has stored the message, or Basic.Return or Basic.Nack if it was dropped."""
+        """Publishes a message.
+
+        Returns Basic.Ack once a majority has stored it, or Basic.Return or Basic.Nack if it was dropped."""
         # Without `mandatory`, RabbitMQ acknowledges messages that it discards for lack of a queue.
         publish = Basic.Publish(routing_key=queue, mandatory=True)
         properties = Basic.Properties(delivery_mode=PERSISTENT)
@@ -66,21 +68,21 @@ class RabbitConnection:
         return type(response)
 
     async def get(self, queue: str) -> tuple[int, bytes] | None:
-        """Return a delivery tag and body, or None. Unacknowledged messages are requeued when the connection closes."""
+        """Returns a delivery tag and body, or None. Unacknowledged messages are requeued when the connection closes."""
         response = await self.request(Basic.Get(queue=queue), Basic.GetOk, Basic.GetEmpty)
         return (response.delivery_tag, await self._body()) if isinstance(response, Basic.GetOk) else None
 
     async def request(self, frame: FrameTypes, *response_types: type[F]) -> F:
-        """Send a frame and return the response, which must have one of the given types."""
+        """Sends a frame and returns the response, which must have one of the given types."""
         self.send(frame)
         return await self.receive(*response_types)
 
     def send(self, *frames: FrameTypes) -> None:
-        """Send frames on the channel. Raises Disconnected only if nothing was sent."""
+        """Sends frames on the channel. Raises Disconnected only if nothing was sent."""
         self._send(CHANNEL, *frames)
 
     async def receive(self, *types: type[F]) -> F:
-        """Return the next frame. Raises Disconnected if it has none of the given types."""
+        """Returns the next frame. Raises Disconnected if it has none of the given types."""
         while isinstance(frame := await self._frame(), Heartbeat):
             pass
         if isinstance(frame, types):
@@ -101,7 +103,7 @@ class RabbitConnection:
         return body
 
     async def _frame(self) -> FrameTypes:
-        """Read one frame: a header with the length, the payload and an end byte."""
+        """Reads one frame: a header with the length, the payload and an end byte."""
         while len(self._received) < FRAME_HEADER_SIZE + (frame_parts(self._received)[2] or 0) + 1:
             self._received += await self._stream.receive_some()
         try:
@@ -113,7 +115,7 @@ class RabbitConnection:
 
 
 async def dial(world: World, host: str, port: int, *, timeout_s: float) -> RabbitConnection:
-    """Connect and open a channel. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
+    """Connects and opens a channel. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
     connection = RabbitConnection(await world.connect(host, port, timeout_s=timeout_s))
     with handshake(connection):
         await connection.log_in()

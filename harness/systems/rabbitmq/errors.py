@@ -1,4 +1,4 @@
-"""Classify RabbitMQ's failures as definite or indeterminate.
+"""Classifies RabbitMQ's failures as definite or indeterminate.
 
 The channel returns a message if the queue does not exist, and rejects it if it cannot register with the queue's leader
 (`enqueue` in rabbit_fifo_client.erl). Both happen before anything is stored. Afterwards it resends the message to each
@@ -36,5 +36,5 @@ def close_error(closing: Channel.Close | Connection.Close) -> Closed:
 
 
 def reason(error: Exception, *, greeted: bool) -> str:
-    """Name a failure for the history. `greeted` is True if the channel had been opened."""
+    """Returns the name under which the history records a failure. `greeted` is True if the channel had been opened."""
     return str(error) if isinstance(error, Closed) else failure_reason(error, greeted)

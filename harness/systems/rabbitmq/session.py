@@ -26,7 +26,9 @@ POLL_INTERVAL_S: Final = 0.05
 
 
 class RabbitSession:
-    """Implements `Queues`, one call at a time. `members` is the number of replicas per queue."""
+    """A RabbitMQ session that implements `Queues`.
+
+    Calls must not overlap. `members` is the number of replicas per queue."""
 
     def __init__(self, world: World, node: Node, *, timeout_s: float, session: str, members: int) -> None:
         self.session = session
@@ -90,7 +92,7 @@ class RabbitSession:
         return [element for element in elements if element is not None]
 
     async def _with_queue(self, key: str) -> RabbitConnection:
-        """Return a connection on which the queue has been declared. Raises Unreachable or Disconnected."""
+        """Returns a connection on which the queue has been declared. Raises Unreachable or Disconnected."""
         if self._connection is None:
             self._connection = await dial(self._world, self._node.host, self._node.port, timeout_s=self._timeout_s)
         if key not in self._declared:
@@ -100,14 +102,14 @@ class RabbitSession:
 
 
 async def _put(connection: RabbitConnection, key: str, element: Any) -> None:
-    """Publish an element. Raises Definite if it was dropped, or Disconnected."""
+    """Publishes an element. Raises Definite if it was dropped, or Disconnected."""
     response = await connection.publish(key, msgspec.json.encode(element))
     if response in errors.DROPPED:
         raise Definite(errors.DROPPED[response])
 
 
 def _element(body: bytes) -> Any:
-    """Decode a message body. Raises Disconnected if it is malformed."""
+    """Decodes a message body. Raises Disconnected if it is malformed."""
     try:
         return msgspec.json.decode(body)
     except msgspec.MsgspecError:

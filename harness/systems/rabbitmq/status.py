@@ -1,4 +1,4 @@
-"""Query a RabbitMQ node's Raft status by evaluating an Erlang expression on it with erl_call.
+"""Queries a RabbitMQ node's Raft status by evaluating an Erlang expression on it with erl_call.
 
 Every queue has its own Raft group. That of the otherwise unused queue `raftstorm` represents them all.
 """
@@ -35,7 +35,9 @@ end.
 
 
 class QueueStatus(NamedTuple):
-    """A node's view of the status queue. Until that exists, `applied` is the number of running nodes."""
+    """A node's view of the queue used for status polling.
+
+    Until that queue exists, `applied` is the number of running nodes."""
 
     role: str
     term: int
@@ -44,12 +46,12 @@ class QueueStatus(NamedTuple):
 
 
 def erlang_name(node: Node) -> str:
-    """Return the Erlang node name. It uses the peer address, so that partitions affect all cluster traffic."""
+    """Returns the Erlang node name. It uses the peer address, so that partitions affect all cluster traffic."""
     return f"{node.name}@{node.peer_address.rpartition(':')[0]}"
 
 
 async def query_status(node: Node, timeout_s: float) -> QueueStatus | None:
-    """Return the node's status, or None if it is not serving or does not respond in time."""
+    """Returns the node's status, or None if it is not serving or does not respond in time."""
     call = ["erl_call", "-name", erlang_name(node), "-c", COOKIE, "-e"]
     command = f"timeout -s KILL {timeout_s:g} {shlex.join(call)}"
     try:

@@ -1,4 +1,5 @@
-"""Install, start and inspect RabbitMQ. Nodes find each other through a static list and Erlang's port mapper, epmd."""
+"""Installs, starts and inspects RabbitMQ. Nodes find each other through a static list and Erlang's port mapper,
+epmd."""
 
 from __future__ import annotations
 
@@ -32,7 +33,8 @@ class RabbitSystem(BaseSystem):
         """The cluster size, which is also each queue's replica count."""
 
     def demands(self) -> Mapping[str, str]:
-        """Rule out the local and SSH backends, where all Erlang nodes on a machine share one epmd."""
+        """Returns a prerequisite that rules out the local and SSH backends, where all Erlang nodes on a machine
+        would share one port mapper (epmd)."""
         return {"a container for each node (--cluster docker)": "false"}
 
     async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None:
@@ -61,7 +63,7 @@ class RabbitSystem(BaseSystem):
         )
 
     async def _create_status_queue(self, world: World, node: Node, timeout_s: float) -> None:
-        """Create the status queue. All nodes must be running, since a queue only gets the current members."""
+        """Creates the status queue. All nodes must be running, since a queue only gets the current members."""
         try:
             async with world.timeout(timeout_s):
                 connection = await dial(world, node.host, node.port, timeout_s=timeout_s)
@@ -87,7 +89,7 @@ def config_path(node: Node) -> str:
 
 
 def configuration(node: Node, nodes: Sequence[Node]) -> bytes:
-    """Return rabbitmq.conf. It allows remote clients and pauses minorities, as RabbitMQ recommends for partitions."""
+    """Returns rabbitmq.conf. It allows remote clients and pauses minorities, as RabbitMQ recommends for partitions."""
     options = {
         "listeners.tcp.clients": f"{node.layout.listen}:{node.layout.client_port}",
         "loopback_users": "none",

@@ -1,4 +1,4 @@
-"""Read the catalogue of deliberate bugs from a node's source directory, without importing the node."""
+"""Reads the catalogue of deliberate bugs from a node's source directory, without importing the node."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _BUGS: Final = "bugs.py"
 
 
 def read_bugs(root: Path) -> dict[str, Bug]:
-    """Return the deliberate bugs of the node in this directory, by name. Raises BadInput."""
+    """Returns the deliberate bugs of the node in this directory, by name. Raises BadInput."""
     path = root / _BUGS
     if not path.is_file():
         return {}
@@ -28,7 +28,7 @@ def read_bugs(root: Path) -> dict[str, Bug]:
 
 
 def _bug(name: str, entry: Any) -> Bug:
-    """Convert a catalogue entry, which may come from another version with other fields."""
+    """Converts a catalogue entry, which may come from another version with other fields."""
     fields = {field: getattr(entry, field) for field in Bug.__struct_fields__ if hasattr(entry, field)}
     if "found_by" in fields:
         fields["found_by"] = dict(fields["found_by"])

@@ -25,7 +25,9 @@ ANONYMOUS_ONE_IN: Final = 3
 
 
 class RaftSession(RaftOperations):
-    """A session. Calls may overlap, but commands should not, since a node only remembers a session's last one."""
+    """A session with one bundled node.
+
+    Calls may overlap, but commands should not, since a node remembers only the last command of each session."""
 
     def __init__(self, world: World, node: Node, *, timeout_s: float, session: str) -> None:
         self.session = session
@@ -43,11 +45,13 @@ class RaftSession(RaftOperations):
         """The highest log index seen so far."""
 
     async def status(self) -> dict[str, Any]:
-        """Return the node's raw status response."""
+        """Returns the node's raw status response."""
         return await self.request({"op": "status"})
 
     async def request(self, request: Mapping[str, Any]) -> dict[str, Any]:
-        """Send a request outside the session and return the raw response. Raises Definite or Indefinite."""
+        """Sends a request outside the session and returns the raw response.
+
+        Raises Definite (no effect) or Indefinite (unknown outcome)."""
         return await self._call(request)
 
     async def next_number(self, session: str | None = None) -> CommandId:
@@ -77,7 +81,9 @@ class RaftSession(RaftOperations):
         return await self._call(request, in_session=True)
 
     async def _call(self, request: Mapping[str, Any], *, in_session: bool = False) -> dict[str, Any]:
-        """Send a request and return the successful response. Raises Definite or Indefinite."""
+        """Sends a request and returns the successful response.
+
+        Raises Definite (no effect) or Indefinite (unknown outcome)."""
         sent = False
         try:
             async with self._world.timeout(self._timeout_s):
@@ -113,10 +119,10 @@ class RaftSession(RaftOperations):
             return self._connection
 
     def _next_in_session(self) -> CommandId:
-        """Allocate a new id even after a failure.
+        """Allocates the next command id.
 
-        If a node were wrong about a definite failure, a reused id would return the other command's result.
-        """
+        Ids are not reused even after a definite failure: if the node were wrong about that failure, a reused id
+        would return the other command's result."""
         self._sequence += 1
         return CommandId(self.session, self._sequence, self._opened)
 

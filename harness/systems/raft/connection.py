@@ -33,7 +33,7 @@ class RaftConnection:
         world.spawn(self._listen(), name="connection")
 
     def send_request(self, request: Mapping[str, Any]) -> Future[dict[str, Any]]:
-        """Send a request and return a future for its response. Raises Disconnected only if nothing was sent."""
+        """Sends a request and returns a future for its response. Raises Disconnected only if nothing was sent."""
         self._last_id += 1
         self._connection.send(_encode({"id": self._last_id, **request}) + b"\n")
         future: Future[dict[str, Any]] = self._world.future()
@@ -57,7 +57,7 @@ class RaftConnection:
         self._fail_pending(reason)
 
     def _deliver(self, response: dict[str, Any]) -> None:
-        """Deliver a response to its request, ignoring unknown ids."""
+        """Delivers a response to its request, ignoring unknown ids."""
         future = self._waiting.pop(response.get("id"), None)  # type: ignore[arg-type]
         if future is not None:
             future.set_result(response)
@@ -70,7 +70,7 @@ class RaftConnection:
 
 
 async def dial(world: World, host: str, port: int, *, timeout_s: float) -> RaftConnection:
-    """Connect and wait for the node's hello. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
+    """Connects and waits for the node's hello. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
     connection = await world.connect(host, port, timeout_s=timeout_s)
     with handshake(connection, msgspec.DecodeError, TypeError, ValueError):
         hello = _decode(await connection.receive())

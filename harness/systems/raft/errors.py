@@ -1,4 +1,4 @@
-"""Classify the bundled node's errors (docs/reference/client-protocol.md).
+"""Classifies the bundled node's errors (docs/reference/client-protocol.md).
 
 The node marks errors as definite, but it is the system under test, so this table must agree as well.
 """
@@ -47,7 +47,7 @@ REJECTED_BY_STATE: Final = frozenset({"wrong-type", "out-of-range", "held", "not
 
 
 def classify_error(response: dict[str, Any]) -> Definite | Indefinite:
-    """Convert an error response into an exception."""
+    """Converts an error response into an exception."""
     error = response.get("error")
     if not isinstance(error, str):
         return Indefinite(MALFORMED)

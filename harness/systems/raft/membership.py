@@ -1,4 +1,4 @@
-"""Change the bundled node's membership through the leader's client protocol."""
+"""Changes the bundled node's membership through the leader's client protocol."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ POLL_INTERVAL_S: Final = 0.1
 
 
 class RaftMembership:
-    """Implements `Membership`. The desired members are the nodes that no active fault has removed."""
+    """Changes the bundled node's membership for membership faults.
+
+    The desired members are the nodes that no active fault has removed."""
 
     leavers_end: Final = False
 
@@ -57,7 +59,7 @@ class RaftMembership:
         return Evidence(effective=not problems, details={"members": members}, reason="; ".join(problems) or None)
 
     async def settle(self, gone: Collection[str], lost: Collection[str]) -> Evidence:
-        """Wait until all surviving nodes know that the removal of `gone` is committed, so none counts their votes."""
+        """Waits until all surviving nodes know that the removal of `gone` is committed, so none counts their votes."""
         deadline_ns = self._world.now() + int(CHANGE_TIMEOUT_S * 1e9)
         committed: int | None = None
         while True:
@@ -83,7 +85,7 @@ class RaftMembership:
         return [node.name for node in self._nodes if node.name not in removed]
 
     async def _reconcile(self) -> Evidence:
-        """Request the desired members until they are in effect, despite lost responses and concurrent changes."""
+        """Requests the desired members until they are in effect, despite lost responses and concurrent changes."""
         deadline_ns = self._world.now() + int(CHANGE_TIMEOUT_S * 1e9)
         errors: dict[str, str] = {}
         while True:
@@ -102,12 +104,12 @@ class RaftMembership:
             await self._world.sleep(POLL_INTERVAL_S)
 
     async def _members(self) -> list[str] | None:
-        """Return the voters according to the newest leader, or None during a change."""
+        """Returns the voters according to the newest leader, or None during a change."""
         newest = self.leader(await self.statuses())
         return None if newest is None or newest.get("outgoing") else list(newest.get("voters", ()))
 
     def leader(self, statuses: Mapping[str, Mapping[str, Any]]) -> Mapping[str, Any] | None:
-        """Return the status of the leader, unless a desired member has seen a later term."""
+        """Returns the status of the leader, unless a desired member has seen a later term."""
         newest = max((term_of(statuses[name]) for name in self.desired_members() if name in statuses), default=0)
         leading = [status for status in statuses.values() if status.get("role") == "leader"]
         return next((status for status in leading if term_of(status) >= newest), None)
@@ -126,7 +128,7 @@ class RaftMembership:
         return {name: response for name, (response, _) in responses.items() if response is not None}
 
     async def _request(self, node: Node, request: Mapping[str, Any]) -> tuple[Mapping[str, Any] | None, str]:
-        """Return the response, or None and the error."""
+        """Sends a request. Returns the response, or None and the error if it fails."""
         try:
             with closing(RaftSession(self._world, node, timeout_s=REQUEST_TIMEOUT_S, session="")) as client:
                 return await client.request(request), ""
@@ -139,6 +141,6 @@ def term_of(status: Mapping[str, Any]) -> int:
 
 
 def _excludes(status: Mapping[str, Any], gone: Collection[str]) -> bool:
-    """Return whether the node has a committed, stable configuration that excludes `gone`."""
+    """Returns whether the node has a committed, stable configuration that excludes `gone`."""
     named = {*status.get("voters", ()), *status.get("outgoing", ()), *status.get("learners", ())}
     return status.get("changing") is False and not status.get("learners") and not named & set(gone)

@@ -1,4 +1,4 @@
-"""Translate session operations into the bundled node's requests (docs/reference/client-protocol.md).
+"""Translates session operations into the bundled node's requests (docs/reference/client-protocol.md).
 
 Subclasses decide how a command gets its id. A response with a missing field is indeterminate.
 """
@@ -20,11 +20,15 @@ OWNERS: Final = 8
 class RaftOperations(ABC):
     @abstractmethod
     async def _read(self, request: Mapping[str, Any], mode: str, min_index: int) -> dict[str, Any]:
-        """Send a read and return the successful response. Raises Definite or Indefinite."""
+        """Sends a read and returns the successful response.
+
+        Raises Definite (no effect) or Indefinite (unknown outcome)."""
 
     @abstractmethod
     async def _command(self, request: Mapping[str, Any]) -> dict[str, Any]:
-        """Send a command and return the successful response. Raises Definite or Indefinite."""
+        """Sends a command and returns the successful response.
+
+        Raises Definite (no effect) or Indefinite (unknown outcome)."""
 
     # Plain values
 
@@ -107,7 +111,7 @@ class RaftOperations(ABC):
 
 
 def _result(response: Mapping[str, Any], *, field: str = "value", default: Any = None) -> Response:
-    """Extract a field of the response, substituting `default` for null."""
+    """Extracts a field of the response, substituting `default` for null."""
     value = response.get(field, _MISSING)
     if value is _MISSING:
         raise Indefinite(MALFORMED)
@@ -115,7 +119,7 @@ def _result(response: Mapping[str, Any], *, field: str = "value", default: Any =
 
 
 def _are_steps(value: Any) -> bool:
-    """Validate the shape of a transaction result, which checkers rely on."""
+    """Returns whether a transaction result has the shape that checkers rely on."""
     return isinstance(value, list) and all(isinstance(step, list) and len(step) == 3 for step in value)
 
 

@@ -1,4 +1,4 @@
-"""Replace a permanently lost bundled node with an empty one of the same name.
+"""Replaces a permanently lost bundled node with an empty one of the same name.
 
 An empty node has forgotten its votes and acknowledgements, so no majority may depend on them.
 
@@ -27,7 +27,7 @@ UNSEEN_TERMS: Final = 1
 
 class NodeWiper(Protocol):
     async def wipe(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Any]:
-        """Delete the node's data and make it a non-voter. The result's `left` lists remaining files."""
+        """Deletes the node's data and makes it a non-voter. The result's `left` lists remaining files."""
 
 
 @dataclass(frozen=True)
@@ -38,7 +38,7 @@ class _Loss:
 
 
 class RaftReplacements:
-    """Implements `Replacements`. `membership` is shared with membership faults."""
+    """Replaces bundled nodes that have lost their data. `membership` is shared with membership faults."""
 
     def __init__(
         self, world: World, nodes: Sequence[Node], system: NodeWiper, processes: Processes, membership: RaftMembership
@@ -76,7 +76,9 @@ class RaftReplacements:
         return Evidence(effective=not left, details=details, reason="; ".join(left) or None)
 
     async def replace(self, fault: str, names: Collection[str], *, new_term: bool = True) -> Evidence:
-        """`new_term` may be False only if no message of the lost nodes can still arrive."""
+        """Replaces the lost nodes with empty ones.
+
+        `new_term` may be False only if no message of the lost nodes can still arrive."""
         await self._wipe(names)
         started = await self._processes.restart(names)
         if not started.effective:
@@ -92,7 +94,7 @@ class RaftReplacements:
         )
 
     async def _wipe(self, names: Collection[str]) -> dict[str, Mapping[str, Any]]:
-        """Finish deleting the nodes' data, since a node must not start from part of it. Raises ControlError."""
+        """Finishes deleting the nodes' data, since a node must not start from part of it. Raises ControlError."""
         wiped = {}
         for node in self._nodes:
             if node.name in names and node.name in self._unwiped:
@@ -106,7 +108,7 @@ class RaftReplacements:
         return Evidence(effective=not lost, details={"lost": lost}, reason=f"lost: {', '.join(lost)}" if lost else None)
 
     async def _reach_term(self, term: int) -> str:
-        """Transfer leadership until the leader has at least this term. Return an error message, or ""."""
+        """Transfers leadership until the leader has at least this term. Returns an error message, or ""."""
         deadline_ns = self._world.now() + int(CHANGE_TIMEOUT_S * 1e9)
         while self._world.now() < deadline_ns:
             statuses = await self._membership.statuses()

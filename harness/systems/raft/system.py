@@ -1,4 +1,4 @@
-"""Install, start and inspect the bundled node. The backend has already copied its sources to every node."""
+"""Installs, starts and inspects the bundled node. The backend has already copied its sources to every node."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ class RaftSystem:
         return (ElectionSafety(), LeaderSafety(), StateMachineSafety(), NodeLogs(), DiskFaultResponse())
 
     def check(self, options: Mapping[str, Any]) -> None:
-        """Validate the source directory and the bug name. Raises BadInput."""
+        """Validates the source directory and the bug name. Raises BadInput."""
         root = _root(options)
         node_files(root)
         bug = options.get("bug")
@@ -114,9 +114,9 @@ class RaftSystem:
         return RaftReplacements(world, nodes, self, processes, membership)
 
     async def wipe(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Any]:
-        """Delete the node's data and make it a non-voter.
+        """Deletes the node's data and makes it a non-voter.
 
-        Return the number of files that it had, and any that remain.
+        Returns the number of files that it had, and any that remain.
         """
         config = msgspec.json.decode(await node.control.read_file(config_path(node)), type=dict[str, Any])
         config["voters"] = [other.name for other in nodes if other.name != node.name]
@@ -124,7 +124,7 @@ class RaftSystem:
         return await remove_data(node)
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
-        """Query the status over a new connection, which also proves that the node accepts clients."""
+        """Queries the status over a new connection, which also proves that the node accepts clients."""
         try:
             with closing(RaftSession(world, node, timeout_s=timeout_s, session="")) as client:
                 response = await client.status()
@@ -133,7 +133,7 @@ class RaftSystem:
             return None
 
     async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, ReplicaSummary] | None:
-        """Return digests of the node's state. They are empty for older nodes that do not support the request."""
+        """Returns digests of the node's state. They are empty for older nodes that do not support the request."""
         try:
             with closing(RaftSession(world, node, timeout_s=timeout_s, session="")) as client:
                 digests = msgspec.convert(await client.request({"op": "state"}), Digests)
@@ -151,7 +151,7 @@ class RaftSystem:
 
 
 def configuration(node: Node, nodes: Sequence[Node], options: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the node's configuration (node_image/runtime/config.py)."""
+    """Returns the node's configuration (node_image/runtime/config.py)."""
     layout = node.layout
     return {
         "node": node.name,

@@ -24,7 +24,7 @@ _UNSET_VARIABLE: Final = re.compile(r'The [\\"]*(\w+)[\\"]* variable is not set'
 
 
 def compose_command() -> list[str]:
-    """Return `docker compose` if the plug-in is installed, otherwise `docker-compose`. Raises CannotRun."""
+    """Returns `docker compose` if the plug-in is installed, otherwise `docker-compose`. Raises CannotRun."""
     plugin = ["docker", "compose"]
     if shutil.which("docker") and subprocess.run([*plugin, "version"], capture_output=True).returncode == 0:
         return plugin
@@ -34,7 +34,7 @@ def compose_command() -> list[str]:
 
 
 def resolve(path: str) -> tuple[dict[str, Any], list[str]]:
-    """Return the resolved configuration and the names of the unset variables that it uses. Raises BadInput."""
+    """Returns the resolved configuration and the names of the unset variables that it uses. Raises BadInput."""
     file = Path(path).absolute()
     if not file.is_file():
         raise BadInput(f"The compose file {path} {'is not a regular file' if file.exists() else 'does not exist'}.")
@@ -55,14 +55,14 @@ def resolve(path: str) -> tuple[dict[str, Any], list[str]]:
 
 
 class _Loader(yaml.SafeLoader):
-    """Reads a bare `=` as a string. Compose prints it unquoted, and PyYAML would reject it."""
+    """A YAML loader that reads a bare `=` as a string. Compose prints it unquoted, and PyYAML would reject it."""
 
 
 _Loader.add_constructor("tag:yaml.org,2002:value", lambda loader, node: node.value)
 
 
 def _replace(value: Any, old: str, new: str) -> Any:
-    """Replace text in all nested strings. Compose escapes `$` as `$$`, in its output as well as its input."""
+    """Replaces text in all nested strings. Compose escapes `$` as `$$`, in its output as well as its input."""
     if isinstance(value, dict):
         return {key: _replace(item, old, new) for key, item in value.items()}
     if isinstance(value, list):
@@ -71,7 +71,7 @@ def _replace(value: Any, old: str, new: str) -> Any:
 
 
 def build(services: Mapping[str, Mapping[str, Any]], progress: Callable[[str], object]) -> None:
-    """Build services that consist of a resolved `build` section and an `image` tag. Raises CannotRun."""
+    """Builds services that consist of a resolved `build` section and an `image` tag. Raises CannotRun."""
     engine = find_engine()
     # Compose does not look for the sockets of Podman and rootless Docker by itself.
     environment = {**os.environ, **({} if engine.named_by else {"DOCKER_HOST": engine.url})}

@@ -24,13 +24,15 @@ COPY_PLACEHOLDER: Final = f"install -m 755 /bin/busybox {_PLACEHOLDER}"
 
 
 def shared_volume(name: str, labels: Mapping[str, str]) -> Mount:
-    """Return the mount of the launcher's directory. It is in memory, so that a clock reading never waits for a disk."""
+    """Returns the mount for the clock launcher's directory.
+
+    The volume is in memory, so that reading the clock never waits for a disk."""
     driver = DriverConfig("local", {"type": "tmpfs", "device": "tmpfs", "o": "size=8m,mode=0755"})
     return Mount(IMAGE.clock_directory, name, labels=dict(labels), driver_config=driver, no_copy=True)
 
 
 def why_unsupported(images: Mapping[str, Image], holder: Image) -> str | None:
-    """Return why the launcher cannot reach one of these services, or None."""
+    """Returns the reason why the clock launcher cannot be used with one of these services, or None if it can."""
     for name, image in images.items():
         if image["Architecture"] != holder["Architecture"]:
             return f"the image of {name} is for {image['Architecture']}, but the engine runs {holder['Architecture']}"
@@ -38,6 +40,8 @@ def why_unsupported(images: Mapping[str, Image], holder: Image) -> str | None:
 
 
 async def replace_placeholder(node: Node, pid: int, command: Sequence[str]) -> None:
-    """Make the placeholder exec a command with the skewed clock. Raises ControlError."""
+    """Replaces the container's placeholder process with the real command, under the skewed clock.
+
+    Raises ControlError."""
     adopt = shlex.join(node.layout.clock_command("adopt", str(pid), _PLACEHOLDER, *command))
     await run_checked(node, "start the service", f"{adopt} || {{ kill -KILL {pid}; exit 1; }}")

@@ -39,7 +39,10 @@ _HOST_NAMES: Final = ("localhost", "127.0.0.1", "host.docker.internal")
 
 
 class ComposeCluster(DockerCluster):
-    """Runs a project. `image` is the node image, for the holders. `up` also starts the servers."""
+    """A cluster that runs a compose project.
+
+    `image` is the node image, used for the helper container that holds each node's namespaces. Unlike in other
+    backends, `up` also starts the servers."""
 
     def __init__(
         self,
@@ -152,7 +155,7 @@ class ComposeCluster(DockerCluster):
         )
 
     def _service_spec(self, name: str) -> ContainerSpec:
-        """Assemble the entrypoint, environment, mounts and namespaces of a service's container."""
+        """Assembles the entrypoint, environment, mounts and namespaces of a service's container."""
         service = self._project.services[name]
         spec = container_spec(service, self._images[name], self._volumes.mounts(name, on_disk=True))
         if name in self._project.nodes:
@@ -180,7 +183,7 @@ class ComposeCluster(DockerCluster):
         return spec
 
     async def _seed_volumes(self, name: str) -> None:
-        """Fill a service's volumes through a container that never starts, if they need content in advance."""
+        """Prepopulates a service's volumes, if they need initial content, through a container that is never started."""
         if self._volumes.copied_directories(name) or (self._faulty_disks and name in self._project.nodes):
             service, image = self._project.services[name], self._images[name]
             seed = ServiceContainer(self.client, self._resource_name(f"{name}.seed"), service, image)
@@ -200,7 +203,7 @@ class ComposeCluster(DockerCluster):
         return [alias for service in self._project.network_group(name) for alias in service.aliases]
 
     def _main_port(self, node: str) -> int:
-        """Choose the port that `Node.port` leads to. Raises BadInput."""
+        """Chooses the container port that clients connect to by default (`Node.port`). Raises BadInput."""
         listed, declared = self._project.services[node].ports, self._ports.client
         if SSH_PORT in listed:
             raise BadInput(f"Service {node} uses port {SSH_PORT}, which raftstorm needs to control the node.")
@@ -220,7 +223,7 @@ class ComposeCluster(DockerCluster):
         return candidates[0]
 
     def _client_ports(self, name: str) -> list[int]:
-        """Return the container ports that the harness must be able to reach. Raises BadInput."""
+        """Returns the container ports that the harness must be able to reach. Raises BadInput."""
         listed = {port for service in self._project.network_group(name) for port in service.ports}
         ports = listed.difference(self._ports.peer).union(self._ports.client)
         if name in self._main_ports:
@@ -230,7 +233,9 @@ class ComposeCluster(DockerCluster):
         return sorted(ports)
 
     def _host_port_routes(self) -> Iterator[tuple[Address, Address]]:
-        """Redirect the file's host ports to this run. A server that advertises them would lead to the user's stack."""
+        """Returns routes from the compose file's host ports to this run's containers.
+
+        Without them, clients that follow an advertised address could reach the user's own deployment."""
         for name, service in self._project.services.items():
             for published, target in service.published.items():
                 if route := self._routes.get((name.lower(), target)):

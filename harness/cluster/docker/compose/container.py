@@ -26,7 +26,7 @@ _HEALTH_DEFAULTS: Final = {"Test": ["NONE"], "Interval": 30e9, "Timeout": 30e9, 
 
 @dataclass
 class ContainerSpec:
-    """What a service's container runs. `argv` is the entrypoint followed by the command."""
+    """The command and settings of a service's container. `argv` is the entrypoint followed by the command."""
 
     argv: list[str]
     environment: dict[str, str]
@@ -36,7 +36,7 @@ class ContainerSpec:
 
 
 def container_spec(service: Service, image: Image, mounts: Sequence[Mount]) -> ContainerSpec:
-    """Merge a service with its image's defaults. As in Docker, overriding the entrypoint drops the image's command."""
+    """Merges a service with its image's defaults. As in Docker, overriding the entrypoint drops the image's command."""
     defaults = image["Config"]
     if service.entrypoint is None:
         argv = [*(defaults.get("Entrypoint") or ()), *(service.command or defaults.get("Cmd") or ())]
@@ -88,12 +88,12 @@ class ServiceContainer:
         return dict(await self.call("inspect", partial(self._api.inspect_container, self.name)))
 
     async def exit_code(self) -> int | None:
-        """Return the exit code, or None while the container runs."""
+        """Returns the exit code, or None while the container runs."""
         state = (await self.inspect())["State"]
         return None if state["Running"] else int(state["ExitCode"])
 
     async def log(self) -> bytes:
-        """Return stdout and stderr, across all restarts."""
+        """Returns stdout and stderr, across all restarts."""
         return await self.call("read the log of", lambda: self._api.logs(self.name))
 
     async def log_tail(self) -> str:
@@ -111,7 +111,7 @@ class ServiceContainer:
         return float(self._health["StartPeriod"] + self._health["Retries"] * self._health["Interval"]) / 1e9
 
     async def is_healthy(self) -> bool:
-        """Run the health check once.
+        """Runs the health check once.
 
         The engine's own checks are disabled. They would delay the start by a whole interval, and keep starting
         processes inside a node that is supposed to be paused.
@@ -134,6 +134,6 @@ class ServiceContainer:
         return False
 
     async def call(self, action: str, request: Callable[[], T]) -> T:
-        """Make a blocking engine request. `action` completes the message "Docker could not ... service NAME"."""
+        """Makes a blocking engine request. `action` completes the message "Docker could not ... service NAME"."""
         with engine_errors(f"{action} service {self.service.name}"):
             return await in_thread(request)

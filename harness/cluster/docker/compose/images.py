@@ -25,7 +25,9 @@ Image = Mapping[str, Any]
 
 
 def prepare_images(project: Project, progress: Callable[[str], object]) -> dict[str, Image]:
-    """Return each service's image. Builds always run, from cache, so a test never uses stale code. Raises CannotRun."""
+    """Returns each service's image.
+
+    Builds always run, from cache, so a test never uses stale code. Raises CannotRun."""
     tags = _build(project, progress)
     built = {project.services[name].image: tag for name, tag in tags.items()}
     images: dict[str, Image] = {}
@@ -38,7 +40,7 @@ def prepare_images(project: Project, progress: Callable[[str], object]) -> dict[
 
 
 def _build(project: Project, progress: Callable[[str], object]) -> dict[str, str]:
-    """Run each distinct build once, and return the tags by service."""
+    """Runs each distinct build once, and return the tags by service."""
     tags: dict[str, str] = {}
     builds = {}
     for name, service in project.services.items():

@@ -39,11 +39,11 @@ class Project:
         return [name for name in self.services if name not in self.nodes]
 
     def network_group(self, name: str) -> list[Service]:
-        """Return a service, followed by those that share its network namespace."""
+        """Returns a service, followed by those that share its network namespace."""
         return [self.services[name], *(other for other in self.services.values() if other.network_of == name)]
 
     def volumes(self, name: str, data_directory: str | None) -> list[Volume]:
-        """Return a service's volumes, adding one for a node's data directory if the file mounts none there."""
+        """Returns a service's volumes, adding one for a node's data directory if the file mounts none there."""
         volumes = list(self.services[name].volumes)
         if name not in self.nodes or data_directory is None:
             return volumes
@@ -52,14 +52,15 @@ class Project:
         return volumes if covered else [*volumes, Volume("volume", "", str(directory))]
 
     def holds_node_data(self, volume: Volume) -> bool:
-        """Return True for a writable directory that at most one node mounts, which can go on that node's disk."""
+        """Returns True if a volume can be placed on a node's faulty disk: it is a writable directory that at most
+        one node mounts."""
         if volume.read_only or (volume.kind == "bind" and os.path.isfile(volume.source)):
             return False
         users = [name for name in self.nodes if volume.source in {v.source for v in self.services[name].volumes}]
         return not volume.source or len(users) <= 1
 
     def unsupported_capabilities(self, data_directory: str | None) -> dict[str, str]:
-        """Return the reason for each field of `Capabilities` that this project cannot offer."""
+        """Returns the reason for each field of `Capabilities` that this project cannot offer."""
         reasons = {
             "limits": "resource limits cannot be verified from outside the service's container",
             **dict.fromkeys(("membership", "replacements"), "the compose file fixes each node's configuration"),
@@ -72,13 +73,13 @@ class Project:
 
 
 def read_project(path: str, services: Sequence[str] = ()) -> Project:
-    """Read a compose file. `services` names the nodes; by default they are inferred. Raises BadInput, CannotRun."""
+    """Reads a compose file. `services` names the nodes; by default they are inferred. Raises BadInput or CannotRun."""
     config, unset_variables = resolve(path)
     return parse_project(path, config, services, unset_variables)
 
 
 def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_variables: Sequence[str] = ()) -> Project:
-    """Parse the output of `compose config`. Raises BadInput."""
+    """Parses the output of `compose config`. Raises BadInput."""
     enabled = {name: service for name, service in (config.get("services") or {}).items() if _is_enabled(service)}
     if not enabled:
         raise BadInput(f"The compose file {path} has no services.")
@@ -103,13 +104,13 @@ def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_va
 
 
 def _is_enabled(service: Config) -> bool:
-    """Apply profiles, which the `config` command of Compose 1 ignores."""
+    """Applies profiles, which the `config` command of Compose 1 ignores."""
     active = set(os.environ.get("COMPOSE_PROFILES", "").split(","))
     return not service.get("profiles") or bool(active & {"*", *service["profiles"]})
 
 
 def _infer_nodes(path: str, services: Mapping[str, Service]) -> list[str]:
-    """Return the only group of similar long-running services. Raises BadInput rather than guess between several."""
+    """Returns the only group of similar long-running services. Raises BadInput rather than guess between several."""
     jobs = {name for service in services.values() for name, when in service.depends_on.items() if when == COMPLETED}
     by_image: dict[str, list[str]] = {}
     by_stem: dict[str, list[str]] = {}

@@ -61,7 +61,9 @@ class ContainerServer:
         return await self._container.log_tail()
 
     async def _wait_exited(self) -> None:
-        """Wait until the engine has noticed the exit. Until then it silently ignores a request to start."""
+        """Waits until the Docker engine reports that the container has exited.
+
+        Before that, the engine silently ignores requests to start it."""
         deadline = time.monotonic() + EXIT_TIMEOUT_S
         while await self._container.exit_code() is None:
             if time.monotonic() > deadline:

@@ -84,7 +84,7 @@ class Service:
 
 
 def parse_service(name: str, project: Config) -> Service:
-    """Parse a service. Raises BadInput with a clause that names the offending key."""
+    """Parses a service. Raises BadInput with a clause that names the offending key."""
     config = project["services"][name]
     _check_supported(config, project)
     ports = list(_ports(config))
@@ -152,7 +152,7 @@ def _arguments(config: Config, key: str) -> list[str] | None:
 
 
 def _ports(config: Config) -> Iterator[tuple[int | None, int]]:
-    """Yield the host port, if fixed, and the container port of each TCP port."""
+    """Yields the host port, if fixed, and the container port of each TCP port."""
     for entry in [*config.get("ports", ()), *config.get("expose", ())]:
         if isinstance(entry, dict):
             published, target, protocol = entry.get("published"), entry["target"], entry.get("protocol")
@@ -187,7 +187,7 @@ def _volumes(config: Config) -> Iterator[Volume]:
 
 
 def _files(config: Config, project: Config) -> Iterator[Volume]:
-    """Yield configs and secrets as read-only files."""
+    """Yields configs and secrets as read-only files."""
     for key, directory in (("configs", "/"), ("secrets", "/run/secrets")):
         for entry in config.get(key, ()):
             use = {"source": entry} if isinstance(entry, str) else entry

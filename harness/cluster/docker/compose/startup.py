@@ -20,7 +20,7 @@ _MAX_POLL_INTERVAL_S: Final = 1.0
 
 
 class Startup:
-    """One start of a project. This is the only time at which a node's restart policy applies."""
+    """The initial startup of a compose project, which is the only time that a node's restart policy applies."""
 
     def __init__(self, containers: Mapping[str, ServiceContainer], nodes: Mapping[str, Node], timeout_s: float) -> None:
         self._containers = containers
@@ -31,7 +31,7 @@ class Startup:
         self._awaited = {pair for container in containers.values() for pair in container.service.depends_on.items()}
 
     async def run(self) -> None:
-        """Start all services. Raises BadInput or CannotRun for the first one that fails."""
+        """Starts all services. Raises BadInput or CannotRun for the first one that fails."""
         for name, container in self._containers.items():
             if (name, HEALTHY) in self._awaited and not container.has_health_check:
                 raise BadInput(f"Another service waits until {name} is healthy, but {name} has no health check.")
@@ -83,7 +83,7 @@ class Startup:
             await asyncio.sleep(min(_MAX_POLL_INTERVAL_S, POLL_INTERVAL_S + elapsed_s / 10))
 
     async def _not_ready(self, name: str) -> str | None:
-        """Return why a running service is not ready yet, or None if it is."""
+        """Returns why a running service is not ready yet, or None if it is."""
         container = self._containers[name]
         if (name, COMPLETED) in self._awaited:
             return "it has not finished"

@@ -46,7 +46,7 @@ class _RunVolume:
 
 
 class Volumes:
-    """The storage of one run. `resource_name` turns a short name into one that is unique to the run."""
+    """The volumes of one compose run. `resource_name` turns a short name into one that is unique to the run."""
 
     def __init__(
         self,
@@ -75,7 +75,8 @@ class Volumes:
         return volumes + [Volume("volume", "", target) for target in sorted(targets - taken)]
 
     def move_to_disk(self, node: str, disk_path: str) -> list[Mount]:
-        """Assign a node's data to its FUSE disk, and return the mounts that its holder needs for `COPY_TO_DISK`."""
+        """Assigns a node's data volumes to its FUSE disk, and returns the mounts that the `COPY_TO_DISK` script
+        needs."""
         mounts: dict[str, Mount] = {}
         for volume in filter(self._project.holds_node_data, self._declared[node]):
             key = _key(node, volume)
@@ -86,7 +87,7 @@ class Volumes:
         return list(mounts.values())
 
     def mounts(self, name: str, *, on_disk: bool) -> list[Mount]:
-        """Return a service's mounts. With `on_disk`, volumes that were moved are mounted from their FUSE disk."""
+        """Returns a service's mounts. With `on_disk`, volumes that were moved are mounted from their FUSE disk."""
         mounts = []
         for volume in self._declared[name]:
             key, target, read_only = _key(name, volume), volume.target, volume.read_only
@@ -101,19 +102,19 @@ class Volumes:
         return mounts
 
     def copy_directories(self, client: docker.DockerClient, name: str, container: str) -> None:
-        """Fill the volumes that replace a service's bind-mounted directories. Raises BadInput, DockerException."""
+        """Fills the volumes that replace a service's bind-mounted directories. Raises BadInput or DockerException."""
         for volume in filter(self._copies_directory, self._declared[name]):
             if not volume.read_only and self._run_volumes[_key(name, volume)].filled_by == name:
                 _upload(client, container, volume)
 
     def copy_files(self, client: docker.DockerClient, name: str, container: str) -> None:
-        """Copy a service's writable and inline files into its container. Raises BadInput, DockerException."""
+        """Copies a service's writable and inline files into its container. Raises BadInput or DockerException."""
         for volume in self._declared[name]:
             if self._copies_file(name, volume):
                 _upload(client, container, volume)
 
     def copied_directories(self, name: str) -> list[str]:
-        """Return the host directories of which a service gets a writable copy."""
+        """Returns the host directories of which a service gets a writable copy."""
         return [v.source for v in self._declared[name] if self._copies_directory(v) and not v.read_only]
 
     def _copies_directory(self, volume: Volume) -> bool:
@@ -127,7 +128,8 @@ class Volumes:
 
 
 def _key(service: str, volume: Volume) -> str:
-    """Identify the storage behind a mount, so that services that share it in the file also share it in the run."""
+    """Returns a key for the storage behind a mount, so that services that share a volume in the compose file also
+    share it in the run."""
     return f"{volume.kind}:{volume.source}" if volume.source else f"{service}@{volume.target}"
 
 

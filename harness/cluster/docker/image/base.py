@@ -16,7 +16,7 @@ BOOTSTRAPPED: Final = "raftstorm/base:bookworm"
 
 
 def find_base(client: docker.DockerClient, progress: Progress) -> str:
-    """Make a base image available and return its name. Raises CannotRun."""
+    """Makes a base image available and returns its name. Raises CannotRun."""
     for name in (PREFERRED, BOOTSTRAPPED):
         if present(client, name):
             progress(f"base image: {name}")

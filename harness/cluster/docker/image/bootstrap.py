@@ -29,7 +29,7 @@ Progress = Callable[[str], object]
 
 @contextmanager
 def bootstrapped(progress: Progress) -> Iterator[IO[bytes]]:
-    """Yield a tar stream of a minimal Debian system. Raises CannotRun."""
+    """Yields a tar stream of a minimal Debian system. Raises CannotRun."""
     check_machine()
     with tempfile.TemporaryDirectory(prefix="raftstorm-base-") as scratch:
         root = Path(scratch) / "root"
@@ -80,7 +80,7 @@ def _debootstrap(scratch: Path, root: Path, progress: Progress) -> None:
 
 
 def _unpack(package: str, scratch: Path, progress: Progress) -> Path:
-    """Download a Debian package and return the directory into which it was extracted."""
+    """Downloads a Debian package and returns the directory into which it was extracted."""
     progress(f"downloading the package {package}")
     folder = scratch / package
     folder.mkdir()
@@ -104,8 +104,10 @@ def _apt(arguments: Sequence[str], folder: Path, progress: Progress) -> None:
 
 
 def _run(command: Sequence[str], environment: dict[str, str], progress: Progress, cwd: Path | None = None) -> None:
-    """Runs a program and passes each line of its output to `progress`. Raises CannotRun with the last lines, and
-    whatever `progress` raises: then the program and everything that it started are killed."""
+    """Runs a program and passes each line of its output to `progress`.
+
+    Raises CannotRun with the last lines if it fails. If `progress` raises an exception, the program and its children
+    are killed."""
     lines: list[str] = []
     with _own_group(command, environment, cwd) as process:
         assert process.stdout is not None
@@ -123,7 +125,7 @@ def _run(command: Sequence[str], environment: dict[str, str], progress: Progress
 def _own_group(
     command: Sequence[str], environment: dict[str, str], cwd: Path | None
 ) -> Iterator[subprocess.Popen[str]]:
-    """Run a command in its own process group, so that an interrupt also kills its children."""
+    """Runs a command in its own process group, so that an interrupt also kills its children."""
     with subprocess.Popen(
         command,
         env=environment,
@@ -143,14 +145,15 @@ def _own_group(
 
 
 def _unmount(root: Path) -> None:
-    """debootstrap mounts proc and sys into the new system, and leaves them there when it is interrupted. Deleting the
-    folder would then touch the kernel's own files."""
+    """Unmounts the proc and sys file systems that an interrupted debootstrap leaves behind.
+
+    Otherwise, deleting the directory would touch the kernel's files."""
     for name in ("proc", "sys"):
         subprocess.run(["umount", "-l", str(root / name)], check=False, capture_output=True)
 
 
 def _slim(root: Path) -> None:
-    """Removes what a container never reads: package caches and documentation."""
+    """Removes package caches and documentation, which a container does not need."""
     for below in ("var/cache/apt", "var/lib/apt/lists", "usr/share/doc", "usr/share/man", "usr/share/locale"):
         folder = root / below
         with suppress(FileNotFoundError):

@@ -24,12 +24,12 @@ _COLOURS: Final = re.compile(r"\x1b\[[0-9;]*m")
 
 
 def default_tag() -> str:
-    """Return the tag of this installation's node image, which may not be built yet."""
+    """Returns the tag of this installation's node image, which may not be built yet."""
     return _tag(build_context())
 
 
 def ensure(progress: Progress, client: docker.DockerClient | None = None, *, packages: Sequence[str] = ()) -> str:
-    """Build the node image with these extra packages if it is missing, and return its tag. Raises CannotRun."""
+    """Builds the node image with these extra packages if it is missing, and return its tag. Raises CannotRun."""
     context = build_context()
     tag = _tag(context, packages)
     with _client(client) as engine:
@@ -44,7 +44,7 @@ def ensure(progress: Progress, client: docker.DockerClient | None = None, *, pac
 
 
 def build(progress: Progress, *, base: str | None = None, packages: Sequence[str] = ()) -> str:
-    """Rebuild the node image using the layer cache, and return its tag. Raises BadInput, CannotRun."""
+    """Rebuilds the node image using the layer cache, and return its tag. Raises BadInput or CannotRun."""
     context = build_context()
     tag = _tag(context, packages)
     with _client(None) as client, _build_lock(progress):
@@ -57,7 +57,7 @@ def build(progress: Progress, *, base: str | None = None, packages: Sequence[str
 
 
 def require(tag: str, client: docker.DockerClient | None = None) -> str:
-    """Return the tag if the image exists. Raises BadInput otherwise."""
+    """Returns the tag if the image exists. Raises BadInput otherwise."""
     with _client(client) as engine:
         if present(engine, tag):
             return tag
@@ -66,7 +66,7 @@ def require(tag: str, client: docker.DockerClient | None = None) -> str:
 
 @contextmanager
 def _client(given: docker.DockerClient | None) -> Iterator[docker.DockerClient]:
-    """The given client, or a new one for this call."""
+    """Yields the given Docker client, or a temporary one if there is none."""
     if given is not None:
         yield given
     else:
@@ -95,7 +95,7 @@ def _build(client: docker.DockerClient, context: BuildContext, tag: str, base: s
 
 
 def _follow(lines: Iterator[dict[str, Any]], progress: Progress) -> None:
-    """Passes the build's output on, line by line. Raises CannotRun with the last lines if it failed."""
+    """Forwards the image build's output line by line. Raises CannotRun with the last lines if the build fails."""
     output: list[str] = []
     for line in lines:
         for text in _COLOURS.sub("", str(line.get("stream", ""))).splitlines():
@@ -109,7 +109,7 @@ def _follow(lines: Iterator[dict[str, Any]], progress: Progress) -> None:
 
 @contextmanager
 def _build_lock(progress: Progress) -> Iterator[None]:
-    """A lock between all processes of this user; the kernel releases it when its holder dies."""
+    """Holds a per-user file lock while an image is built. The kernel releases the lock if the process dies."""
     with (ensure_private_directory() / "image.lock").open("w") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -37,7 +37,7 @@ class BuildContext:
 
 
 def build_context() -> BuildContext:
-    """Assemble the node image's build context. Raises CannotRun if the installation is incomplete."""
+    """Assembles the node image's build context. Raises CannotRun if the installation is incomplete."""
     root = shipped_source()
     scripts = {f"{_SCRIPTS}{path.name}": path.read_bytes() for path in (root / "bin").iterdir() if path.is_file()}
     sources = {f"node_image/{path}": content for path, content in node_files(root).items()}
@@ -46,7 +46,7 @@ def build_context() -> BuildContext:
 
 
 def variant_context(packages: Sequence[str]) -> BuildContext:
-    """Return a build context that adds Debian packages to the node image."""
+    """Returns a build context that adds Debian packages to the node image."""
     install = " ".join(sorted(packages))
     dockerfile = f"""\
 ARG BASE
@@ -61,7 +61,7 @@ RUN export DEBIAN_FRONTEND=noninteractive \\
 
 @cache
 def host_archive() -> bytes:
-    """Return a tar archive of the scripts and sources that an SSH host needs. Raises CannotRun."""
+    """Returns a tar archive of the scripts and sources that an SSH host needs. Raises CannotRun."""
     root = shipped_source()
     scripts = {f"tools/{path.name}": path.read_bytes() for path in (root / "bin").iterdir() if path.is_file()}
     sources = {f"code/node_image/{path}": content for path, content in node_files(root).items()}

@@ -177,7 +177,7 @@ async def main() -> None:
 
 
 def _raise_file_limit() -> None:
-    """Raise the open file limit, because connections pile up behind a cut."""
+    """Raises the limit on open files, because connections accumulate during a partition."""
     _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 

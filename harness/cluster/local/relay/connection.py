@@ -51,13 +51,13 @@ class Side(asyncio.Protocol):
     flow: Flow | None = None
 
     def __init__(self, arrived: Callable[[Side], None] | None = None) -> None:
-        """`arrived` is called once the connection has been accepted."""
+        """Initializes the socket's protocol. `arrived` is called once the connection has been accepted."""
         self._arrived = arrived
         self.transport: asyncio.Transport | None = None
         self._lost = False
 
     def address(self, of: str) -> tuple[str, int]:
-        """Return the cached "sockname" or "peername", which remains available after a disconnect."""
+        """Returns the cached "sockname" or "peername", which remains available after a disconnect."""
         assert self.transport is not None
         return cast(tuple[str, int], self.transport.get_extra_info(of))
 
@@ -72,7 +72,7 @@ class Side(asyncio.Protocol):
         return self.transport is not None
 
     def send(self, item: Item) -> None:
-        """Deliver an item, unless the socket is closed."""
+        """Writes a queued item to the socket, unless the socket is closed."""
         if self.transport is None or self.transport.is_closing():
             return
         if item is Signal.END:
@@ -84,7 +84,7 @@ class Side(asyncio.Protocol):
             self.transport.write(item)
 
     def reset(self) -> None:
-        """Abort the connection with a TCP reset."""
+        """Aborts the connection with a TCP reset."""
         if self.transport is not None and not self._lost:
             self._set(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             self.transport.abort()
@@ -140,7 +140,7 @@ class MeasurementSink(Side):
 
 
 class Flow:
-    """One direction of a connection. `back` is the opposite flow."""
+    """One direction of a relayed connection. `back` is the opposite direction."""
 
     back: Flow
 
@@ -180,7 +180,7 @@ class Flow:
         self._apply_backpressure()
 
     def pump(self) -> None:
-        """Deliver all items that are due. Also called whenever the path changes."""
+        """Delivers all queued data that is due. Also called whenever the link's faults change."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -246,10 +246,10 @@ class Flow:
 
 
 class Connection:
-    """Relays between `dialer` and `target`, calling `dial` once the path is open.
+    """A relayed connection from `dialer` to `target`.
 
-    `probes` marks a reachability probe, which only cuts affect. `measures` marks a latency measurement.
-    """
+    `dial` is called once the link is open. `probes` marks a reachability probe, which only partitions affect, and
+    `measures` marks a latency measurement."""
 
     def __init__(
         self,
@@ -283,7 +283,7 @@ class Connection:
         self._dial(self)
 
     def measure(self) -> None:
-        """Replace the target with a measurement sink."""
+        """Replaces the target with a measurement sink."""
         measuring = MeasurementSink()
         measuring.flow = self.back
         self.target = measuring
@@ -294,7 +294,7 @@ class Connection:
             self.close()
 
     def reset(self) -> None:
-        """Reset both ends immediately, even across a cut."""
+        """Resets both ends immediately, even across a cut."""
         self.dialer.reset()
         self.target.reset()
         self.close()

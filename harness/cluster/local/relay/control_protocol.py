@@ -18,7 +18,9 @@ class NodeConfig(msgspec.Struct, kw_only=True):
 
 
 class Start(msgspec.Struct, tag=True):
-    """The first command. With `stay`, the relay outlives the harness."""
+    """The first command, which configures the relay.
+
+    If `stay` is set, the relay keeps running after the harness exits."""
 
     folder: str
     nodes: dict[str, NodeConfig]
@@ -42,7 +44,7 @@ class Cut(msgspec.Struct, tag=True):
 
 
 class Heal(msgspec.Struct, tag=True):
-    """Removes a fault's cuts from the paths to one node."""
+    """A command that removes one fault's partitions from the links to one node."""
 
     fault: str
     target: str

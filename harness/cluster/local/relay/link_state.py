@@ -16,7 +16,7 @@ now: Final = time.monotonic
 
 
 class HeldTraffic(msgspec.Struct):
-    """The traffic that a cut has held on one path, excluding data still in kernel buffers."""
+    """The amount of traffic that a partition has withheld on one link, excluding data still in kernel buffers."""
 
     dials: int = 0
     bytes: int = 0
@@ -24,7 +24,9 @@ class HeldTraffic(msgspec.Struct):
 
 @dataclass
 class Path:
-    """One direction between two nodes. Faults are keyed by id, and `waiting` callbacks run on every change."""
+    """The fault state of one direction between two nodes.
+
+    Faults are keyed by id, and `waiting` callbacks run on every change."""
 
     random: Random
     cuts: dict[str, HeldTraffic] = field(default_factory=dict)
@@ -61,7 +63,7 @@ class Path:
         self._changed()
 
     def arrives_at(self, size: int) -> float:
-        """Return the arrival time of `size` bytes sent now. Later changes to the path do not affect it."""
+        """Returns the arrival time of `size` bytes sent now. Later changes to the path do not affect it."""
         at = now()
         if not self.impairments:
             return at

@@ -35,7 +35,7 @@ class SocketOwners:
         self._pid_files = pid_files
 
     def of(self, dialer: Address, listener: Address) -> str | None:
-        """Return the node that is connected from `dialer` to `listener`, or None."""
+        """Returns the node that owns the connection from address `dialer` to address `listener`, or None."""
         inode = inode_of(dialer, listener)
         return self._holder(inode) if inode else None
 
@@ -64,14 +64,14 @@ def _holds(pid: int, inode: int) -> bool:
 
 
 def inode_of(local: Address, remote: Address) -> int | None:
-    """Return the inode of the socket with these endpoints, or None."""
+    """Returns the inode of the socket with these endpoints, or None."""
     with suppress(OSError):
         return _inode_from_netlink(local, remote)
     return _inode_from_proc(local, remote)
 
 
 def _inode_from_netlink(local: Address, remote: Address) -> int | None:
-    """Look up an inode over netlink. Raises OSError if the kernel does not support that."""
+    """Looks up an inode over netlink. Raises OSError if the kernel does not support that."""
     request = _REQUEST.pack(
         *(_REQUEST.size, _BY_FAMILY, 1, 0, 0),
         *(socket.AF_INET, socket.IPPROTO_TCP, 0, 0, _ANY_STATE),
@@ -101,7 +101,7 @@ def _inode_from_proc(local: Address, remote: Address) -> int | None:
 
 
 def _proc_format(address: Address) -> str:
-    """Format an address as in /proc/net/tcp, in host byte order."""
+    """Formats an address as in /proc/net/tcp, in host byte order."""
     host, port = address
     [number] = struct.unpack("=I", socket.inet_aton(host))
     return f"{number:08X}:{port:04X}"
