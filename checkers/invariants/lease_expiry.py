@@ -89,7 +89,7 @@ class LeaseExpiry:
 def _streaks(acquires: Sequence[Operation], periods: Sequence[_Period]) -> Iterator[_Streak]:
     grants = sorted((op for op in acquires if op.outcome is EventType.OK), key=lambda op: op.invoke.time)
     requested_ns = [op.invoke.time for op in grants]
-    latest_grants = list(accumulate(grants, lambda earlier, later: max(earlier, later, key=completed_ns)))
+    latest_grants = list(accumulate(grants, _completed_later))
     streak: _Streak | None = None
     for refusal in sorted(filter(_is_prompt_refusal, acquires), key=lambda op: op.invoke.time):
         begin_ns, end_ns = refusal.invoke.time, completed_ns(refusal)
@@ -105,6 +105,10 @@ def _streaks(acquires: Sequence[Operation], periods: Sequence[_Period]) -> Itera
             streak = _Streak(holder, period, [refusal])
     if streak:
         yield streak
+
+
+def _completed_later(one: Operation, other: Operation) -> Operation:
+    return max(one, other, key=completed_ns)
 
 
 def _is_prompt_refusal(op: Operation) -> bool:

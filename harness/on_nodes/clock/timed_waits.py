@@ -48,7 +48,7 @@ class TimedWaits:
         """Adds libfaketime to the environment of a program that needs it, and removes it from programs that merely
         inherited it."""
         preloads = [path for path in re.split(rb"[: ]", stack.variable(_PRELOAD)) if path and path != self._library]
-        variables = {}
+        variables: dict[bytes, bytes] = {}
         with suppress(KeyError, IndexError):  # a program without section headers cannot be examined
             if self._applies_to(pid) and not _uses_jemalloc(pid, preloads):
                 preloads.append(self._library)
