@@ -241,7 +241,9 @@ def pair(events: Iterable[Event]) -> Iterator[Operation]:
             _check_nemesis(event)
         elif event.type is invoke:
             if process in open_at:
-                raise HistoryError(event.index + 1, f"process {process} invokes before its last operation completed")
+                raise HistoryError(
+                    event.index + 1, f"process {process} invokes a new operation before its previous one completed"
+                )
             open_at[process] = len(invokes)
             invokes.append(event)
             completions.append(None)

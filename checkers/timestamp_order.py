@@ -110,7 +110,7 @@ def apply_order(history: History, order: str | None) -> History:
     if not history.conflicting_times:
         return history
     line = _first_backward_line(history, history.conflicting_times)
-    return history.with_remark(f"Timestamps go backwards, first in line {line}: both orders were checked (--order).")
+    return history.with_remark(f"Timestamps go backwards, first on line {line}: both orders were checked (--order).")
 
 
 def sort_by_time(history: History) -> History:

@@ -117,14 +117,16 @@ def _parser(kind: type[argparse.ArgumentParser] = argparse.ArgumentParser) -> ar
     parser = kind(prog="raftctl", description="Send a request to one raftstorm node.")
     parser.add_argument("--connect", type=_address, default=("127.0.0.1", 8000), metavar="HOST:PORT")
     parser.add_argument(
-        "--timeout", type=float, default=10.0, metavar="SECONDS", help="per network operation (default 10)"
+        "--timeout", type=float, default=10.0, metavar="SECONDS", help="timeout for each network operation (default 10)"
     )
     commands = parser.add_subparsers(dest="op", required=True)
     read = commands.add_parser("read", help="read a key")
-    read.add_argument("key", nargs="+", help="several keys are read at the same log index")
+    read.add_argument("key", nargs="+", help="keys to read; multiple keys are read at the same log index")
     read.add_argument("--contains", type=_value, metavar="ELEMENT", help="test whether the set contains this element")
     read.add_argument("--mode", choices=("linearizable", "lease", "sequential", "stale"), default="linearizable")
-    read.add_argument("--min-index", type=int, default=0, help="sequential: wait until this log index is applied")
+    read.add_argument(
+        "--min-index", type=int, default=0, help="for sequential reads, wait until this log index is applied"
+    )
     read.set_defaults(request=_read)
     for op, (help_text, *fields) in COMMANDS.items():
         _add_command(commands.add_parser(op, help=help_text), fields)
@@ -175,7 +177,7 @@ def _add_command(command: argparse.ArgumentParser, fields: Sequence[str]) -> Non
             command.add_argument(field, type=int, help="expire after this many milliseconds")
         else:
             command.add_argument(field, type=_value, nargs="+" if field == "steps" else None)
-    command.add_argument("--session", help="with --seq, makes retries of the command take effect once")
+    command.add_argument("--session", help="client session id; with --seq, a retried command takes effect only once")
     command.add_argument("--seq", type=int)
     names = [field.lstrip("-").replace("-", "_") for field in fields]
     command.set_defaults(request=lambda options: {"op": options.op, **_given(options, [*names, "session", "seq"])})

@@ -33,7 +33,7 @@ class Comment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     by: str = ""
     text: str
     from_s: float | None = None
-    """The start of the pinned range, in seconds of run time."""
+    """The start of the pinned range, in seconds since the run began."""
     to_s: float | None = None
     operation: int | None = None
     """The event index of the pinned operation's invocation."""

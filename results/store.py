@@ -176,23 +176,23 @@ def create(root: Path, name: str) -> RunFolder:
     """Creates the directory of a new run. Raises StoreError if the name is taken or `root` is not writable."""
     if not _NAME.fullmatch(name) or name == LATEST:
         raise StoreError(
-            f"{name!r} cannot be a run's name: use letters, digits, dots, dashes and underscores, but not {LATEST!r}."
+            f"{name!r} is not a valid run name: use letters, digits, dots, dashes and underscores, but not {LATEST!r}."
         )
     path = root / name
     try:
         if root.exists() and not root.is_dir():
-            raise StoreError(f"The results folder {root} cannot be written: it is a file.")
+            raise StoreError(f"The results directory {root} cannot be written: it is a file.")
         root.mkdir(parents=True, exist_ok=True)
         path.mkdir()
     except FileExistsError as error:
-        raise StoreError(f"A run named {name!r} is already in {root}: choose another --name.") from error
+        raise StoreError(f"A run named {name!r} already exists in {root}: choose another --name.") from error
     except OSError as error:
-        raise StoreError(f"The results folder {root} cannot be written: {error.strerror}.") from error
+        raise StoreError(f"The results directory {root} cannot be written: {error.strerror}.") from error
     try:
         (path / "nodes").mkdir()
     except OSError as error:
         path.rmdir()
-        raise StoreError(f"The results folder {root} cannot be written: {error.strerror}.") from error
+        raise StoreError(f"The results directory {root} cannot be written: {error.strerror}.") from error
     point_latest(root, name)
     return RunFolder(path)
 
@@ -221,9 +221,9 @@ def find(root: Path, run: str) -> RunFolder:
     if run == LATEST and runs:
         return _readable(runs[-1].path)
     if Path(run).is_dir():
-        raise StoreError(f"{run} is not a run folder: it holds neither run.json nor history.jsonl.")
+        raise StoreError(f"{run} is not a run directory: it contains neither run.json nor history.jsonl.")
     known = f"the newest there is {runs[-1].name!r}" if runs else "there is none yet"
-    here = "" if run == LATEST or Path(run).exists() else ", and no file or folder of that name here"
+    here = "" if run == LATEST or Path(run).exists() else ", and no such file or directory"
     raise StoreError(f"No run named {run!r} in {root}{here}: {known}; `raftstorm runs` lists them.")
 
 

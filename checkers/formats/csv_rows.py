@@ -56,7 +56,9 @@ def _reject_grouped_digits(rows: list[Row]) -> None:
         largest = max((int(time) for time, _ in times if "." not in time), default=0)
         for time, line in times:
             if "." in time and float(time) <= largest:
-                raise HistoryError(line, f"{time} may contain a thousands separator: give all times the same decimals")
+                raise HistoryError(
+                    line, f"{time} may contain a thousands separator: use the same number of decimals for all times"
+                )
 
 
 def _rows(text: str, skipped: int, delimiter: str, verbatim: bool) -> Iterator[Row]:

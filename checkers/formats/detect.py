@@ -44,7 +44,7 @@ def detect_format(data: bytes) -> str:
         return "jepsen-log"
     first = text.strip().split("\n")[0][:30].rstrip()
     raise error or HistoryError(
-        1 + text[: text.index(first)].count("\n"), f"no known format starts with {first!r}: name one with --format"
+        1 + text[: text.index(first)].count("\n"), f"no known format starts with {first!r}: specify one with --format"
     )
 
 

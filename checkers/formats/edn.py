@@ -138,7 +138,7 @@ def _number(token: str, line: int) -> int | float:
         return int(token.rstrip("N"))
     number = float(token.rstrip("M"))
     if number in (float("inf"), float("-inf")):
-        raise HistoryError(line, f"{token} is too large for a number")
+        raise HistoryError(line, f"{token} is out of range for a number")
     return number
 
 

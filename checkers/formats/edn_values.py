@@ -41,7 +41,7 @@ def as_json(line: int, value: Any) -> Any:
 def _object(line: int, value: dict[Any, Any]) -> dict[str, Any]:
     result = {name_of(line, name): as_json(line, member) for name, member in value.items()}
     if len(result) != len(value):
-        raise HistoryError(line, "two keys of a map are equal in JSON")
+        raise HistoryError(line, "a map has two keys that become identical when converted to JSON")
     return result
 
 

@@ -28,7 +28,7 @@ def read_elle_edn(data: bytes, **options: Unpack[ReadOptions]) -> History:
 
 def elle_history(records: Sequence[Record], **options: Unpack[ReadOptions]) -> History:
     if options.get("keyed"):
-        raise HistoryError(1, "Elle's transactions are never [key value] pairs: omit --keyed")
+        raise HistoryError(1, "Elle transactions cannot be [key value] pairs: omit --keyed")
     options["keyed"] = False
     records = [*map(_transaction, sort_by_index(records))]
     if not any(record.type == "invoke" and record.process != NEMESIS for record in records):

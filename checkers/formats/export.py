@@ -37,7 +37,7 @@ def jepsen_edn(history: History, *, key: str | None = None) -> Iterator[bytes]:
     mismatched = {op.invoked for op in history.operations if op.f == "cas" and _mismatched(op.completion)}
     keys = {operation.key for operation in history.operations}
     if key is not None and key not in keys:
-        raise HistoryError(1, f"there is no operation on the key {key!r}")
+        raise HistoryError(1, f"the history has no operations on key {key!r}")
     keyed = key is None and keys != {None} and len(keys) > 1
     separator = b"["
     for event in history.events:
@@ -62,7 +62,7 @@ def _line(history: History, event: Event, keyed: bool, mismatched: bool) -> byte
     try:
         return edn({Keyword(name): value for name, value in fields.items()}).encode()
     except (UnicodeEncodeError, TypeError) as error:
-        raise HistoryError(history.line_of(event.index), f"a value that EDN cannot hold: {error}") from None
+        raise HistoryError(history.line_of(event.index), f"a value cannot be represented in EDN: {error}") from None
 
 
 def _with_bare_nil(value: Any) -> Any:

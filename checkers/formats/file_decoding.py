@@ -65,7 +65,9 @@ def strip_ci_prefixes(data: bytes) -> bytes:
 
 def reject_large(data: bytes) -> None:
     if len(data) > MAX_TEXT_BYTES:
-        raise HistoryError(1, f"the file exceeds {MAX_TEXT_BYTES >> 20} MB, the limit for all except history.jsonl")
+        raise HistoryError(
+            1, f"the file exceeds {MAX_TEXT_BYTES >> 20} MB, the limit for formats other than history.jsonl"
+        )
 
 
 def _decompress(data: bytes) -> bytes:

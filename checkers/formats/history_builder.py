@@ -85,7 +85,7 @@ class HistoryBuilder:
             return event
         if type_ is EventType.INVOKE:
             if invoke is not None:
-                raise HistoryError(line, f"process {process} invokes before its last operation completed")
+                raise HistoryError(line, f"process {process} invokes a new operation before its previous one completed")
             self._open[process] = event
         elif invoke is None or invoke.f != event.f:
             raise HistoryError(line, f"process {process} completes a {f} that it never invoked")

@@ -101,7 +101,7 @@ def _validate_columns(rows: Sequence[Row]) -> dict[str, str]:
     roles = roles_of(names)
     for name in names:
         if name not in roles.values() and (role := _match_column(name)[0]):
-            raise HistoryError(line, f"the columns {name!r} and {roles[role]!r} mean the same: remove one")
+            raise HistoryError(line, f"the columns {name!r} and {roles[role]!r} have the same meaning: remove one")
     for role in ("f", "start", "end"):
         if role not in roles:
             raise HistoryError(line, f"the column {role!r} is missing")

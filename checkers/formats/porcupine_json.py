@@ -79,7 +79,7 @@ def read_etcd_report(data: bytes, **options: Unpack[ReadOptions]) -> History:
         except (LookupError, TypeError, AttributeError):
             raise HistoryError(line, "expected an etcd request in Input and its response in Output") from None
         if "Persisted" in response or "PartialResponse" in response:
-            raise HistoryError(line, "partial responses are not supported: use the clients' own operations.json")
+            raise HistoryError(line, "partial responses are not supported: use each client's operations.json instead")
         row["output"] = response
     options["verbatim"] = True
     return history_from_rows(rows, **options).with_remark("Only key-value requests were checked, not watches.")

@@ -132,7 +132,7 @@ class _Lock:
         def describe() -> Description:
             text = (
                 f"process {hold.acquire.process} acquired the lock{_with(hold.acquire)} "
-                f"{at(completed_ns(hold.acquire))}, no other process released it, yet its release was rejected "
+                f"{at(completed_ns(hold.acquire))}, no other process released it, but its release was rejected "
                 f"{at(completed_ns(release))}: not held"
             )
             return text, (hold.acquire, release)

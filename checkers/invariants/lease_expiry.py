@@ -25,7 +25,7 @@ from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "Under a stable leader, a lease expires soon after its time to live."
+GUARANTEE: Final = "Under a stable leader, a lease expires soon after its time to live."
 GRACE_S: Final = 5.0
 """The allowance for rounding a time to live up, noticing the expiry, and committing it."""
 MAX_GAP_NS: Final = 2_000_000_000
@@ -69,7 +69,7 @@ class LeaseExpiry:
                 leases = 1 + bisect_right(unknown, completed_ns(last))
                 if last.invoke.time - completed_ns(first) > leases * self.limit_s * 1e9:
                     self._report(findings, key, streak)
-        return findings.result(self.name, PROMISE, operations=observed, limit_s=self.limit_s)
+        return findings.result(self.name, GUARANTEE, operations=observed, limit_s=self.limit_s)
 
     def _report(self, findings: Findings, key: str | None, streak: _Streak) -> None:
         holder, first, last = streak.holder, streak.refusals[0], streak.refusals[-1]

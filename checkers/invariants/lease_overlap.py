@@ -24,7 +24,7 @@ from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "A lease lasts for its time, unless its holder releases it."
+GUARANTEE: Final = "A lease lasts for its time to live, unless its holder releases it."
 
 
 class _Change(NamedTuple):
@@ -55,7 +55,7 @@ class LeaseTimes:
                 ended = (*releases.get(change.before.value, ()), *releases.get(None, ()))
                 if self._is_early(change, ended):
                     self._report(findings, key, change)
-        return findings.result(self.name, PROMISE, operations=changes, lasts_s=self.lasts_s)
+        return findings.result(self.name, GUARANTEE, operations=changes, lasts_s=self.lasts_s)
 
     def _is_early(self, change: _Change, releases: Iterable[Operation]) -> bool:
         had_ns = completed_ns(change.witness)

@@ -58,7 +58,7 @@ def _lost(node: str, held: DurablePrefix, least: int, line: Mapping[str, Any]) -
     then = "and started again" if line.get("event") == START else "and went on"
     return Anomaly(
         kind="lost-entries",
-        text=f"{node} had its log on its disk up to index {least}, {what}, {then} with a log up to index {last} "
+        text=f"{node} had a durable log up to index {least}, {what}, {then} with a log up to index {last} "
         "(persistent state, Raft paper, figure 2)",
         details={"node": node, "term": line["term"], "from": least, "to": last},
     )

@@ -71,7 +71,7 @@ def _revived(node: str, line: Mapping[str, Any], later: _Entry) -> Anomaly:
     return Anomaly(
         kind="revived-entries",
         text=f"{node}'s log ended with entry {line['last_index']} of term {line['last_term']}, though it had all that "
-        f"was committed up to entry {later.position}, which is of term {later.term}: terms never fall along a log, so "
+        f"was committed up to entry {later.position}, which is of term {later.term}: terms never decrease in a log, so "
         "its last entries had been replaced (log matching, Raft paper, figure 3)",
         details={"node": node, "term": line["term"], "index": line["last_index"], "committed": later.position},
     )

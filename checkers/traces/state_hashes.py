@@ -31,7 +31,7 @@ def different_snapshots(traces: Traces) -> Iterator[Anomaly]:
     for one, other, who in _differences(snapshots(traces)):
         yield Anomaly(
             kind="different-snapshots",
-            text=f"{who} had different snapshots of entry {one.entry}, though the same entries make the same state "
+            text=f"{who} had different snapshots of entry {one.entry}, although equal logs must give equal states "
             f"(Raft paper, section 7): digests {one.digest} and {other.digest}",
             details={"index": one.entry, "nodes": [one.node, other.node], "digests": [one.digest, other.digest]},
         )

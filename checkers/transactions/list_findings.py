@@ -84,8 +84,10 @@ def _reordered_appends(lists: Lists) -> list[tuple[int, int]]:
     table = lists.table
     steps = table.by_key[table.writes[table.by_key] & lists.happened[table.txn[table.by_key]]]
     first, second = steps[:-1], steps[1:]
-    wrong = (table.place[first] == table.place[second]) & (lists.place[second] >= 0) & lists.clean[table.key[first]]
-    wrong &= (lists.place[first] < 0) | (lists.place[first] > lists.place[second])
+    wrong = (
+        (table.txn_key[first] == table.txn_key[second]) & (lists.position[second] >= 0) & lists.clean[table.key[first]]
+    )
+    wrong &= (lists.position[first] < 0) | (lists.position[first] > lists.position[second])
     return list(zip(first[wrong].tolist(), second[wrong].tolist(), strict=True))
 
 
@@ -155,10 +157,10 @@ def _intermediate(lists: Lists) -> list[Finding]:
 def _dirty_updates(lists: Lists) -> list[Finding]:
     """Reports each failed append that is followed by a committed one."""
     table = lists.table
-    steps = table.write_steps[lists.place[table.write_steps] >= 0]
-    steps = steps[lists.place[steps] < lists.trusted[table.key[steps]]]
+    steps = table.write_steps[lists.position[table.write_steps] >= 0]
+    steps = steps[lists.position[steps] < lists.trusted[table.key[steps]]]
     steps = steps[table.outcome[table.txn[steps]] != INFO]
-    steps = steps[np.lexsort((lists.place[steps], table.key[steps]))]
+    steps = steps[np.lexsort((lists.position[steps], table.key[steps]))]
     failed = table.outcome[table.txn[steps]] == FAIL
     same = table.key[steps[1:]] == table.key[steps[:-1]]
     pairs = np.flatnonzero(failed[:-1] & ~failed[1:] & same)
@@ -207,20 +209,22 @@ def suspects(lists: Lists) -> Integers:
     number[lists.reads] = np.arange(len(lists.reads))
     length = np.where(read, lists.length[number[steps]] if len(lists.reads) else 0, 0)
     divergent = read & (~lists.agrees[number[steps]] if len(lists.reads) else False)
-    same = table.place[steps[1:]] == table.place[steps[:-1]]
-    wrong = _out_of_place(read, np.where(read, length, lists.place[steps]), _read_follows(table.place[steps], read))
+    same = table.txn_key[steps[1:]] == table.txn_key[steps[:-1]]
+    wrong = _out_of_place(
+        read, np.where(read, length, lists.position[steps]), _read_follows(table.txn_key[steps], read)
+    )
     wrong |= divergent[1:] | divergent[:-1]
     return np.unique(table.txn[steps[1:][same & wrong]])
 
 
-def _read_follows(place: Integers, read: Bools) -> Bools:
+def _read_follows(txn_key: Integers, read: Bools) -> Bools:
     """Marks each step after the first that is a read, or precedes a read of the same key in its transaction."""
-    begins = np.concatenate([[True], place[1:] != place[:-1]])
+    begins = np.concatenate([[True], txn_key[1:] != txn_key[:-1]])
     group = np.cumsum(begins) - 1
     last = np.full(int(group[-1]) + 1, NOWHERE)
     at = np.flatnonzero(read)
     last[group[at]] = at
-    follows: Bools = np.arange(1, len(place)) <= last[group[1:]]
+    follows: Bools = np.arange(1, len(txn_key)) <= last[group[1:]]
     return follows
 
 
@@ -242,7 +246,7 @@ def _lost_updates(lists: Lists) -> list[Finding]:
     table = lists.table
     steps = table.by_key
     opens = np.ones(len(steps), bool)
-    opens[1:] = table.place[steps[1:]] != table.place[steps[:-1]]
+    opens[1:] = table.txn_key[steps[1:]] != table.txn_key[steps[:-1]]
     group = np.cumsum(opens) - 1
     appends = np.zeros(int(group[-1]) + 1 if len(group) else 0, bool)
     appends[group[table.writes[steps]]] = True

@@ -151,7 +151,7 @@ class Lists(Reads):
         return clean
 
     @cached_property
-    def place(self) -> Integers:
+    def position(self) -> Integers:
         """Each append step's position in the longest read of its key, or NOWHERE."""
         position = np.full(len(self.table.txn), NOWHERE)
         on_spine = np.flatnonzero(
@@ -164,10 +164,10 @@ class Lists(Reads):
     def order(self) -> Integers:
         """The committed appends in the list prefixes on which all reads agree, sorted by key and position."""
         table = self.table
-        steps = table.write_steps[self.place[table.write_steps] >= 0]
-        kept = self.happened[table.txn[steps]] & (self.place[steps] < self.trusted[table.key[steps]])
+        steps = table.write_steps[self.position[table.write_steps] >= 0]
+        kept = self.happened[table.txn[steps]] & (self.position[steps] < self.trusted[table.key[steps]])
         steps = steps[kept]
-        return steps[np.lexsort((self.place[steps], table.key[steps]))]
+        return steps[np.lexsort((self.position[steps], table.key[steps]))]
 
     @cached_property
     def late(self) -> Integers:
@@ -190,8 +190,8 @@ class Lists(Reads):
         table, order = self.table, self.order
         if not len(order):
             return np.full(len(self.reads), NOWHERE)
-        stride = max(int(self.place.max()), int(self.length.max())) + 2
-        at = np.searchsorted(table.key[order] * stride + self.place[order], self.key * stride + self.length)
+        stride = max(int(self.position.max()), int(self.length.max())) + 2
+        at = np.searchsorted(table.key[order] * stride + self.position[order], self.key * stride + self.length)
         inside = np.minimum(at, len(order) - 1)
         follows = (at < len(order)) & (table.key[order[inside]] == self.key) & self.agrees
         return np.where(follows, order[inside], NOWHERE)
@@ -204,6 +204,6 @@ class Lists(Reads):
         """Returns the shortest read that contains the given append, which must lie in the prefix on which all reads
         agree.
         """
-        shows = (self.key == self.table.key[step]) & (self.common > self.place[step])
+        shows = (self.key == self.table.key[step]) & (self.common > self.position[step])
         reads = np.flatnonzero(shows & (self.agrees | (self.length == self.length[self.longest[self.key]])))
         return int(reads[np.argmin(self.length[reads])])

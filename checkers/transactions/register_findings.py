@@ -75,12 +75,12 @@ def _written_after(registers: Registers) -> Bools:
     """Marks the reads whose transaction later writes the same key."""
     table = registers.table
     ends = table.write_steps[table.final[table.write_steps]]
-    ends = ends[np.argsort(table.place[ends], kind="stable")]
+    ends = ends[np.argsort(table.txn_key[ends], kind="stable")]
     if not len(ends):
         return np.zeros(len(registers.reads), bool)
-    places = table.place[registers.reads]
-    at = np.minimum(np.searchsorted(table.place[ends], places), len(ends) - 1)
-    follows: Bools = (table.place[ends[at]] == places) & (ends[at] > registers.reads)
+    txn_keys = table.txn_key[registers.reads]
+    at = np.minimum(np.searchsorted(table.txn_key[ends], txn_keys), len(ends) - 1)
+    follows: Bools = (table.txn_key[ends[at]] == txn_keys) & (ends[at] > registers.reads)
     return follows
 
 
@@ -109,7 +109,7 @@ def suspects(registers: Registers) -> Integers:
     source[registers.reads] = np.where(registers.initial, -1, np.where(registers.writer >= 0, registers.writer, -3))
     source[table.write_steps] = table.write_steps
     steps = table.by_key[table.outcome[table.txn[table.by_key]] == OK]
-    same = table.place[steps[1:]] == table.place[steps[:-1]]
+    same = table.txn_key[steps[1:]] == table.txn_key[steps[:-1]]
     before, after = source[steps[:-1]], source[steps[1:]]
     wrong = same & ~table.writes[steps[1:]] & ((before != after) | (after == -3))
     known = np.flatnonzero(registers.writer >= 0)
@@ -140,7 +140,7 @@ def _first(registers: Registers) -> Bools:
     steps = table.by_key
     first = np.zeros(len(table.txn), bool)
     if len(steps):
-        first[steps[np.concatenate([[True], table.place[steps[1:]] != table.place[steps[:-1]]])]] = True
+        first[steps[np.concatenate([[True], table.txn_key[steps[1:]] != table.txn_key[steps[:-1]]])]] = True
     opens: Bools = first[registers.reads]
     return opens
 

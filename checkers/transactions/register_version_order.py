@@ -105,13 +105,13 @@ class Registers(Reads):
     def _follows(self) -> tuple[Integers, Integers]:
         """The distinct (version read, version written) pairs that one transaction has on one key."""
         table = self.table
-        writes = self.versions[np.argsort(table.place[self.versions], kind="stable")]
+        writes = self.versions[np.argsort(table.txn_key[self.versions], kind="stable")]
         reads = np.flatnonzero(self.seen >= 0)
-        at = np.searchsorted(table.place[writes], table.place[self.reads[reads]])
+        at = np.searchsorted(table.txn_key[writes], table.txn_key[self.reads[reads]])
         inside = np.minimum(at, max(len(writes) - 1, 0))
         if not len(writes):
             return np.zeros(0, np.int64), np.zeros(0, np.int64)
-        both = (at < len(writes)) & (table.place[writes[inside]] == table.place[self.reads[reads]])
+        both = (at < len(writes)) & (table.txn_key[writes[inside]] == table.txn_key[self.reads[reads]])
         pairs = np.unique(self.seen[reads[both]] * self.count + self.written[writes[inside[both]]])
         return pairs // self.count, pairs % self.count
 
@@ -156,11 +156,11 @@ class Registers(Reads):
         count = np.searchsorted(txns, writer, side="right") - begin
         first, reader = keys + concatenate_ranges(begin, count), np.repeat(reader, count)
         known = np.flatnonzero(self.seen >= 0)
-        places = table.place[self.reads[known]]
-        order = np.argsort(places, kind="stable")
-        place = reader * max(keys, 1) + self.version_key[first]
-        at = np.searchsorted(places[order], place)
-        count = np.searchsorted(places[order], place, side="right") - at
+        txn_keys = table.txn_key[self.reads[known]]
+        order = np.argsort(txn_keys, kind="stable")
+        txn_key = reader * max(keys, 1) + self.version_key[first]
+        at = np.searchsorted(txn_keys[order], txn_key)
+        count = np.searchsorted(txn_keys[order], txn_key, side="right") - at
         first, second = np.repeat(first, count), self.seen[known[order[concatenate_ranges(at, count)]]]
         differ = first != second
         return first[differ], second[differ]

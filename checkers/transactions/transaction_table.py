@@ -74,10 +74,10 @@ class Table:
     @cached_property
     def by_key(self) -> Integers:
         """All steps, sorted by transaction and key; otherwise in their original order."""
-        return np.argsort(self.place, kind="stable")
+        return np.argsort(self.txn_key, kind="stable")
 
     @cached_property
-    def place(self) -> Integers:
+    def txn_key(self) -> Integers:
         """An identifier of each step's (transaction, key) pair."""
         return self.txn * max(len(self.keys), 1) + self.key
 
@@ -86,7 +86,7 @@ class Table:
         """A mask of each transaction's last write to each key."""
         ordered = self.by_key[self.writes[self.by_key]]
         last = np.ones(len(ordered), bool)
-        last[:-1] = self.place[ordered[1:]] != self.place[ordered[:-1]]
+        last[:-1] = self.txn_key[ordered[1:]] != self.txn_key[ordered[:-1]]
         final = np.zeros(len(self.txn), bool)
         final[ordered[last]] = True
         return final

@@ -30,7 +30,7 @@ def damage(volume: Volume, path: str, byte: int, bit: int | None) -> VolumeDamag
     """Flips one bit, or truncates the file at `byte` if `bit` is None. Raises ValueError if the byte is not durable."""
     file = next((file for file in volume.durable_files() if file.path == path), None)
     if file is None or not 0 <= byte < file.size:
-        raise ValueError(f"nothing is durable at byte {byte} of {path}")
+        raise ValueError(f"no durable data at byte {byte} of {path}")
     inode = file.inode
     lost = volume.read(inode, byte, file.size - byte if bit is None else 1)
     replacement = b"" if bit is None else bytes([lost[0] ^ 1 << bit])

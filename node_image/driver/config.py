@@ -50,9 +50,9 @@ class NodeConfig:
 
     def __post_init__(self) -> None:
         if self.node not in self.peers:
-            raise ValueError(f"node {self.node} is not among its peers {', '.join(sorted(self.peers))}")
+            raise ValueError(f"node {self.node} is missing from the list of peers {', '.join(sorted(self.peers))}")
         if self.voters is not None and not self.voters <= self.peers:
-            raise ValueError(f"voters {', '.join(sorted(self.voters - self.peers))} are not among the peers")
+            raise ValueError(f"voters {', '.join(sorted(self.voters - self.peers))} are missing from the list of peers")
         if min(self.snapshot_every_entries, self.snapshot_every_bytes, self.segment_bytes) < 1:
             raise ValueError("snapshot_every_entries, snapshot_every_bytes and segment_bytes must be positive")
         if min(self.trailing_entries, self.trailing_bytes) < 0:

@@ -74,7 +74,7 @@ def _checked(type_: type[_T]) -> Callable[[Any], _T]:
 
 def _natural(value: Any) -> int:
     if type(value) is not int or not 0 <= value < _NATURAL_LIMIT:
-        raise TypeError("expected a natural number")
+        raise TypeError("expected a non-negative integer")
     return value
 
 

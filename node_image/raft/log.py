@@ -44,7 +44,7 @@ class Log:
             offset + 1,
             self.last_index,
         ):
-            raise ValueError(f"stored entries do not follow index {offset} without a gap")
+            raise ValueError(f"stored entries are not contiguous after index {offset}")
 
     def _reset(self, offset: int, offset_term: int) -> None:
         self._entries: list[Entry] = []
@@ -151,7 +151,7 @@ class Log:
 
     def applied_to(self, index: int) -> None:
         if not self.applied <= index <= self.delivered:
-            raise ValueError(f"applied {index} is outside [{self.applied}, {self.delivered}]")
+            raise ValueError(f"applied index {index} is outside [{self.applied}, {self.delivered}]")
         self.applied = index
 
     def take_committed(self) -> tuple[Entry, ...]:

@@ -97,6 +97,6 @@ class StateMachine:
         """Restores the state from a snapshot's data. Raises ValueError if the format is not supported."""
         version, applied, running_hash, state, sessions = msgpack.unpackb(data)
         if version != FORMAT:
-            raise ValueError(f"snapshot of format {version}, this node reads format {FORMAT}")
+            raise ValueError(f"unsupported snapshot format {version} (expected {FORMAT})")
         self.applied, self._hash, self._state = applied, running_hash, State.load(state)
         self._sessions = Sessions.load(self._ttl_entries, sessions)

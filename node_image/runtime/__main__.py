@@ -36,7 +36,12 @@ def fastest_loop() -> Callable[[], asyncio.AbstractEventLoop] | None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="node_image.runtime", description="Run one Raft node.")
-    parser.add_argument("--config", type=Path, required=True, help="JSON, see node_image/runtime/config.py")
+    parser.add_argument(
+        "--config",
+        type=Path,
+        required=True,
+        help="path of the JSON configuration file (see node_image/runtime/config.py)",
+    )
     parser.add_argument("--debug", action="store_true", help="enable debug logging")
     arguments = parser.parse_args()
     set_up_log("?", logging.INFO)

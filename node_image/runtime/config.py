@@ -47,11 +47,11 @@ def read_config(path: Path) -> ProcessConfig:
     except ValueError as error:
         raise BadConfig(f"the configuration {path} is not JSON: {error}") from None
     if not isinstance(fields, dict):
-        raise BadConfig(f"the configuration {path} must be one JSON object")
+        raise BadConfig(f"the configuration {path} must be a JSON object")
     try:
         return _process_config(fields)
     except KeyError as error:
-        raise BadConfig(f"the configuration {path} lacks {error.args[0]}") from None
+        raise BadConfig(f"the configuration {path} is missing {error.args[0]}") from None
     except (TypeError, ValueError) as error:
         raise BadConfig(f"the configuration {path} is invalid: {error}") from None
 
@@ -82,7 +82,7 @@ def _voters(names: Any) -> frozenset[str] | None:
 
 def _members(addresses: Any) -> dict[str, Address]:
     if not isinstance(addresses, dict):
-        raise ValueError("members must be an object of names and addresses")
+        raise ValueError("members must be an object that maps node names to addresses")
     return {name: parse_address(address) for name, address in addresses.items()}
 
 

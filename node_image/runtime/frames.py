@@ -39,7 +39,7 @@ def parse_greeting(data: bytes) -> str:
     except (ValueError, KeyError, TypeError):
         raise FrameError("not a greeting") from None
     if version != VERSION:
-        raise FrameError(f"peer protocol version {version}, this node speaks {VERSION}")
+        raise FrameError(f"unsupported peer protocol version {version} (expected {VERSION})")
     return str(node)
 
 

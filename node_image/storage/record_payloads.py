@@ -46,7 +46,7 @@ def unpack(payload: bytes) -> Any:
 
 def require_natural(value: Any) -> int:
     if type(value) is not int or value < 0:
-        raise Malformed(f"expected a natural number, found {value!r}")
+        raise Malformed(f"expected a non-negative integer, found {value!r}")
     return value
 
 

@@ -135,7 +135,7 @@ def _double_vote_cause(first: TraceState, second: TraceState) -> Cause:
         KEPT if restarted else ONE_VOTE,
         [
             trace_claim(f"{first.node} voted for {first.vote} in term {first.term}", first),
-            trace_claim(f"{then} for {second.vote} too, so that both led it", second),
+            trace_claim(f"{then} for {second.vote} too, so both became leader", second),
         ],
     )
 

@@ -37,7 +37,9 @@ def logged(operation: Operation, evidence: Evidence) -> Iterator[Claim]:
     found = None
     for number, line in enumerate(evidence.logs.get(node, "").splitlines(), 1):
         if _WARNING.search(line) and (time := _time(line)) is not None and begin - BEFORE_NS <= time - base <= end:
-            found = Claim(text=f". {node} logged then: {_message(line)}", time=time - base, node=node, log_line=number)
+            found = Claim(
+                text=f". {node} logged at that time: {_message(line)}", time=time - base, node=node, log_line=number
+            )
     if found is not None:
         yield found
 

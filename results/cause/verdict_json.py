@@ -34,7 +34,7 @@ def find_causes(verdict: Mapping[str, Any], evidence: Evidence) -> list[Cause]:
     try:
         return causes(anomalies, evidence)
     except Exception as error:
-        what = f"not known: looking for it ended with {type(error).__name__}: {error}"
+        what = f"not known: the analysis failed with {type(error).__name__}: {error}"
         return [msgspec.structs.replace(cause(UNKNOWN, [Claim(text=what)]), anomalies=tuple(range(len(anomalies))))]
 
 

@@ -85,4 +85,4 @@ class Index:
             with suppress(Damaged), self._database.rebuilding() as connection:
                 update(connection, self._root, progress, self._nightly)
                 return query(connection)
-        raise StoreError(f"The index {self._database.path} is damaged again: check the disk.")
+        raise StoreError(f"The index {self._database.path} is still corrupt after being rebuilt: check the disk.")

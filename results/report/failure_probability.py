@@ -1,4 +1,4 @@
-"""Converts the result of `raftstorm pinpoint` to a timeline track. Times are microseconds of run time."""
+"""Converts the result of `raftstorm pinpoint` to a timeline track. Times are microseconds since the run began."""
 
 from __future__ import annotations
 

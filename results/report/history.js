@@ -1,6 +1,6 @@
 "use strict";
 // Decodes a history into typed arrays, and provides its statistics, row layout and search.
-// Times are microseconds of run time; operations are numbered from 0 by invocation. See history_columns.py for the encoding.
+// Times are microseconds since the run began; operations are numbered from 0 by invocation. See history_columns.py for the encoding.
 function RunHistory(data) {
   const count = data.count, OK = 0;
   const TONES = ["read", "write", "cas", "txn", "other", "fail", "info"];  // colours, by kind or outcome

@@ -1,4 +1,4 @@
-"""Builds the timeline's tracks for node roles, clock offsets and run phases. Times are microseconds of run time."""
+"""Builds the timeline's tracks for node roles, clock offsets and run phases. Times are in microseconds."""
 
 from __future__ import annotations
 

@@ -96,7 +96,11 @@ def test_a_bad_line(data: bytes, line: int, why: str) -> None:
 @pytest.mark.parametrize(
     ("events", "line", "why"),
     [
-        ([event(0, "invoke"), event(1, "invoke")], 2, "process 0 invokes before its last operation completed"),
+        (
+            [event(0, "invoke"), event(1, "invoke")],
+            2,
+            "process 0 invokes a new operation before its previous one completed",
+        ),
         ([event(0, "ok")], 1, "process 0 completes an operation that it never invoked"),
         ([event(0, "invoke"), event(1, "ok", key="j")], 2, "process 0 completes write of j, not its write of k"),
         ([event(0, "invoke", "n1")], 1, "process 'n1' is neither a number nor 'nemesis'"),

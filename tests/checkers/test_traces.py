@@ -220,7 +220,7 @@ def test_a_replacement_uses_its_bootstrap_configuration() -> None:
 def test_loss_text() -> None:
     loss, members = found({"n1": [BEFORE, RESTARTED, RESTARTED | {"voters": ["n1"], "learners": ["n2"]}]})
     assert loss.text == (
-        "n1 had its log on its disk up to index 90, which was committed, and started again with a log up to index 1 "
+        "n1 had a durable log up to index 90, which was committed, and started again with a log up to index 1 "
         "(persistent state, Raft paper, figure 2)"
     )
     assert "voters n1, n2, and voters n1 and learners n2 (the newest" in members.text

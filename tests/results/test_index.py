@@ -215,7 +215,7 @@ def test_persistent_corruption_is_reported(root: Path) -> None:
     def damage(done: int, of: int) -> None:
         (root / ".index" / "runs.sqlite").write_bytes(b"no database" * 1000)
 
-    with Index(root) as index, pytest.raises(StoreError, match="is damaged again"):
+    with Index(root) as index, pytest.raises(StoreError, match="is still corrupt"):
         index.update(damage)
 
 

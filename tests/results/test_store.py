@@ -24,13 +24,13 @@ def test_a_run_is_found_by_name_by_folder_and_as_latest(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["", "..", "a/b", "latest", "-x", "x" * 81])
 def test_invalid_names(tmp_path: Path, name: str) -> None:
-    with pytest.raises(StoreError, match="cannot be a run's name"):
+    with pytest.raises(StoreError, match="is not a valid run name"):
         create(tmp_path, name)
 
 
 def test_a_name_in_use(tmp_path: Path) -> None:
     create(tmp_path, "one")
-    with pytest.raises(StoreError, match="already in"):
+    with pytest.raises(StoreError, match="already exists in"):
         create(tmp_path, "one")
 
 

@@ -69,7 +69,7 @@ def test_keys_go_into_values_unless_one_is_selected() -> None:
     events = [event(at, "invoke", "write", at, process=at, key=f"r{at}") for at in range(2)]
     assert ':value ["r1" 1]' in exported(*events)[1]
     assert [":value 1" in line for line in exported(*events, key="r1")] == [True]
-    with pytest.raises(HistoryError, match="no operation on the key 'r7'"):
+    with pytest.raises(HistoryError, match="no operations on key 'r7'"):
         exported(*events, key="r7")
 
 

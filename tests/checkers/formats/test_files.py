@@ -107,7 +107,7 @@ def test_file_size_limits(monkeypatch: pytest.MonkeyPatch) -> None:
         with pytest.raises(HistoryError, match=r"exceeds the limit of"):
             to_utf8(data)
     monkeypatch.setattr(file_decoding, "MAX_TEXT_BYTES", 100)
-    with pytest.raises(HistoryError, match=r"the limit for all except history.jsonl"):
+    with pytest.raises(HistoryError, match=r"the limit for formats other than history.jsonl"):
         read(EDN.encode())
 
 

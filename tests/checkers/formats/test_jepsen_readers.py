@@ -62,7 +62,7 @@ INVOKE = b"{:process 0 :type :invoke :f :read :value nil}\n"
         (edn, b"\n[3]", 2, "3 is not a map"),
         (edn, b"\xff", 1, "not UTF-8"),
         (edn, b"{:process 0 :f :read}", 1, "the event has no 'type' field"),
-        (edn, INVOKE + INVOKE, 2, "process 0 invokes before its last operation completed"),
+        (edn, INVOKE + INVOKE, 2, "process 0 invokes a new operation before its previous one completed"),
         (edn, INVOKE.replace(b"0", b"0.5"), 1, "process 0.5 is neither an integer nor a name"),
         (edn, INVOKE.replace(b"invoke", b"begin"), 1, "type 'begin' is not one of invoke, ok, fail, info"),
         (log, LOG[:-2], 8, "'2\\t:ok\\t:read' is not 'PROCESS :TYPE :F VALUE'"),

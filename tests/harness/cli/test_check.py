@@ -247,7 +247,7 @@ def test_export(capsys: pytest.CaptureFixture[str]) -> None:
     assert command("check", "ours.edn", "--model", "cas-register", "--json") == 1
     assert command("export", "history", "--format", "edn") == 3
     assert command("export", "history", "--key", "r7") == 3
-    assert "there is no operation on the key 'r7'" in capsys.readouterr().err
+    assert "the history has no operations on key 'r7'" in capsys.readouterr().err
 
 
 MODELS = {"porcupine-etcd": ("cas-register", "null"), "porcupine-kv": ("kv", '""'), "knossos": ("cas-register", "0")}
@@ -290,4 +290,4 @@ def test_backward_timestamps_get_a_remark(capsys: pytest.CaptureFixture[str], tm
             event |= {"index": index, "time": 10 * index if index != 2 else 0}
         path.write_text("".join(json.dumps(event) + "\n" for event in events))
         assert command("check", str(path), "--model", "cas-register") in (0, 1, 2)
-        assert "Timestamps go backwards, first in line 3: " in capsys.readouterr().out
+        assert "Timestamps go backwards, first on line 3: " in capsys.readouterr().out

@@ -289,7 +289,7 @@ def test_only_durable_bytes_can_be_damaged(path: str, byte: int) -> None:
     durable(disk, b"1", b"first")
     disk.write(durable(disk, b"3", b"third"), 5, b"more")
     disk.write(make(disk, b"2"), 0, b"second")
-    with pytest.raises(ValueError, match=f"nothing is durable at byte {byte} of {path}"):
+    with pytest.raises(ValueError, match=f"no durable data at byte {byte} of {path}"):
         damage(disk, path, byte, None)
 
 

@@ -275,13 +275,13 @@ def test_snapshot_is_taken_by_log_size() -> None:
 @pytest.mark.parametrize(
     ("wrong", "why"),
     [
-        ({"voters": frozenset({"n1", "n8"})}, "voters n8 are not among the peers"),
+        ({"voters": frozenset({"n1", "n8"})}, "voters n8 are missing from the list of peers"),
         ({"voters": frozenset()}, "at least one voter"),
         ({"max_inflight_bytes": 0}, "must be positive"),
         ({"max_pending_bytes": 0}, "must be positive"),
         ({"trailing_bytes": -1}, "must not be negative"),
         ({"clock_drift_bound": 1.0}, "clock_drift_bound"),
-        ({"node": "n9"}, "n9 is not among its peers n1, n2, n3"),
+        ({"node": "n9"}, "n9 is missing from the list of peers n1, n2, n3"),
         ({"snapshot_every_entries": 0}, "must be positive"),
         ({"heartbeat_interval_s": 1.0}, "below election_timeout_s"),
         ({"session_ttl_entries": 0}, "must be positive"),

@@ -115,7 +115,7 @@ def test_compaction_keeps_unstable_entries_and_the_boundary_term() -> None:
 
 
 def test_gap_in_recovered_entries_is_rejected() -> None:
-    with pytest.raises(ValueError, match="do not follow index 2"):
+    with pytest.raises(ValueError, match="not contiguous after index 2"):
         Log(2, 1, entries(4, 1))
 
 
@@ -127,7 +127,7 @@ def test_recovered_entries_from_before_the_snapshot_are_dropped() -> None:
 def test_applied_index_cannot_pass_delivered_entries() -> None:
     log = Log(0, 0, entries(1, 1, 1))
     log.commit_to(2)
-    with pytest.raises(ValueError, match="applied 2"):
+    with pytest.raises(ValueError, match="applied index 2"):
         log.applied_to(2)
     log.take_committed()
     log.applied_to(2)

@@ -157,7 +157,7 @@ def test_hash_distinguishes_logs(other: list[Entry]) -> None:
 
 
 def test_snapshot_of_another_format_is_rejected() -> None:
-    with pytest.raises(ValueError, match="snapshot of format 1, this node reads format 2"):
+    with pytest.raises(ValueError, match="unsupported snapshot format 1"):
         StateMachine(TTL).restore(b"\x95\x01\x01\xc4\x00\x80\x90")
 
 

@@ -134,9 +134,9 @@ GOOD = {
     ("configuration", "reason"),
     [
         ("{", "is not JSON"),
-        ("[]", "must be one JSON object"),
+        ("[]", "must be a JSON object"),
         (json.dumps({**GOOD, "node": "n2"}), "node 'n2' is not one of the members"),
-        (json.dumps({key: value for key, value in GOOD.items() if key != "data"}), "lacks data"),
+        (json.dumps({key: value for key, value in GOOD.items() if key != "data"}), "is missing data"),
         (json.dumps({**GOOD, "peer": "7000"}), "'7000' is not an address of the form host:port"),
         (json.dumps({**GOOD, "bug": "no-such-bug"}), "unknown bug no-such-bug"),
         (json.dumps({**GOOD, "members": []}), "members must be an object"),

@@ -115,7 +115,7 @@ def test_unknown_cause_lists_active_faults() -> None:
     text += ", since 0.0 s"
     assert find_causes(verdict_with({"kind": "odd", "operations": [2]}), cut)[0].text == text
     alone = Evidence.of(History([]))
-    text = "not known: a history alone does not tell what the nodes did"
+    text = "not known: the history alone does not show what the nodes did"
     assert find_causes(verdict_with({"kind": "odd"}), alone)[0].text == text
 
 

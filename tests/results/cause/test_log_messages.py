@@ -33,7 +33,7 @@ def why(log: str, *others: list[Event], **options: str) -> str:
 def test_last_warning_before_the_response_is_quoted(line: str) -> None:
     later, fine = line.replace(":21", ":23").replace("slow", "full"), line.replace("warn", "info").replace("WRN", "INF")
     log = "\n".join([line.replace(":21", ":19"), line, fine.replace("ERROR", "INFO").replace("slow", "fine"), later])
-    assert why(log).endswith(". n1 logged then: disk is slow")
+    assert why(log).endswith(". n1 logged at that time: disk is slow")
     assert "logged" not in why(later), "after the answer"
     assert "logged" not in why(log, fault("clock", 100, 300)), "nobody knows when it was written"
     assert "logged" not in why(log, cluster="ssh")

@@ -94,7 +94,7 @@ def test_one_vote_for_two_leaders(pid: int, rule: str, then: str) -> None:
     both = [voted(490, 2, "n1", 5, 1), voted(690, 2, "n4", 5, 1, pid=pid)]
     others = {"n2": [voted(490, 2, "n1", 5, 1)], "n5": [voted(690, 2, "n4", 5, 1)]}
     evidence = story([WRITE, READ], {**leaders, **others, "n3": both})
-    assert reported(evidence) == (rule, f"n3 voted for n1 in term 2, {then} for n4 too, so that both led it")
+    assert reported(evidence) == (rule, f"n3 voted for n1 in term 2, {then} for n4 too, so both became leader")
 
 
 def test_a_leader_without_a_majority() -> None:
