@@ -32,7 +32,7 @@ class LineSession:
         self._guard = RequestGuard(world, self.close, lambda error, sent: type(error).__name__.lower())
 
     async def exchange(self, request: bytes, parse: Callable[[bytes], T]) -> T:
-        """Sends a line, without its newline, and return the parsed response.
+        """Sends a line, without its newline, and returns the parsed response.
 
         Raises Definite if nothing was sent, and Indefinite after later failures, including a ValueError from `parse`.
         """

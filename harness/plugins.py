@@ -1,4 +1,4 @@
-"""Finds workloads, systems, faults and checkers, and attribute exceptions to them.
+"""Finds workloads, systems, faults and checkers, and attributes exceptions to them.
 
 Installed packages register plug-ins in the entry point groups raftstorm.workloads, raftstorm.systems, raftstorm.faults
 and raftstorm.checkers. A system can also be named by its location: `FILE.py`, `FILE.py:NAME` or `module:NAME`.

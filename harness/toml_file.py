@@ -1,4 +1,4 @@
-"""Reads hand-written TOML files, and report errors with their line numbers."""
+"""Reads hand-written TOML files, and reports errors with their line numbers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Parses and format durations such as 90s, 30m, 1h30m and 90d."""
+"""Parses and formats durations such as 90s, 30m, 1h30m and 90d."""
 
 from __future__ import annotations
 

@@ -118,7 +118,7 @@ def _exit_with_parent() -> None:
 
 
 def _call_with_node_source(function: Callable[[T], R], task: T) -> R:
-    """Loads the task's node source if necessary, then run the task. Raises BadInput if the source does not load."""
+    """Loads the task's node source if necessary, then runs the task. Raises BadInput if the source does not load."""
     source = task.experiment.node_source
     if node_loader.active_node_source() != (source and str(Path(source).resolve())):
         _LOADED_NODE.close()

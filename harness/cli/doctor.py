@@ -298,7 +298,7 @@ def _faulty_disks(client: docker.DockerClient) -> Row:
 
 
 def _try_in_container(client: docker.DockerClient, row: Row, command: str, options: dict[str, Any]) -> Row:
-    """Runs a command in the node image, and mark the row as failed if the command fails."""
+    """Runs a command in the node image, and marks the row as failed if the command fails."""
     tag = default_tag()
     if not present(client, tag):
         return replace(row, found=_NO_IMAGE)

@@ -54,7 +54,7 @@ def serve(
     if not results.is_dir() and not nights.is_dir():
         raise CannotRun(f"{results} does not exist: start a run first, or pass another directory with --results.")
     with listen(host, port) as listening:
-        with Index(results, nightly=nights) as index:  # the first time this takes a while
+        with Index(results, nightly=nights) as index:  # the first indexing is slow
             index.update(
                 lambda done, of: echo(f"reading run {done:,} of {of:,}", err=True) if of > PROGRESS_THRESHOLD else None
             )

@@ -92,7 +92,7 @@ def _exit_not_reproduced(source: RunFolder, shrinker: Shrinker, as_json: bool) -
 
 
 def _store(scenario: Scenario, source: RunFolder, folder: RunFolder) -> dict[str, Any]:
-    """Runs the shrunk scenario from a schedule file in `folder`, and return its verdict."""
+    """Runs the shrunk scenario from a schedule file in `folder`, and returns its verdict."""
     from raftstorm.harness.simulation.record import record
 
     experiment = msgspec.structs.replace(

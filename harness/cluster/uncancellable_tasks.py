@@ -11,7 +11,7 @@ T = TypeVar("T")
 
 
 async def gather_all(awaitables: Sequence[Awaitable[T]]) -> list[T]:
-    """Waits for all awaitables, then return their results or raises the first exception."""
+    """Waits for all awaitables, then returns their results or raises the first exception."""
     outcomes = await asyncio.gather(*awaitables, return_exceptions=True)
     for outcome in outcomes:
         if isinstance(outcome, BaseException):
@@ -32,5 +32,5 @@ async def uninterruptible(work: Awaitable[T]) -> T:
 
 
 async def in_thread(function: Callable[..., T], *arguments: Any) -> T:
-    """Calls a blocking function in a thread, and wait for it to finish even when cancelled."""
+    """Calls a blocking function in a thread, and waits for it to finish even when cancelled."""
     return await uninterruptible(asyncio.get_running_loop().run_in_executor(None, function, *arguments))

@@ -1,4 +1,4 @@
-"""Finds and analyse failures with thousands of simulated runs.
+"""Finds and analyses failures with thousands of simulated runs.
 
 trial.py                      one run, simulated and checked in memory
 explorer.py, search_store.py  `explore`: try seeds until one fails

@@ -1,4 +1,4 @@
-"""Identifies the earliest failure in a run, detect it in a replay, and list the events around it."""
+"""Identifies the earliest failure in a run, detects it in a replay, and lists the events around it."""
 
 from __future__ import annotations
 

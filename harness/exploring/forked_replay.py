@@ -1,4 +1,4 @@
-"""Replays a simulated run and fork it at given times, each fork continuing with different random choices.
+"""Replays a simulated run and forks it at given times, each fork continuing with different random choices.
 
     worker -> replayer: repeats the run, pausing before the first event at each fork time
                 -> one child process per salt: continues, and reports whether the failure occurred

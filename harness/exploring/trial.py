@@ -177,7 +177,7 @@ def _count_effective_faults(history: History) -> Counter[str]:
 
 
 def store_simulation(plan: Plan, path: Path) -> str:
-    """Repeats a simulation into a new run directory, checks it, and return its digest. Raises StoreError."""
+    """Repeats a simulation into a new run directory, checks it, and returns its digest. Raises StoreError."""
     from raftstorm.harness.simulation.record import record
 
     folder = create(path.parent, path.name)

@@ -149,7 +149,7 @@ class Independent(msgspec.Struct, frozen=True):
         return Independent(self.settings, (*self.slots[:index], slot, *self.slots[index + 1 :]), self.used)
 
     def _replace(self, index: int) -> Independent:
-        """Gives a slot a new key, or remove it if the keys have run out."""
+        """Gives a slot a new key, or removes it if the keys have run out."""
         assert self.slots is not None
         key = self.settings.factory(self.used)
         threads = self.slots[index].threads

@@ -135,7 +135,7 @@ def align_faults(
 
 
 def _with_available_variants(companion: Companion, kinds: Mapping[str, FaultKind]) -> Companion | None:
-    """Restricts a companion to the variants that its kind has, or return None if it has none of them."""
+    """Restricts a companion to the variants that its kind has, or returns None if it has none of them."""
     variants = tuple(name for name in companion.variants if name in kinds[companion.kind].variants)
     return replace(companion, variants=variants) if variants or not companion.variants else None
 

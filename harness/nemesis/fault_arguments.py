@@ -31,7 +31,7 @@ MAX_SECONDS: Final = 1e6
 
 
 def node_set(details: Mapping[str, Any], name: str, view: ClusterView) -> tuple[str, ...]:
-    """Parses a non-empty list of nodes, and return it in the order of `view.nodes`."""
+    """Parses a non-empty list of nodes, and returns it in the order of `view.nodes`."""
     listed = node_list(details.get(name), name, view)
     return tuple(node for node in view.nodes if node in listed)
 
@@ -117,7 +117,7 @@ def node_details(value: Mapping[str, Any], *names: str) -> Mapping[str, Any]:
 
 
 def require_free(nodes: tuple[str, ...], view: ClusterView) -> tuple[str, ...]:
-    """Returns the nodes, or raise NoTarget if another fault holds one of them."""
+    """Returns the nodes, or raises NoTarget if another fault holds one of them."""
     held = [node for node in nodes if node in view.busy]
     if held:
         raise NoTarget(f"{', '.join(held)} is held by another fault")

@@ -105,7 +105,7 @@ class FaultLifecycle:
             self._end_requested.set_result(None)
 
     def give_up(self) -> None:
-        """Ends the fault as soon as possible, and stop polling for a target."""
+        """Ends the fault as soon as possible, and stops polling for a target."""
         self._given_up.set()
         self.request_end()
 

@@ -70,7 +70,9 @@ class MembershipFault:
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
-        weights = {target: weight for target, weight in WEIGHTS.items() if target != ALL}  # one node must stay
+        weights = {
+            target: weight for target, weight in WEIGHTS.items() if target != ALL
+        }  # at least one node must remain
         return target_variants({**weights, HAND_OVER: 4})
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> Removal | LeadershipTransfer:

@@ -1,4 +1,4 @@
-"""Kills and pause faults.
+"""Kill and pause faults.
 
 A kill (SIGKILL) loses everything in the process's memory, including writes that it has buffered. Healing restarts it. A
 paused process (SIGSTOP) later resumes without knowing that time has passed. Both kinds are exclusive, so a node is

@@ -22,7 +22,7 @@ class QuorumRecovery:
         self._leader_since_ns: int | None = None
 
     def needed(self, view: ClusterView, now_ns: int) -> bool:
-        """Updates the state from `view`, and return True while the cluster is still recovering."""
+        """Updates the state from `view`, and returns True while the cluster is still recovering."""
         if len(view.free) < majority(len(view.nodes)):
             self._recovering, self._leader_since_ns = True, None
         elif view.leader is None:

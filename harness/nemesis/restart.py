@@ -1,4 +1,4 @@
-"""Restarts faults, which kill servers and start them again repeatedly.
+"""Restart faults, which kill servers and start them again repeatedly.
 
 - storm: the same nodes crash together over and over. Each crash hits a server that has just truncated its log, has just
   read back its vote, or is still catching up.

@@ -69,7 +69,7 @@ def choose_nodes(target: str, view: ClusterView, rng: Random) -> tuple[str, ...]
 
 
 def known_leader(view: ClusterView) -> str:
-    """Returns the leader, or raise NoTarget if none is known."""
+    """Returns the leader, or raises NoTarget if none is known."""
     if view.leader is None:
         raise NoTarget("nobody is known to lead at the moment")
     return view.leader

@@ -1,4 +1,4 @@
-"""Runs a test matrix within a time budget and journal the results. results/nightly turns the journal into summaries.
+"""Runs a test matrix within a time budget and journals the results. results/nightly turns the journal into summaries.
 
 config.py, matrix.py, plan.py      from the configuration file to a list of seeded runs
 session.py                         the phases of one invocation; start reading here

@@ -63,7 +63,7 @@ def open_runners(cluster: DaskCluster | None, tick: Callable[[], object]) -> Ite
 
 
 def with_local_paths(run: PlannedRun, entry: JournalEntry) -> JournalEntry:
-    """Replaces any paths of a Dask worker in an entry, and note if its run directory did not arrive."""
+    """Replaces any paths of a Dask worker in an entry, and notes if its run directory did not arrive."""
     entry = msgspec.structs.replace(entry, command=run_command(run.experiment), run=entry.run and run.relative_folder)
     if entry.run is None or (run.folder / "run.json").exists():
         return entry

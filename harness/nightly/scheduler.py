@@ -1,4 +1,4 @@
-"""Decides which run starts next, and journal each result.
+"""Decides which run starts next, and journals each result.
 
 The canary runs first, until its bug is found. Real runs follow, for at most half of the time if there are simulations
 too. Then come the simulations, and then the remaining real runs. A run that hit a harness error or an overloaded

@@ -75,7 +75,7 @@ class NightlyStore:
 
 @contextmanager
 def create_store(root: Path, file: str, text: str, seed: int | None, shard: Shard) -> Iterator[NightlyStore]:
-    """Creates and opens a new result directory, and point `latest` at it. Raises CannotRun and StoreError."""
+    """Creates and opens a new result directory, and points `latest` at it. Raises CannotRun and StoreError."""
     seed = secrets.randbelow(MAX_SEED) if seed is None else seed
     suffix = "" if shard.of == 1 else f"-{shard.part}of{shard.of}"
     check_free_space(root)

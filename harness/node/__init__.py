@@ -35,7 +35,7 @@ class ManagedServer(Protocol):
         """A shell command that prints the pids of all of the server's processes."""
 
     async def start(self, node: Node) -> int:
-        """Starts the server unless it is running, and return its main pid. Raises ServerEnded or ControlError."""
+        """Starts the server unless it is running, and returns its main pid. Raises ServerEnded or ControlError."""
 
     async def log_tail(self) -> str: ...
 

@@ -138,7 +138,7 @@ class Disks(Protocol):
         """Kills each server, corrupts one of its files and restarts it. Only a minority may be corrupt at once."""
 
     async def repair(self, names: Collection[str]) -> Evidence:
-        """Repairs the disks, and restart the servers that are down."""
+        """Repairs the disks, and restarts the servers that are down."""
 
     async def verify_healed(self) -> Evidence: ...
 
@@ -154,7 +154,7 @@ class Membership(Protocol):
         """Removes these nodes. A node stays out until every fault that removed it is healed."""
 
     async def restore(self, fault: str) -> Evidence:
-        """Adds back the nodes that this fault removed, and wait until they catch up. Idempotent."""
+        """Adds back the nodes that this fault removed, and waits until they catch up. Idempotent."""
 
     async def transfer(self, to: str) -> Evidence:
         """Transfers leadership to this node."""
@@ -170,7 +170,7 @@ class Replacements(Protocol):
         """Simulates losing these machines: stops the nodes, removes them from the cluster and deletes their data."""
 
     async def replace(self, fault: str, names: Collection[str]) -> Evidence:
-        """Adds empty nodes under the same names, or restart the old ones if they still have data. Idempotent."""
+        """Adds empty nodes under the same names, or restarts the old ones if they still have data. Idempotent."""
 
     async def verify_healed(self) -> Evidence: ...
 

@@ -1,4 +1,4 @@
-"""Accesses control and security headers for the web server.
+"""Access control and security headers for the web server.
 
 Unknown host names are refused to prevent DNS rebinding, and cross-origin POSTs to prevent request forgery. A server
 that other machines can reach requires a token, in a header or in a link that sets a cookie.

@@ -38,7 +38,7 @@ class Damage(NamedTuple):
 def choose_damage(
     files: Iterable[SyncedFile], corruption: Corruption, rng: Random, among: Sequence[str] = ANY
 ) -> Damage | None:
-    """Chooses random damage in a file that matches one of the patterns, or return None if there is none.
+    """Chooses random damage in a file that matches one of the patterns, or returns None if there is none.
 
     The pattern is chosen first, so that a snapshot is hit as often as all log segments together.
     """

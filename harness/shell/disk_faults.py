@@ -109,7 +109,7 @@ class DiskCapability(NodeCapability):
         return {"killed": killed.details[node.name]["pid"]}
 
     async def _try_start(self, node: Node) -> Details:
-        """Tries to start the server, and record its last log line if it exits."""
+        """Tries to start the server, and records its last log line if it exits."""
         try:
             pid = await start_node(self._system, node)
             if not await self._serves(node):
@@ -193,7 +193,7 @@ class CorruptibleDisks(DiskCapability, ABC):
         return await self._restart_after(repaired, names)
 
     async def _corrupt(self, node: Node, corruption: Corruption, among: Sequence[str]) -> Details:
-        """Kills the server, corrupts a file that matches one of the patterns, and try to restart it."""
+        """Kills the server, corrupts a file that matches one of the patterns, and tries to restart it."""
         await _check_disk_used(node)
         killed = await self._kill(node)
         damage = choose_damage(await self._synced_files(node), corruption, self._rng, among)

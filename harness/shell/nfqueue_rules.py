@@ -56,7 +56,7 @@ class Queueing:
     async def add_fault(
         self, name: str, fault: str, peers: Iterable[str], all_peers: Mapping[str, Impairment]
     ) -> Details:
-        """Queues packets from `peers`, and apply the total impairments `all_peers`.
+        """Queues packets from `peers`, and applies the total impairments `all_peers`.
 
         Raises FaultError or ControlError."""
         node, sources = self._nodes[name], [self._address(peer) for peer in peers]

@@ -255,7 +255,7 @@ def _sources(links: Iterable[Link], target: str) -> list[str]:
 
 
 def missing_effect(measured: PingStats, expected: Impairment, total: Impairment) -> str | None:
-    """Describes an expected effect that the measurement does not show, or return None."""
+    """Describes an expected effect that the measurement does not show, or returns None."""
     if not measured["shown"]:
         return f"did not show {', '.join(expected.as_dict())}: {measured}"
     min_ms = 1000 * (total.delay_s - total.jitter_s)

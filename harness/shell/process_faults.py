@@ -87,7 +87,7 @@ class ShellProcesses(NodeCapability):
 
 
 async def running_pid(system: System, node: Node) -> int:
-    """Returns the pid of a node's server, or raise FaultError if it is down."""
+    """Returns the pid of a node's server, or raises FaultError if it is down."""
     pid = await node_pid(system, node)
     if pid is None:
         raise FaultError(f"{node.name}: no server process is running")

@@ -32,7 +32,7 @@ async def cpu_wait_s(node: Node, pid: int) -> float:
 
 
 async def signal(node: Node, pid: int, name: str, until: str) -> str:
-    """Sends a signal, waits up to 3 s for the state to match the shell pattern `until`, and return the state."""
+    """Sends a signal, waits up to 3 s for the state to match the shell pattern `until`, and returns the state."""
     send = f"kill -{name} {pid} 2>/dev/null"
     if node.server is not None:
         # The main process may be only an entrypoint script. The second pass catches a child forked during the first.

@@ -20,7 +20,7 @@ PROGRAMS: Final = "programs"
 
 
 async def start_server(node: Node, command: Sequence[str], *, environment: Mapping[str, str] | None = None) -> int:
-    """Starts `command` as a daemon in the code directory, logging to node.log, and return its pid.
+    """Starts `command` as a daemon in the code directory, logging to node.log, and returns its pid.
 
     It waits up to ten seconds for the client port to open. If a server is already running, that pid is returned. A
     `--server` executable comes first on PATH. Raises ServerEnded if the server exits immediately, or ControlError.
@@ -71,7 +71,7 @@ async def node_pid(system: System, node: Node) -> int | None:
 
 
 async def kill_server(node: Node) -> None:
-    """Kills the server if it is running, and wait until it is gone. Raises ControlError."""
+    """Kills the server if it is running, and waits until it is gone. Raises ControlError."""
     kill = 'kill -KILL "$pid" 2>/dev/null; sleep 0.05'
     await run_checked(node, "kill the server", f'while pid=$({_pid_command(node)}) && [ -n "$pid" ]; do {kill}; done')
 

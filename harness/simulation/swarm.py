@@ -69,7 +69,7 @@ def choose_plan(world: World, plan: Plan, config: NodeSettings, features: Set[st
         kinds = {name: VariantSubset(plan.kinds[name], variants) for name, variants in sorted(theme.variants.items())}
         concurrency, interval_factor, settings = CONCURRENCIES[-1], max(INTERVAL_FACTORS), _theme_settings(theme)
     fixed = {*requested.node_config, *(setting.partition("=")[0] for setting in requested.node_settings)}
-    if fixed & set(TIMEOUT_SETTINGS):  # they must fit each other
+    if fixed & set(TIMEOUT_SETTINGS):  # these settings must be consistent with each other
         fixed |= set(TIMEOUT_SETTINGS)
     added = [setting for setting in settings if setting.partition("=")[0] not in fixed]
     experiment = msgspec.structs.replace(

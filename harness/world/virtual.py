@@ -103,7 +103,7 @@ class VirtualWorld:
         return result
 
     def _step(self) -> bool:
-        """Runs the next event, or return False if there is none.
+        """Runs the next event, or returns False if there is none.
 
         Heap events for the current instant were scheduled earlier than anything in the queue, so they go first.
         """
@@ -184,7 +184,7 @@ class VirtualWorld:
         return server
 
     def put(self, host: str, port: int, listener: Listener | None) -> None:
-        """Replaces the listener at an address, or remove it with None."""
+        """Replaces the listener at an address, or removes it with None."""
         if listener is None:
             self._servers.pop((host, port), None)
         else:
@@ -292,7 +292,7 @@ class VirtualTask(Generic[T]):
         return True
 
     def uncancel(self) -> int:
-        """Withdraws one cancellation, and return how many remain."""
+        """Withdraws one cancellation, and returns how many remain."""
         self._cancels -= 1
         return self._cancels
 

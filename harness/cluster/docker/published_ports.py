@@ -85,7 +85,7 @@ def check_reachable(client: docker.DockerClient, inspected: dict[str, Any], node
 
 
 def check_publishing(client: docker.DockerClient, image: str, labels: Mapping[str, str]) -> str:
-    """Tests port publishing with a temporary container, and return the address used. Raises CannotRun."""
+    """Tests port publishing with a temporary container, and returns the address used. Raises CannotRun."""
     host, port = publish_address(client), CLIENT_PORT
     ports: Any = {f"{port}/tcp": (host, None)}
     with explain_bind_errors(host), engine_errors("start a container"):

@@ -25,7 +25,7 @@ _UNMOUNT: Final = 'for path; do umount -lc "$path" || ! grep -qF " $path " /proc
 def create_shared_mount(
     client: docker.DockerClient, name: str, target: str, labels: Mapping[str, str], image: str
 ) -> Mount:
-    """Creates a volume, and return a bind mount of it that propagates mounts to the host. Raises DockerException."""
+    """Creates a volume, and returns a bind mount of it that propagates mounts to the host. Raises DockerException."""
     volume = client.api.create_volume(name, labels={**labels, UNMOUNT_LABEL: image})
     return Mount(target, volume["Mountpoint"], "bind", propagation="rshared")
 

@@ -1,4 +1,4 @@
-"""Deploys nodes to SSH hosts: connect, check prerequisites, claim, install, then test connectivity.
+"""Deploys nodes to SSH hosts: connects, checks prerequisites, locks each host, installs, and tests connectivity.
 
 Missing prerequisites are reported before any host is changed. Resources are listed in the claim before they exist.
 """
@@ -164,7 +164,7 @@ class HostsCluster(Cluster):
             raise
 
     async def down(self) -> None:
-        """Cleans up every host, and report those that are unreachable."""
+        """Cleans up every host, and reports those that are unreachable."""
         states, self._states, self._nodes = self._states, [], ()
         results = await asyncio.gather(*(_remove(state) for state in states))
         errors = [error for error in results if error is not None]

@@ -81,7 +81,7 @@ def _user() -> str:
 
 
 def read_claim(text: str) -> Claim | None:
-    """Parses a claim, or return None if it is malformed."""
+    """Parses a claim, or returns None if it is malformed."""
     try:
         return msgspec.json.decode(text, type=Claim)
     except msgspec.MsgspecError:
@@ -101,7 +101,7 @@ async def current_claim(control: SshControl, base: str) -> str | None:
 
 
 async def release(control: SshControl, base: str, text: str) -> dict[str, list[str]]:
-    """Removes a claim's processes, chains and directories, and return their names. Raises ControlError."""
+    """Removes a claim's processes, chains and directories, and returns their names. Raises ControlError."""
     return msgspec.convert(await run_helper(control, "release", base, text), dict[str, list[str]])
 
 

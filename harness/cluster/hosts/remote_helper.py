@@ -130,7 +130,7 @@ def kill_run(folder: str) -> list[str]:
 
 
 def kill_and_wait(pids: Iterable[int], tag: bytes, deadline: float) -> list[int]:
-    """Kills the processes that have the run's tag, waits for them, and return their pids."""
+    """Kills the processes that have the run's tag, waits for them, and returns their pids."""
     pidfds = [(pid, open_pidfd(pid)) for pid in pids]
     try:
         killed = [(pid, pidfd) for pid, pidfd in pidfds if kill(pid, pidfd, tag)]
@@ -144,7 +144,7 @@ def kill_and_wait(pids: Iterable[int], tag: bytes, deadline: float) -> list[int]
 
 
 def kill(pid: int, pidfd: int | None, tag: bytes) -> bool:
-    """Kills a process if it has the run's tag, and return True if it did.
+    """Kills a process if it has the run's tag, and returns True if it did.
 
     The pidfd rules out pid reuse between the check and the signal. Without one (before Linux 5.3) a tiny race remains.
     """
@@ -213,7 +213,7 @@ def environment(pid: int) -> list[bytes]:
 
 
 def remove_devices(folder: str, prefix: str) -> list[str]:
-    """Removes the network devices left by version 0.1.0, and return the affected peers."""
+    """Removes the network devices left by version 0.1.0, and returns the affected peers."""
     program = f"{folder}/{SHAPER}"
     if not any(name.startswith(prefix) for name in os.listdir(INTERFACES)):
         return []

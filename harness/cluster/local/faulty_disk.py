@@ -61,7 +61,7 @@ def _socket_from_code(layout: Layout) -> str:
 
 
 async def mount(control: LocalControl, layout: Layout) -> list[str]:
-    """Mounts a node's disk, and return the command prefix that enters its namespace. Raises CannotRun."""
+    """Mounts a node's disk, and returns the command prefix that enters its namespace. Raises CannotRun."""
     store, log, tool = f"{layout.data}-store", f"{layout.logs}/disk.log", f"{layout.tools}/node-disk"
     arguments = ["--store", store, "--mount", layout.data, "--control", _socket_from_code(layout)]
     serve = [

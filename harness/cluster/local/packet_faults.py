@@ -104,7 +104,7 @@ class LocalPackets:
 
 
 def _mismatch(link: Link, expected: Impairment, seconds: float | None, reverse_impaired: bool) -> str:
-    """Describes how a measurement contradicts the expected impairment, or return an empty string."""
+    """Describes how a measurement contradicts the expected impairment, or returns an empty string."""
     traffic = f"traffic from {link.source} to {link.target}"
     if expected.clogged:
         return "" if seconds is None else f"{traffic} arrives after {seconds:.3f} s"

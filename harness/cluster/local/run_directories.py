@@ -56,7 +56,7 @@ def claim(name: str, *, keep: bool) -> Path:
     except OSError as error:
         raise CannotRun(f"Cannot create a directory in {base()}: {error.strerror}.") from error
     try:
-        new.rename(folder)  # onto a folder that is not empty this fails
+        new.rename(folder)  # fails if the target directory is not empty
     except OSError as error:
         shutil.rmtree(new, ignore_errors=True)
         raise CannotRun(
@@ -67,7 +67,7 @@ def claim(name: str, *, keep: bool) -> Path:
 
 
 def remove(folder: Path) -> list[int]:
-    """Kills a run's processes, deletes its directory, and return the pids. Raises CannotRun."""
+    """Kills a run's processes, deletes its directory, and returns the pids. Raises CannotRun."""
     try:
         killed = kill_all(str(folder))
         if folder.exists():

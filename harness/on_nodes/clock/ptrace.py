@@ -79,7 +79,7 @@ class Tracee:
         self.write(address, struct.pack(f"<{len(words)}Q", *words))
 
     def write_strings(self, strings: Sequence[bytes]) -> list[int]:
-        """Copies strings to new memory in the process, and return their addresses."""
+        """Copies strings to new memory in the process, and returns their addresses."""
         address = self.allocate(sum(len(string) + 1 for string in strings))
         self.write(address, b"\0".join(strings))
         addresses = []

@@ -30,7 +30,7 @@ class InitialStack:
         return next((entry[len(name) + 1 :] for entry, _ in self._environment if entry.startswith(name + b"=")), b"")
 
     def replace_variables(self, names: Collection[bytes], entries: Sequence[bytes]) -> None:
-        """Removes the named environment variables, and add entries of the form NAME=VALUE."""
+        """Removes the named environment variables, and adds entries of the form NAME=VALUE."""
         self._environment = [item for item in self._environment if item[0].partition(b"=")[0] not in names]
         if entries:
             self._environment += zip(entries, self._tracee.write_strings(entries), strict=True)

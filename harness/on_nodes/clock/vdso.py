@@ -34,7 +34,7 @@ class PrivateVdso:
         self._entries = {symbol.name.removeprefix("skewed_"): symbol.value for symbol in stub.functions(".symtab")}
 
     def install(self, tracee: Tracee) -> int:
-        """Maps the private vDSO into a process, and return its address."""
+        """Maps the private vDSO into a process, and returns its address."""
         original, image = tracee.vdso
         base = tracee.allocate(len(image) + 3 * mmap.PAGESIZE)
         code, context, control = (base + len(image) + page * mmap.PAGESIZE for page in range(3))

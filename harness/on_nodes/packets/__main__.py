@@ -62,7 +62,7 @@ def _start_agent(path: str, impairments: ImpairmentsByPeer, number: int) -> dict
 
 
 def _daemonize(path: str) -> None:
-    """Detaches from the calling shell, and log to a file next to the socket."""
+    """Detaches from the calling shell, and logs to a file next to the socket."""
     os.setsid()
     devnull = os.open(os.devnull, os.O_RDWR)
     log = os.open(f"{path}.log", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)

@@ -77,7 +77,7 @@ class PacketScheduler:
         return bool(self._links)
 
     def impair(self, impairments: ImpairmentsByPeer, now_ns: int) -> dict[str, dict[str, int]]:
-        """Replaces the impairments, releases packets that are no longer affected, and return each peer's counters."""
+        """Replaces the impairments, releases packets that are no longer affected, and returns each peer's counters."""
         by_source = {socket.inet_aton(source): Impairment(**fields) for source, fields in impairments.items()}
         for source, impairment in by_source.items():
             self._links.setdefault(source, LinkModel(self._rng)).impairment = impairment

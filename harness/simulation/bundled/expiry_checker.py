@@ -24,7 +24,7 @@ class ExpiryChecker:
         self._note = note
         self._fastest = fastest
         self._begun: dict[int, tuple[int, int]] = {}
-        """Index -> when its entry was first applied (ns), and its time to live (ms)."""
+        """Maps a log index to when its entry was first applied (ns) and its time to live (ms)."""
 
     def on_commit(self, entry: Entry, now: int) -> None:
         """Checks a newly committed entry. Called when the first node applies it."""

@@ -31,7 +31,7 @@ class StatusPoller:
         world.spawn(self._close_with_the_loop(), name=f"status-client-{node.name}")
 
     async def poll(self, timeout_s: float) -> Status | None:
-        """Waits for the probe in progress, or start one. Raises the client's programming errors."""
+        """Waits for the probe in progress, or starts one. Raises the client's programming errors."""
         probing = self._probing = self._probing or asyncio.create_task(self._probe())
         await asyncio.wait([probing], timeout=timeout_s)
         result = None

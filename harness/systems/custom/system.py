@@ -57,7 +57,7 @@ class ClientSystem(BaseSystem):
         return await self._pollers[node.name].poll(timeout_s)
 
     async def wait_closed(self) -> None:
-        """Gives clients a moment to close, and raise any programming error in their `close`."""
+        """Gives clients a moment to close, and raises any programming error in their `close`."""
         if pending := [asyncio.wrap_future(future) for future in self._errors.closing.copy()]:
             await asyncio.wait(pending, timeout=CLOSE_TIMEOUT_S)
         if self._errors.close_bug is not None:

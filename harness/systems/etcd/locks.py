@@ -118,7 +118,9 @@ class Locks(SessionBase):
         return Refused(HELD if owner and wire.integer(owner, "create_revision") <= revision else CONTENDED)
 
     async def _lease(self, seconds: int) -> tuple[int, int]:
-        """Grants a lease, and return it with the store's revision. It holds no lock yet, so failures raise Definite."""
+        """Grants a lease, and returns it with the store's revision.
+
+        It holds no lock yet, so failures raise Definite."""
         try:
             response = await self._requester.call(GRANT, {"TTL": str(seconds)})
         except Indefinite as error:
@@ -165,7 +167,7 @@ class Locks(SessionBase):
 
 
 async def _revoke(requester: Requester, lease: int) -> bool:
-    """Revokes a lease, and return True if it certainly no longer exists and so cannot hold a key."""
+    """Revokes a lease, and returns True if it certainly no longer exists and so cannot hold a key."""
     try:
         await requester.call(REVOKE, {"ID": str(lease)})
     except (Definite, Indefinite) as error:

@@ -1,4 +1,4 @@
-"""Sends requests to one etcd node, each exactly once, and classify their failures.
+"""Sends requests to one etcd node, each exactly once, and classifies their failures.
 
 Nothing is sent until the node has reported its version, so earlier failures are definite. Afterwards only the errors
 that errors.py lists as definite are.

@@ -22,7 +22,7 @@ def keys_needed(steps: Sequence[Sequence[Any]]) -> list[str]:
 
 
 def perform(steps: Sequence[Sequence[Any]], values: Mapping[str, Any]) -> tuple[list[list[Any]], dict[str, Any]]:
-    """Applies the steps to the current values, and return the completed steps and the writes.
+    """Applies the steps to the current values, and returns the completed steps and the writes.
 
     Raises Refused if a condition is false.
     """

@@ -200,7 +200,7 @@ def stream_config(replicas: int) -> dict[str, Any]:
 
 
 def _require_responder(message: Message) -> Message:
-    """Returns the reply, or raise Definite if the request had no responder."""
+    """Returns the reply, or raises Definite if the request had no responder."""
     if message.status == NO_RESPONDERS:
         raise Definite(errors.NO_RESPONDERS)
     return message

@@ -40,7 +40,7 @@ def prepare_images(project: Project, progress: Callable[[str], object]) -> dict[
 
 
 def _build(project: Project, progress: Callable[[str], object]) -> dict[str, str]:
-    """Runs each distinct build once, and return the tags by service."""
+    """Runs each distinct build once, and returns the tags by service."""
     tags: dict[str, str] = {}
     builds = {}
     for name, service in project.services.items():

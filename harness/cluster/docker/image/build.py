@@ -29,7 +29,7 @@ def default_tag() -> str:
 
 
 def ensure(progress: Progress, client: docker.DockerClient | None = None, *, packages: Sequence[str] = ()) -> str:
-    """Builds the node image with these extra packages if it is missing, and return its tag. Raises CannotRun."""
+    """Builds the node image with these extra packages if it is missing, and returns its tag. Raises CannotRun."""
     context = build_context()
     tag = _tag(context, packages)
     with _client(client) as engine:
@@ -44,7 +44,7 @@ def ensure(progress: Progress, client: docker.DockerClient | None = None, *, pac
 
 
 def build(progress: Progress, *, base: str | None = None, packages: Sequence[str] = ()) -> str:
-    """Rebuilds the node image using the layer cache, and return its tag. Raises BadInput or CannotRun."""
+    """Rebuilds the node image using the layer cache, and returns its tag. Raises BadInput or CannotRun."""
     context = build_context()
     tag = _tag(context, packages)
     with _client(None) as client, _build_lock(progress):

@@ -76,7 +76,7 @@ class Side(asyncio.Protocol):
         if self.transport is None or self.transport.is_closing():
             return
         if item is Signal.END:
-            with suppress(OSError):  # reset meanwhile, which comes as connection_lost
+            with suppress(OSError):  # a reset is reported through connection_lost
                 self.transport.write_eof()
         elif item is Signal.RESET:
             self.reset()
@@ -112,7 +112,7 @@ class Side(asyncio.Protocol):
     def eof_received(self) -> bool:
         if self.flow is not None:
             self.flow.put(Signal.END)
-        return True  # the way back stays open
+        return True  # the reverse direction stays open
 
     def connection_lost(self, error: Exception | None) -> None:
         self._lost = True
