@@ -67,8 +67,8 @@ def test_an_override_under_the_old_name_takes_effect_and_can_call_super(module):
 def test_keyword_arguments(module):
     assert module.Log(limit=5).timeout == module.Log(5).timeout == asyncio.run(module.wait(limit=5)) == 5
     assert inspect.iscoroutinefunction(module.wait)
-    with pytest.raises(TypeError, match="multiple values"):
-        module.Log(limit=1, timeout=2)
+    # dataclasses.replace(journal, limit=1) passes the current value under the new name as well.
+    assert module.Log(limit=1, timeout=2).timeout == 1
 
 
 def test_every_moved_module_is_imported_once():

@@ -34,3 +34,6 @@ def require_positive(**options: float | None) -> None:
     for name, value in options.items():
         if value is not None and not value > 0:
             raise BadInput(f"--{name.replace('_', '-')} must be greater than 0, not {value:g}.")
+
+
+node_command_option = click.option("--node-command", help="The adapter command, if the run was recorded with one.")

@@ -29,7 +29,7 @@ from raftstorm.harness.execution.dispatch import MAX_SEED
 from raftstorm.harness.exploring.explorer import Explorer, SearchTotals
 from raftstorm.harness.exploring.search_store import ROOT, SearchSettings, SearchStore, create_search, open_search
 from raftstorm.harness.exploring.trial import DEFAULTS, Outcome, Trial, store_simulation, trial_runner
-from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.experiment import STORED_DEFAULTS, Experiment
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.results.errors import StoreError
@@ -86,7 +86,7 @@ def explore(
     if learns:
         echo("--learn has no effect: searches always use consecutive seeds.", err=True)
     store = None if resume is None else open_search(resume)
-    experiment = _build_experiment(given if store is None else store.settings.options)
+    experiment = _build_experiment(given if store is None else {**STORED_DEFAULTS, **store.settings.options})
     cluster = connect_workers(workers)
     store = store or _create_store(given, seed, name)
     budget_s = None if minutes is None and runs is not None else 60 * (minutes or DEFAULT_MINUTES)
@@ -111,6 +111,7 @@ def _reject(options: Mapping[str, Any], conflict: str) -> None:
 
 
 def _create_store(options: Mapping[str, Any], seed: int | None, name: str | None) -> SearchStore:
+    options = {"simulator-version": Experiment().simulator_version, **options}
     first_seed = secrets.randbelow(MAX_SEED) if seed is None else seed
     folder = ROOT / (name or f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{first_seed}")
     return create_search(

@@ -65,7 +65,7 @@ def _watch(folder: Path, session: BackgroundRun | None = None) -> NoReturn:
         echo(end.get("summary") or end["text"])
         raise click.exceptions.Exit(EXIT_CODES[Verdict(end["verdict"])])
     if session is not None and (code := session.wait()) >= 0:
-        echo(session.output().splitlines()[-1], err=True)
+        echo(session.error(), err=True)
         raise click.exceptions.Exit(code)
     raise CannotRun(
         f"{folder.name} ended without a verdict. Check its stored history with raftstorm check {folder.name}, "

@@ -19,7 +19,7 @@ from raftstorm.results.store import DEFAULT_ROOT, find
 
 REDUNDANT_EVENTS: Final = ("status", "back")
 """Events that only repeat a response."""
-REOPEN_OPTIONS: Final = {"results", "name", "unattended"}
+REOPEN_OPTIONS: Final = {"results", "name", "unattended", "node-command"}
 """The only options allowed with a stored run, which supplies all others."""
 
 
@@ -28,7 +28,7 @@ def reopen_options(run: str, options: Mapping[str, Any]) -> dict[str, Any]:
     folder = find(Path(options.get("results", DEFAULT_ROOT)), run)
     if others := sorted(options.keys() - REOPEN_OPTIONS - {"cluster"}):
         raise BadInput(f"{folder.name} is replayed with its recorded options: remove --{others[0]}.")
-    seed = reopen_request(folder, folder, "").experiment.seed
+    seed = reopen_request(folder, folder, "", options.get("node-command")).experiment.seed
     return {**options, "cluster": "sim", "opens": str(folder.path), "seed": seed}
 
 

@@ -13,7 +13,7 @@ from raftstorm.harness import node_loader
 from raftstorm.harness.batch.local_executors import ProcessExecutor
 from raftstorm.harness.batch.progress import show_progress
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
-from raftstorm.harness.cli.batch_options import jobs_option, require_positive
+from raftstorm.harness.cli.batch_options import jobs_option, node_command_option, require_positive
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.exploring.change_point import TRIES, Stopped
@@ -31,11 +31,14 @@ from raftstorm.results.store import find
     show_default=True,
     help="Number of alternative continuations to simulate from each point in time.",
 )
+@node_command_option
 @jobs_option
 @results_option
 @json_option
 @debug_option
-def pinpoint(run: str, tries: int, jobs: int | None, results: Path, as_json: bool, debug: bool) -> None:
+def pinpoint(
+    run: str, tries: int, node_command: str | None, jobs: int | None, results: Path, as_json: bool, debug: bool
+) -> None:
     """Find when a simulated run's failure became inevitable.
 
     Replays the run up to about 20 points in time, continues from each with different random choices, and measures how
@@ -44,7 +47,7 @@ def pinpoint(run: str, tries: int, jobs: int | None, results: Path, as_json: boo
     Exit codes: 0 finished (even if no moment was decisive), 2 inconclusive, 3 could not run, 130 interrupted.
     """
     require_positive(jobs=jobs)
-    failed = load_failed_run(find(results, run))
+    failed = load_failed_run(find(results, run), node_command)
     node_loader.check(failed.plan.experiment)
     with (
         show_progress("replaying") as progress,

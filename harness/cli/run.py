@@ -71,6 +71,9 @@ from raftstorm.harness.run.config.plan import Plan
     "--node-settings",
     help="Settings of simulated nodes: NAME=VALUE, comma-separated, such as max_inflight=1.  [default: random]",
 )
+@click.option(
+    "--simulator-version", type=int, help="With --cluster sim, 1 repeats runs of release 0.1.0.  [default: 2]"
+)
 @click.option("--system", help="The system under test: a name, FILE.py or module:NAME.  [default: raft]")
 @click.option("--nodes", type=int, help="Number of nodes.  [default: 5; with --cluster ssh, one per host]")
 @click.option("--concurrency", help="Clients for each workload; 3n means three per node.  [default: 2n]")

@@ -14,7 +14,7 @@ from raftstorm.harness import node_loader
 from raftstorm.harness.batch.local_executors import local_executor
 from raftstorm.harness.batch.progress import show_progress
 from raftstorm.harness.batch.rerun_command import run_command
-from raftstorm.harness.cli.batch_options import jobs_option, require_positive
+from raftstorm.harness.cli.batch_options import jobs_option, node_command_option, require_positive
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.errors import BadInput, CannotRun
@@ -39,13 +39,21 @@ from raftstorm.results.store import RunFolder, create, find
     show_default=True,
     help="Time limit; when it expires, the smallest failing run so far is kept.",
 )
+@node_command_option
 @jobs_option
 @click.option("--name", help="Name of the shrunk run.  [default: RUN-small]")
 @results_option
 @json_option
 @debug_option
 def shrink(
-    run: str, minutes: float, jobs: int | None, name: str | None, results: Path, as_json: bool, debug: bool
+    run: str,
+    minutes: float,
+    node_command: str | None,
+    jobs: int | None,
+    name: str | None,
+    results: Path,
+    as_json: bool,
+    debug: bool,
 ) -> None:
     """Minimize a failing simulated run.
 
@@ -56,7 +64,7 @@ def shrink(
     """
     require_positive(minutes=minutes, jobs=jobs)
     source = find(results, run)
-    plan = load_simulation_plan(source)
+    plan = load_simulation_plan(source, node_command)
     node_loader.check(plan.experiment)
     with node_loader.use_node_source(plan.experiment):
         with show_progress("simulating", minutes * 60) as progress, local_executor(jobs) as executor:

@@ -51,9 +51,9 @@ class FailedRun:
         return None if phase is None else (phase["begin"], phase["end"])
 
 
-def load_failed_run(folder: RunFolder) -> FailedRun:
+def load_failed_run(folder: RunFolder, node_command: str | None = None) -> FailedRun:
     """Loads an invalid simulated run. Raises BadInput for any other run."""
-    plan, verdict = load_simulation_plan(folder), folder.verdict()
+    plan, verdict = load_simulation_plan(folder, node_command), folder.verdict()
     if verdict is None:
         raise BadInput(f"{folder.name} has no verdict: run `raftstorm check {folder.name}` first.")
     if verdict["verdict"] != "invalid":

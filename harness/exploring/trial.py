@@ -19,7 +19,7 @@ from raftstorm.harness.batch.rerun_command import run_command
 from raftstorm.harness.batch.runner import BatchRunner, Executor, WorkerDied
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.execution.in_memory_check import check_simulated, evidence_of
-from raftstorm.harness.run.checking.stored_run import check_run, stored_experiment
+from raftstorm.harness.run.checking.stored_run import check_run, stored_experiment, with_node_command
 from raftstorm.harness.run.checking.verdict_json import serialize_anomalies
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import read_schedule
@@ -186,7 +186,7 @@ def store_simulation(plan: Plan, path: Path) -> str:
     return simulated.digest
 
 
-def load_simulation_plan(folder: RunFolder) -> Plan:
+def load_simulation_plan(folder: RunFolder, node_command: str | None = None) -> Plan:
     """Rebuilds the plan of a stored simulated run, with the schedule in its directory. Raises BadInput."""
     run = folder.run()
     simulation = run.get("simulation")
@@ -196,7 +196,7 @@ def load_simulation_plan(folder: RunFolder) -> Plan:
         raise BadInput(f"{folder.name} was an interactive run: open it with `raftstorm live {folder.name}` instead.")
     if not isinstance(simulation, dict) or "asked" not in simulation:
         raise BadInput(f"{folder.name} cannot be repeated: its run.json does not contain the options.")
-    experiment = stored_experiment(run | {"options": simulation["asked"]})
+    experiment = with_node_command(stored_experiment(run | {"options": simulation["asked"]}), node_command)
     if experiment.schedule is not None:
         experiment = msgspec.structs.replace(experiment, schedule=str(folder.path / "schedule.toml"))
     return create_plan(experiment, read_schedule(experiment))

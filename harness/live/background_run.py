@@ -41,20 +41,19 @@ class BackgroundRun:
                 return ControlClient(self.folder)
             except CannotRun:
                 if self._process.poll() is not None or time.monotonic() > deadline_s:
-                    raise CannotRun(self.output().splitlines()[-1].removeprefix("raftstorm: ")) from None
+                    raise CannotRun(self.error().removeprefix("raftstorm: ")) from None
                 time.sleep(0.02)
 
     def interrupt(self) -> None:
         """Sends SIGINT to the run. The first signal stops it gracefully, and the second aborts it."""
         self._process.send_signal(signal.SIGINT)
 
-    def output(self) -> str:
-        """Returns everything that the process has printed."""
+    def error(self) -> str:
+        """Returns the error message that the process printed, which can span lines, or else its last line."""
         self._output.seek(0)
-        return (
-            self._output.read().decode("utf-8", "replace").strip()
-            or "The run's process exited without printing anything."
-        )
+        lines = self._output.read().decode("utf-8", "replace").strip().splitlines()
+        start = max((number for number, line in enumerate(lines) if line.startswith("raftstorm: ")), default=-1)
+        return "\n".join(lines[start:]) or "The run's process exited without printing anything."
 
     def wait(self) -> int:
         """Waits for the process and returns its exit code."""

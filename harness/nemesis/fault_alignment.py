@@ -110,11 +110,12 @@ def align_faults(
     tracks: Mapping[str, Sequence[Slot]],
     kinds: Mapping[str, FaultKind],
     window: Window,
+    extra: Sequence[Coincidence] = (),
 ) -> dict[str, list[Slot]]:
     """Returns the per-kind schedules with some faults moved to coincide with others. No fault is moved twice."""
     unmoved = {name: list(track) for name, track in tracks.items()}
     moved: dict[str, list[Slot]] = {name: [] for name in tracks}
-    for coincidence in COINCIDENCES:
+    for coincidence in (*extra, *COINCIDENCES):
         possible = [
             _with_available_variants(companion, kinds)
             for companion in coincidence.companions

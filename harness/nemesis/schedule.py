@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load
 from raftstorm.harness.nemesis.fault import FaultKind, Variant, has_single_target
-from raftstorm.harness.nemesis.fault_alignment import align_faults
+from raftstorm.harness.nemesis.fault_alignment import Coincidence, align_faults
 from raftstorm.harness.nemesis.load_shaping import load_changes
 from raftstorm.harness.nemesis.time_slots import Slot, Window
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
@@ -83,6 +83,7 @@ def generate_schedule(
     rarity: float = 1.0,
     shape: str = RANDOM,
     load: float = 0.0,
+    coincidences: Sequence[Coincidence] = (),
 ) -> list[ScheduledCommand]:
     """Returns a run's commands, sorted by time. Every kind occurs at least once, and every fault ends.
 
@@ -93,7 +94,7 @@ def generate_schedule(
     generate_track = _swizzled_track if shape == SWIZZLED else _random_track
     tracks = {name: generate_track(rng, kinds[name], window, pace) for name in sorted(kinds)}
     if shape == RANDOM:
-        tracks = align_faults(rng, tracks, kinds, window)
+        tracks = align_faults(rng, tracks, kinds, window, coincidences)
     slots = sorted((slot for track in tracks.values() for slot in track), key=_slot_order)
     loads = load_changes(rng, tracks.get("partition", ()), load, window) if load else ()
     changes = [ScheduledCommand(change.at_s, Load(change.per_second)) for change in loads]

@@ -48,6 +48,8 @@ def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> Journ
         return progress.interrupted()
 
     options = ["--results", str(folder / FOLDER), "--name", target.name, "--minutes", f"{minutes:.3f}"]
+    if node_command := RunFolder(folder / entry.run).run()["options"].get("node-command"):
+        options += ["--node-command", node_command]
     child = run_child(["shrink", str(folder / entry.run), *options], should_abort)
     remaining = failure_groups(target.run(), target.verdict() or {}) if child.exit_code == 0 else []
     if not all(any(map(group.matches, remaining)) for group in entry.groups):

@@ -37,7 +37,7 @@ from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.run.driver.replica_comparison import States
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.script import Script
-from raftstorm.harness.simulation import swarm
+from raftstorm.harness.simulation import legacy_swarm, swarm
 from raftstorm.harness.simulation.bundled.implementation import describe_node_error
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.fault_injection import capabilities
@@ -128,12 +128,16 @@ class Simulation:
         rng = self._world.random("swarm-nodes")
         plan = replace(plan, kinds=swarm.simulated(plan.kinds))
         names = plan.node_names
-        configs = swarm.configurations(rng, names, experiment.bug, **experiment.node_config)
-        if experiment.swarm:
-            plan = swarm.choose_plan(self._world, plan, configs[names[0]], self._implementation.features)
+        features = self._implementation.features
+        if experiment.swarm and experiment.simulator_version == 1:
+            plan, configs, oscillators = legacy_swarm.choose_run(self._world, rng, plan, features)
+        else:
+            configs = swarm.configurations(rng, names, experiment.bug, **experiment.node_config)
+            oscillators = swarm.oscillators(rng, names, experiment.drift)
+            if experiment.swarm:
+                plan = swarm.choose_plan(self._world, plan, configs[names[0]], features)
         self._plan, experiment = plan, plan.experiment
         configs = {name: apply_settings(config, experiment.node_settings) for name, config in configs.items()}
-        oscillators = swarm.oscillators(rng, names, experiment.drift)
         self.cluster = SimulatedCluster(
             self._world, configs, oscillators=oscillators, observer=observer, implementation=self._implementation
         )
@@ -205,7 +209,11 @@ class Simulation:
         self.coordinator = coordinator = Coordinator(
             self._plan, environment, monitor, self.recorder, self._phase, manual_kinds
         )
-        await self._run_with_final_checks(coordinator)
+        if self._plan.experiment.simulator_version == 1:
+            await coordinator.run()
+            await self._check_recovery(coordinator)
+        else:
+            await self._run_with_final_checks(coordinator)
         liveness_task.cancel()
         monitor.stop()
 
@@ -214,9 +222,7 @@ class Simulation:
         checks = FinalChecks(self.cluster, report, self.outcome.findings)
 
         async def before_restart() -> bool:
-            self._check_caught_up(coordinator)
-            with self._phase("peace"):
-                await self._check_quiet_period()
+            await self._check_recovery(coordinator)
             with self._phase("probing"):
                 await checks.before_restart()
             return not self.outcome.findings
@@ -226,6 +232,11 @@ class Simulation:
             self._check_caught_up(coordinator)
         with self._phase("coming to rest"):
             await checks.after_restart(restarted=coordinator.restarted)
+
+    async def _check_recovery(self, coordinator: Coordinator) -> None:
+        self._check_caught_up(coordinator)
+        with self._phase("peace"):
+            await self._check_quiet_period()
 
     def _check_caught_up(self, coordinator: Coordinator) -> None:
         if not coordinator.caught_up:

@@ -36,9 +36,10 @@ SHARE: Final = 0.25
 
 def choose_theme(rng: Random, kinds: Mapping[str, FaultKind]) -> Theme | None:
     """Picks a theme that these fault kinds allow, or None."""
-    possible = [theme for theme in THEMES if all(_has(kinds, *each) for each in theme.variants.items())]
+    possible = [theme for theme in THEMES if is_possible(theme.variants, kinds)]
     return rng.choice(possible) if possible and rng.random() < SHARE else None
 
 
-def _has(kinds: Mapping[str, FaultKind], kind: str, variants: tuple[str, ...]) -> bool:
-    return kind in kinds and kinds[kind].variants.keys() >= set(variants)
+def is_possible(variants: Mapping[str, tuple[str, ...]], kinds: Mapping[str, FaultKind]) -> bool:
+    """Returns whether the available fault kinds have all the variants that a theme needs."""
+    return all(kind in kinds and kinds[kind].variants.keys() >= set(names) for kind, names in variants.items())

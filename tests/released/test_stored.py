@@ -170,3 +170,15 @@ def test_failures_of_earlier_nightly_runs_stay_known(stored: Path) -> None:
     assert summary["missing"] == []
     released = json.loads(min(Path("nights").glob("2*/night.json")).read_text())
     assert field_paths(released) <= field_paths(summary)
+
+
+@releases_with("runs/live")
+@pytest.mark.parametrize("name", ["valid", "invalid", "live"])
+def test_a_simulated_run_replays_with_the_same_history(stored: Path, name: str) -> None:
+    assert command("replay", name, "--results", "runs", "--name", "again") == (name == "invalid")
+    assert client_events(stored / "runs" / "again") == client_events(stored / "runs" / name)
+
+
+def client_events(run: Path) -> list[Any]:
+    events = map(json.loads, (run / "history.jsonl").read_bytes().splitlines())
+    return [event for event in events if event["process"] != "nemesis"]

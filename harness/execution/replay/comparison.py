@@ -43,7 +43,9 @@ class Comparison(msgspec.Struct, kw_only=True):
         """Yields the conclusion for the terminal."""
         yield from (f"Warning: {warning}" for warning in self.warnings)
         for each in self.failures:
-            absent = "Inconclusive" if self.inconclusive == self.runs else "Not reproduced"
+            absent = (
+                "Did not recur, but the replay is inconclusive" if self.inconclusive == self.runs else "Not reproduced"
+            )
             yield f"{'Reproduced' if each.runs else absent}{self._frequency(each)}: {each.failure}"
         if not self.failures:
             yield f"The recorded run was {self.recorded_verdict or 'never checked'}: it has no failure to reproduce."

@@ -13,7 +13,7 @@ from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.live.time_travel.checkpoints import NEVER, LoggedCommand, SeekTarget
 from raftstorm.harness.live.time_travel.simulator_connection import StartRequest
-from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.checking.stored_run import parse_options, with_node_command
 from raftstorm.results.errors import StoreError
 from raftstorm.results.format_versions import written_by
 from raftstorm.results.store import RunFolder
@@ -22,14 +22,14 @@ from raftstorm.results.store import RunFolder
 class _StoredSimulation(msgspec.Struct):
     """The `simulation` object of run.json."""
 
-    asked: Experiment
+    asked: dict[str, Any]
     findings: list[dict[str, Any]] = []
     by_hand: tuple[LoggedCommand, ...] = ()
     stood_ns: int | None = None
     """Where the run was last paused, if it was killed."""
 
 
-def reopen_request(folder: RunFolder, into: RunFolder, command: str) -> StartRequest:
+def reopen_request(folder: RunFolder, into: RunFolder, command: str, node_command: str | None) -> StartRequest:
     """Builds the request that replays `folder` as the new run `into`. Raises BadInput."""
     run = folder.run()
     if "simulation" not in run:
@@ -40,10 +40,11 @@ def reopen_request(folder: RunFolder, into: RunFolder, command: str) -> StartReq
         raise BadInput(
             f"{folder.name} cannot be replayed by this version: {describe_validation_error(error)}."
         ) from error
+    experiment = with_node_command(parse_options(run | {"options": stored.asked}), node_command)
     target = _seek_target(folder, run, stored)
     if run.get("version") != version("raftstorm"):
         target.response["text"] += f"; {written_by(run.get('version'))} recorded this run, so the replay may differ"
-    return StartRequest(stored.asked, str(into.path.resolve()), command, target)
+    return StartRequest(experiment, str(into.path.resolve()), command, target)
 
 
 def _seek_target(folder: RunFolder, run: Mapping[str, Any], stored: _StoredSimulation) -> SeekTarget:

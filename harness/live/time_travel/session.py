@@ -92,7 +92,7 @@ class VirtualSession:
         request = StartRequest(experiment, str(self._folder.path.resolve()), command)
         if experiment.opens is not None:
             stored = RunFolder(Path(experiment.opens))
-            request = reopen_request(stored, self._folder, command)
+            request = reopen_request(stored, self._folder, command, experiment.node_command)
             experiment = request.experiment
             if experiment.schedule is not None:
                 self._folder.save_schedule(stored.schedule())

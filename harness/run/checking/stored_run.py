@@ -7,6 +7,7 @@ availability.
 
 from __future__ import annotations
 
+import shlex
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -27,7 +28,7 @@ from raftstorm.harness.run.checking.missing_files import HISTORY, RunMetadata, c
 from raftstorm.harness.run.checking.recorded_system import with_recorded_system
 from raftstorm.harness.run.checking.time_budgets import Budgets, budgets
 from raftstorm.harness.run.checking.verdict_json import verdict_object
-from raftstorm.harness.run.config.experiment import OPTION_NAMES, Experiment
+from raftstorm.harness.run.config.experiment import OPTION_NAMES, STORED_DEFAULTS, Experiment
 from raftstorm.harness.run.driver.coordinator import Interrupted
 from raftstorm.harness.run.driver.replica_comparison import compare_states
 from raftstorm.harness.system import System
@@ -132,11 +133,21 @@ def parse_options(run: Mapping[str, Any]) -> Experiment:
         names = plain(", ".join(sorted(unknown)), 200)
         raise BadInput(f"run.json was written by {writer}, and has options that this version does not know: {names}.")
     try:
-        return msgspec.convert(options, Experiment)
+        return msgspec.convert({**STORED_DEFAULTS, **options} if isinstance(options, Mapping) else options, Experiment)
     except msgspec.ValidationError as error:
         raise BadInput(
             f"run.json was written by {writer}, and its options are not valid: {describe_validation_error(error)}."
         ) from error
+
+
+def with_node_command(experiment: Experiment, node_command: str | None) -> Experiment:
+    """Replaces a stored run's adapter command with the user's, since a run directory may come from anywhere."""
+    if experiment.node_command is None and node_command is not None:
+        raise BadInput("--node-command does not apply: this run simulated the bundled node.")
+    if experiment.node_command is not None and node_command is None:
+        recorded = shlex.quote(plain(experiment.node_command, 500))
+        raise BadInput(f"A command stored in a run is only executed if you name it: add --node-command {recorded}.")
+    return msgspec.structs.replace(experiment, node_command=node_command)
 
 
 def run_checkers(

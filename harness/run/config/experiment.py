@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import msgspec
 
@@ -59,6 +59,8 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     """Times at which the simulator's random streams are reseeded (`harness.world.random_streams.parse_fork`)."""
     node_settings: tuple[str, ...] = ()
     """NAME=VALUE overrides of the simulated nodes' settings. A swarm adds its own random ones."""
+    simulator_version: Literal[1, 2] = 2
+    """Version 1 repeats the simulations of release 0.1.0, which had another swarm and no final checks."""
     system: str = "raft"
     nodes: int = 5
     """The cluster size. The ssh backend takes the first hosts of the inventory, by default all of them."""
@@ -191,6 +193,8 @@ STEERED_DEFAULTS: Final[Mapping[str, Any]] = {"nemesis": [NONE], "time-limit": 8
 """Option defaults of a steered run."""
 STEERED_SIM_DEFAULTS: Final[Mapping[str, Any]] = {**STEERED_DEFAULTS, "rate": 10.0}
 """Option defaults of a steered simulation. The rate is low so that users can follow single messages."""
+STORED_DEFAULTS: Final[Mapping[str, Any]] = {"simulator-version": 1}
+"""The values of options that are missing from stored data, because an earlier release wrote it."""
 OPTION_NAMES: Final = tuple(field.encode_name for field in msgspec.structs.fields(Experiment))
 
 

@@ -11,6 +11,7 @@ import msgspec
 from raftstorm.harness import plugins
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.fault import FaultKind
+from raftstorm.harness.nemesis.fault_alignment import Coincidence
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.run.config.backend_capabilities import limited_variants
 from raftstorm.harness.run.config.clock_drift import clock_rates
@@ -52,6 +53,8 @@ class Plan:
     """Whether all runs of a series use one seed, instead of consecutive ones."""
     project: Project | None = None
     """The resolved `--compose` file."""
+    coincidences: Sequence[Coincidence] = ()
+    """Combinations of simultaneous faults to schedule, in addition to the standard ones."""
 
     @property
     def node_names(self) -> list[str]:

@@ -278,6 +278,7 @@ class Coordinator:
             rarity=self._experiment.rarity,
             shape=self._experiment.schedule_shape,
             load=self._experiment.rate if self._experiment.swarm else 0.0,
+            coincidences=self._plan.coincidences,
         )
 
     async def _wait_caught_up(self, seconds: float, committed: int = 0) -> None:

@@ -31,7 +31,9 @@ def wants_final_restart(plan: Plan) -> bool:
     experiment = plan.experiment
     if experiment.final_restart is not None:
         return experiment.final_restart
-    return experiment.cluster == "sim" or (plan.script is None and not CRASH_KINDS.isdisjoint(plan.kinds))
+    if experiment.cluster == "sim":
+        return experiment.simulator_version > 1
+    return plan.script is None and not CRASH_KINDS.isdisjoint(plan.kinds)
 
 
 async def restart_all(names: Sequence[str], capabilities: Capabilities, sink: EventSink, *, power_loss: bool) -> None:

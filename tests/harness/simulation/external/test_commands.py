@@ -75,6 +75,16 @@ def test_errors_are_not_findings(
     assert message in capsys.readouterr().err
 
 
+def test_a_stored_command_is_not_executed(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run("ack-before-sync") == 1
+    for subcommand in ("replay", "shrink", "pinpoint", "live"):
+        capsys.readouterr()
+        assert command(subcommand, "r") == 3
+        assert f"--node-command {shlex.quote(adapter('ack-before-sync'))}" in capsys.readouterr().err
+    assert command("shrink", "r", "--node-command", adapter()) == 3
+    assert "does not fail" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize(("mode", "code"), [("panic", 1), ("malformed", 3)])
 def test_explore(mode: str, code: int) -> None:
     assert command("explore", "--node-command", adapter(mode), *SMALL, "--runs", "2", "--jobs", "2") == code

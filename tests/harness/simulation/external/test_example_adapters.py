@@ -96,8 +96,9 @@ def test_raft_rs_conforms() -> None:
 @pytest.mark.parametrize(("old", "new", "rule"), BUGS.values(), ids=BUGS)
 def test_planted_bug_is_found_shrunk_and_explained(old: str, new: str, rule: str) -> None:
     options = ("--nodes", "3", "--nemesis", "kill", "--nemesis-interval", "1", "--time-limit", "4", "--rate", "20")
-    assert command("run", "--node-command", build_etcd_adapter(old, new), *options, "--seed", "1", "--name", "r") == 1
-    assert command("shrink", "r", "--jobs", "1") in (0, 1)
+    adapter = ("--node-command", build_etcd_adapter(old, new))
+    assert command("run", *adapter, *options, "--seed", "1", "--name", "r") == 1
+    assert command("shrink", "r", *adapter, "--jobs", "1") == 0
     original = Path("results/runs/r")
     [shrunk] = {path.parent.resolve() for path in Path("results/runs").glob("*/verdict.json")} - {original.resolve()}
     for run in (original, shrunk):
