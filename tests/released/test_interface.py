@@ -65,7 +65,10 @@ def test_entry_points(stored: Path, released: Any) -> None:
     indirect=["stored"],
 )
 def test_json_fields(stored: Path, command: str, fields: list[str]) -> None:
-    assert set(fields) - describe.json_fields(command) == set()
+    missing = set(fields) - describe.json_fields(command)
+    if command.startswith("explore"):  # counts by fault kind, which has only the kinds that the search chose
+        missing = {path for path in missing if not path.startswith("faults.")}
+    assert missing == set()
 
 
 @recorded("routes")
