@@ -18,6 +18,12 @@ _VIOLATION_TITLES: Final = {
     "quiescence": "Quiescence violation",
     "promise": "Invariant violation",
 }
+_SESSION_GUARANTEES: Final = (
+    "not-read-your-writes",
+    "not-monotonic-reads",
+    "not-monotonic-writes",
+    "not-writes-follow-reads",
+)
 
 
 @dataclass(frozen=True)
@@ -65,6 +71,8 @@ def anomaly_title(anomaly: Mapping[str, Any]) -> str:
     kind = plain(anomaly.get("kind") or "anomaly", 60)
     if anomaly.get("checker") == SIMULATION and kind in _VIOLATION_TITLES:
         return _VIOLATION_TITLES[kind]
+    if kind in _SESSION_GUARANTEES:
+        return f"{kind.removeprefix('not-').capitalize()} violation"
     return kind if kind[:1].isupper() else kind.replace("-", " ").capitalize()
 
 

@@ -134,14 +134,12 @@ def _faults(rows: Sequence[Mapping[str, Any]]) -> str:
     effective = {plain(row.get("kind"), 30): whole(row.get("effective")) or 0 for row in rows}
     ineffective = sum(whole(row.get("asked")) or 0 for row in rows) - sum(effective.values())
     text = ", ".join(f"{count} {kind}" for kind, count in effective.items() if count) or "none"
-    return f"{text}; {ineffective} had no effect" if ineffective > 0 else text
+    return f"{text}; {plural(ineffective, 'attempt')} skipped or ineffective" if ineffective > 0 else text
 
 
 def _reads(mode: Mode) -> str:
-    """Summarizes a read mode, such as "stale mode is sequential, expected linearizable (392 of 1,793 stale, max 3.73
-    s)".
-    """
-    text = f"{mode.name.rpartition(': ')[2]} mode: {mode.reached[0] if mode.reached else 'no level reached'}"
+    """Returns the consistency level that a read mode reached, and how stale its reads were."""
+    text = f"{mode.name.rpartition(': ')[2]} mode reached {mode.reached[0] if mode.reached else 'no level'}"
     if mode.verdict != Verdict.VALID and mode.promised:
         text += f", {'expected' if mode.verdict == Verdict.INVALID else 'undecided whether'} {mode.promised[0]}"
     if mode.stale:

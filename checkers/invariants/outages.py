@@ -18,7 +18,7 @@ from raftstorm.checkers.history import READS, Operation
 
 Times = NDArray[np.int64]
 REJECTIONS: Final = frozenset(
-    {"held", "not-held", "insufficient", "stale-token", "condition-failed", "wrong-type", "out-of-range"}
+    {"mismatch", "held", "not-held", "insufficient", "stale-token", "condition-failed", "wrong-type", "out-of-range"}
 )
 """The errors with which a working system rejects a request. These count as served."""
 WIDTHS_S: Final = (1, 2, 5, 10, 30, 60, 300, 600, 3600)

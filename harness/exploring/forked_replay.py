@@ -17,6 +17,8 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, Final, NoReturn
 
+import msgspec
+
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.exploring.first_failure import reproduces
 from raftstorm.harness.exploring.pinpoint_protocol import Baseline, ForkResult, ReplayError, ReplayRequest
@@ -30,6 +32,7 @@ from raftstorm.harness.world.random_streams import Fork
 from raftstorm.harness.world.virtual import NS, VirtualWorld
 
 FORK_CPU_LIMIT_S: Final = 60.0
+_TEXT_FIELDS: Final = ("error", "evidence")
 
 
 class _ForkableWorld(VirtualWorld):
@@ -165,11 +168,24 @@ class Replayer:
     def _respond(self, simulated: Simulated) -> NoReturn:
         reproduced = reproduces(simulated, self._request.failure)
         if self._fork is None:
-            recorded = self._request.history_path.read_bytes()
-            self._responses.append(Baseline(recorded.startswith(b"".join(simulated.history)), reproduced))
+            recorded = self._request.history_path.read_bytes().splitlines(keepends=True)
+            replayed = simulated.history
+            same = len(replayed) <= len(recorded) and all(map(_is_same_event, recorded, replayed))
+            self._responses.append(Baseline(same, reproduced))
         else:
             self._responses.append(ForkResult(*self._fork, reproduced))
         os._exit(0)
+
+
+def _is_same_event(recorded: bytes, replayed: bytes) -> bool:
+    """Compares two lines of a history, except for the wording of errors and evidence, which varies between releases."""
+    if recorded == replayed:
+        return True
+    try:
+        first, second = (msgspec.json.decode(line, type=dict[str, Any]) for line in (recorded, replayed))
+    except msgspec.MsgspecError:
+        return False
+    return all(first.get(name) == second.get(name) for name in first.keys() | second.keys() if name not in _TEXT_FIELDS)
 
 
 def play(request: ReplayRequest) -> None:

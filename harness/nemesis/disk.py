@@ -87,7 +87,7 @@ class DiskFault:
         sync_s = round(rng.uniform(0.02, 0.8), 3)
         targets = choose_nodes(target, view, rng)
         if shape in CORRUPTIONS and not spares_quorum(targets, view):
-            raise NoTarget("too few sound copies would be left")
+            raise NoTarget("too few intact copies would remain")
         return FaultyDisks(targets, shape, sync_s if shape == SLOW else 0.0)
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> FaultyDisks:

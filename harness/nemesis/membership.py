@@ -82,7 +82,7 @@ class MembershipFault:
             return LeadershipTransfer(_successor(view, rng))
         removed = choose_nodes(variant, view, rng)
         if len(removed) == len(view.nodes):
-            raise NoTarget("at least one node has to stay")
+            raise NoTarget("at least one node must remain")
         return _removal(removed, view)
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Removal | LeadershipTransfer:

@@ -71,7 +71,7 @@ def isolate_one(view: ClusterView, rng: Random) -> Cut:
 def bridge(view: ClusterView, rng: Random) -> Cut:
     """Splits the nodes into two sides that are connected only through one bridge node."""
     if len(view.nodes) < 3:
-        raise NoTarget("a bridge takes three nodes")
+        raise NoTarget("a bridge needs three nodes")
     middle, *others = rng.sample(view.nodes, len(view.nodes))
     side = len(others) // 2
     left, right = in_order(others[:side], view), in_order(others[side:], view)
@@ -83,7 +83,7 @@ def majorities_ring(view: ClusterView, rng: Random) -> Cut:
     ring = tuple(rng.sample(view.nodes, len(view.nodes)))
     links = partition_shapes.majorities_ring(ring)
     if not links:
-        raise NoTarget("a ring of majorities takes four nodes")
+        raise NoTarget("a ring of majorities needs four nodes")
     return Cut(links, (ring,))
 
 

@@ -71,21 +71,21 @@ def choose_nodes(target: str, view: ClusterView, rng: Random) -> tuple[str, ...]
 def known_leader(view: ClusterView) -> str:
     """Returns the leader, or raises NoTarget if none is known."""
     if view.leader is None:
-        raise NoTarget("nobody is known to lead at the moment")
+        raise NoTarget("there is no known leader")
     return view.leader
 
 
 def _deposed(view: ClusterView) -> str:
     """Returns the previous leader, whose log may end with entries that no other node has."""
     if view.deposed is None or view.deposed in view.busy:
-        raise NoTarget("nobody is known to have led before, and to be up")
+        raise NoTarget("no former leader is running")
     return view.deposed
 
 
 def _followers(view: ClusterView) -> tuple[str, ...]:
     leader = known_leader(view)
     if not (followers := tuple(name for name in view.free if name != leader)):
-        raise NoTarget("nobody follows the leader")
+        raise NoTarget("the leader has no running follower")
     return followers
 
 

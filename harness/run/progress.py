@@ -16,6 +16,7 @@ from rich.table import Table
 from rich.text import Text
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.harness.nemesis.fault_arguments import EXACT
 from raftstorm.harness.run.checking.time_budgets import KEY_PROGRESS
 from raftstorm.results.phase_names import phase_label
 from raftstorm.results.sanitize import for_terminal, printable
@@ -68,7 +69,10 @@ class Progress:
         if event.fault is None or event.type is not EventType.OK or not isinstance(event.value, dict):
             return
         if event.value.get("action") == "begin":
-            self.faults[event.fault] = f"{event.f} {event.value.get('variant', '')}".strip()
+            variant = event.value.get("variant", "")
+            if variant == EXACT:  # a scheduled or manual fault, whose variant says nothing
+                variant = ",".join(map(str, event.value.get("targets", ())))
+            self.faults[event.fault] = f"{event.f} {variant}".strip()
         else:
             self.faults.pop(event.fault, None)
 

@@ -81,7 +81,10 @@ def _request_times(history: History, action: str) -> dict[str, int]:
 def _details(event: Event, names: Mapping[str, str]) -> Mapping[str, Any]:
     kind: FaultKind = plugins.load("fault", event.f)
     try:
-        return {name: _substitute_roles(value, names) for name, value in kind.details_of(event.value).items()}
+        details = kind.details_of(event.value)
+        if set(details.get("nodes", ())) == set(names):  # roles would only make it depend on there being a leader
+            names = {}
+        return {name: _substitute_roles(value, names) for name, value in details.items()}
     except (KeyError, TypeError, ValueError) as error:
         raise BadInput(
             f"Event {event.index} cannot be replayed: it does not record the targets of the {event.f} fault."

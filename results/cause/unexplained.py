@@ -18,7 +18,7 @@ MAX_FAULTS: Final = 3
 def unknown(operations: Sequence[Operation], evidence: Evidence) -> Cause:
     if not evidence.nodes:
         return cause(UNKNOWN, [Claim(text="not known: the history alone does not show what the nodes did")])
-    where = "the nodes' traces do not tell" if evidence.traces else "this system writes no traces"
+    where = "the nodes' traces do not explain it" if evidence.traces else "this system does not expose its Raft state"
     claims = [Claim(text=f"not known: {where}")]
     if not operations:
         return cause(UNKNOWN, claims)

@@ -158,8 +158,9 @@ def test_the_default_summary_leads_with_the_result() -> None:
         "",
         "Checkers      1 failed (5 anomalies), 2 passed",
         "Operations    12,345: 12,000 ok, 300 failed, 45 unknown",
-        "Faults        2 kill; 1 had no effect",
-        "Reads         stale mode: monotonic reads (12 of 2,000 stale, by up to 310 ms)",
+        "Faults        2 kill; 1 attempt skipped or ineffective",
+        "Reads         stale mode reached monotonic reads (12 of 2,000 stale, by up to",
+        "              310 ms)",
         "Availability  99.9 % of operations served, longest gap 7.26 s",
         "Failover      leader lost to first write: 439 ms",
         "Recovery      fault ended to first write: 21 ms; 1 not measured",
@@ -190,10 +191,10 @@ def test_the_default_summary_fits_80_by_24(failures: int) -> None:
 
 
 def test_an_unknown_cause_follows_the_anomaly_and_its_circumstances() -> None:
-    claims = [{"text": "not known: this system writes no traces"}, {"text": ". n1 was partitioned"}]
+    claims = [{"text": "not known: this system does not expose its Raft state"}, {"text": ". n1 was partitioned"}]
     index_behind = {"kind": "index-behind", "text": "index 4 < 5", "operations": [3, 9], "checker": "by-index"}
     cause = {"rule": "", "text": "", "claims": claims, "anomalies": [1, 0]}
     assert summary({"verdict": "invalid", "anomalies": [index_behind, STALE], "cause": cause}).splitlines()[2:] == [
         "Anomaly       Stale read: process 7 read 41. n1 was partitioned",
-        "Cause         not known: this system writes no traces",
+        "Cause         not known: this system does not expose its Raft state",
     ]

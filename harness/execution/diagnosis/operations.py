@@ -15,7 +15,7 @@ from raftstorm.harness.world import World
 TIMEOUT_S: Final = 10.0
 WEAK_READ_DELAY_S: Final = 0.2
 """Weak reads may lag behind a write, so they wait this long."""
-ANY, REFUSED, TOKEN = "any value", "a refusal", "an integer token"
+ANY, REFUSED, TOKEN = "any value", "a rejection", "an integer token"
 READS: Final = ("read", "set_read", "set_contains", "counter_read", "published", "read_together", "owners")
 
 

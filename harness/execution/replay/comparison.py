@@ -85,7 +85,9 @@ def compare_replays(
     effective = min(sum(kind["effective"] for kind in mappings(verdict.get("faults"))) for verdict in verdicts)
     if effective < scheduled_faults and not identical:
         where = " in one run" if len(verdicts) > 1 else ""
-        warnings.append(f"only {effective} of {scheduled_faults} scheduled faults took effect{where}.")
+        reasons = [kind["reason"] for each in verdicts for kind in mappings(each.get("faults")) if kind.get("reason")]
+        why = f" ({plain(reasons[0], 120)})" if reasons else ""
+        warnings.append(f"only {effective} of {scheduled_faults} scheduled faults took effect{where}{why}.")
     return Comparison(
         source=source,
         recorded_verdict=plain(recorded_verdict["verdict"], 20) if "verdict" in recorded_verdict else None,

@@ -34,7 +34,7 @@ from raftstorm.results.store import RunFolder, write_atomically
 SCHEDULE: Final = "schedule.toml"
 _BACKEND_OPTIONS: Final = frozenset({"inventory", "image", "compose", "services", "tcpdump"})
 """Options that are not inherited by a replay on another backend."""
-_SIMULATOR_OPTIONS: Final = frozenset({"steered", "swarm", "fork", "node-settings"})
+_SIMULATOR_OPTIONS: Final = frozenset({"steered", "swarm", "fork", "node-settings", "simulator-version"})
 _RANDOM_FAULT_OPTIONS: Final = frozenset({"nemesis-interval", "schedule-shape"})
 _STOP: Final = ("stop",)
 _RECOVERY_NS: Final = 5 * NS

@@ -98,4 +98,4 @@ class Stepper:
 
 def elapsed_text(passed_ns: int) -> str:
     seconds = passed_ns / NS
-    return f" ({seconds * 1000:.3g} ms later)" if seconds < 1 else f" ({seconds:.3f} s later)"
+    return f" ({round(seconds * 1000, 3):.3g} ms later)" if seconds < 1 else f" ({seconds:.3f} s later)"

@@ -132,8 +132,10 @@ def parse_options(run: Mapping[str, Any]) -> Experiment:
     if isinstance(options, Mapping) and (unknown := options.keys() - set(OPTION_NAMES)):
         names = plain(", ".join(sorted(unknown)), 200)
         raise BadInput(f"run.json was written by {writer}, and has options that this version does not know: {names}.")
+    if isinstance(options, Mapping) and options.get("cluster") == "sim":
+        options = {**STORED_DEFAULTS, **options}
     try:
-        return msgspec.convert({**STORED_DEFAULTS, **options} if isinstance(options, Mapping) else options, Experiment)
+        return msgspec.convert(options, Experiment)
     except msgspec.ValidationError as error:
         raise BadInput(
             f"run.json was written by {writer}, and its options are not valid: {describe_validation_error(error)}."

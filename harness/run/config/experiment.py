@@ -194,7 +194,7 @@ STEERED_DEFAULTS: Final[Mapping[str, Any]] = {"nemesis": [NONE], "time-limit": 8
 STEERED_SIM_DEFAULTS: Final[Mapping[str, Any]] = {**STEERED_DEFAULTS, "rate": 10.0}
 """Option defaults of a steered simulation. The rate is low so that users can follow single messages."""
 STORED_DEFAULTS: Final[Mapping[str, Any]] = {"simulator-version": 1}
-"""The values of options that are missing from stored data, because an earlier release wrote it."""
+"""The values of options that an earlier release did not store with its simulations."""
 OPTION_NAMES: Final = tuple(field.encode_name for field in msgspec.structs.fields(Experiment))
 
 

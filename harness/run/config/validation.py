@@ -102,6 +102,8 @@ def _check_choices(experiment: Experiment, inventory: Inventory | None) -> None:
     elif experiment.swarm or experiment.fork or experiment.node_settings:
         name = "swarm" if experiment.swarm else "fork" if experiment.fork else "node-settings"
         raise BadInput(f"--{name} only applies to simulated runs: add --cluster sim.")
+    elif experiment.simulator_version == 1:
+        raise BadInput("--simulator-version only applies to simulated runs: add --cluster sim.")
     if experiment.tcpdump:
         _check_traffic(experiment, inventory)
     system = plugins.load("system", experiment.system)

@@ -46,7 +46,7 @@ def test_removed_nodes_are_held_if_their_servers_exit() -> None:
 def test_no_target_without_a_leader_or_a_second_node() -> None:
     with pytest.raises(NoTarget):
         FAULT.plan("hand-over", ClusterView(NODES), Random(0))
-    with pytest.raises(NoTarget, match="at least one node has to stay"):
+    with pytest.raises(NoTarget, match="at least one node must remain"):
         FAULT.plan("majority", ClusterView(NODES[:2]), Random(0))
 
 

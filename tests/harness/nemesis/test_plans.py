@@ -86,11 +86,11 @@ def test_the_leader_is_hit_in_about_half_of_the_draws(target: str) -> None:
 @pytest.mark.parametrize(
     ("target", "view", "reason"),
     [
-        ("leader", ClusterView(FIVE), "nobody is known to lead"),
-        ("followers", ClusterView(FIVE), "nobody is known to lead"),
-        ("deposed", ClusterView(FIVE, "n1"), "nobody is known to have led before"),
-        ("deposed", ClusterView(FIVE, "n1", frozenset({"n2"}), deposed="n2"), "nobody is known to have led before"),
-        ("followers", ClusterView(FIVE, "n1", frozenset(FIVE[1:])), "nobody follows the leader"),
+        ("leader", ClusterView(FIVE), "there is no known leader"),
+        ("followers", ClusterView(FIVE), "there is no known leader"),
+        ("deposed", ClusterView(FIVE, "n1"), "no former leader is running"),
+        ("deposed", ClusterView(FIVE, "n1", frozenset({"n2"}), deposed="n2"), "no former leader is running"),
+        ("followers", ClusterView(FIVE, "n1", frozenset(FIVE[1:])), "the leader has no running follower"),
         ("one", ClusterView(FIVE, None, frozenset(FIVE)), "only 0 of 5"),
         ("majority", ClusterView(FIVE, None, frozenset(FIVE[:3])), "only 2 of 5"),
         ("all", ClusterView(FIVE, None, frozenset(FIVE[:3])), "only 2 of 5"),
@@ -290,7 +290,7 @@ def test_power_fails_immediately_or_after_some_effects() -> None:
 def test_only_a_minority_is_corrupted(shape: str) -> None:
     sizes = {len(DISK.plan(f"{shape}-minority", ClusterView(FIVE, "n2"), Random(seed)).targets) for seed in range(50)}
     assert sizes == {1, 2}
-    with pytest.raises(NoTarget, match="too few sound copies"):
+    with pytest.raises(NoTarget, match="too few intact copies"):
         DISK.plan(f"{shape}-one", ClusterView(FIVE[:2]), Random(1))
 
 

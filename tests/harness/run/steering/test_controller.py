@@ -97,7 +97,7 @@ def test_a_fault_without_a_target_is_not_postponed() -> None:
         await steering.execute(["kill", "n1", "--for", "2s"])
         with pytest.raises(BadInput, match="kill has no target: n1 is held by another fault"):
             await steering.execute(["kill", "n1"])
-        with pytest.raises(BadInput, match="nobody is known to lead"):
+        with pytest.raises(BadInput, match="there is no known leader"):
             await steering.execute(["pause", "leader"])
         await cluster.world.sleep(10)
         assert cluster.healthy
