@@ -85,6 +85,17 @@ def test_learner_that_caught_up_after_an_abandoned_change_is_promoted_in_an_idle
         assert leader.raft.configuration.voters == set(cluster.names)
 
 
+def test_replayed_messages_expose_the_stale_read_index_of_etcd_raft() -> None:
+    schedule = (ROOT / "docs/examples/stale-read-index.toml").read_text()
+    options = ("--node-command", build_etcd_adapter(), "--nodes", "3", "--workload", "register", "--rate", "40")
+    options += ("--time-limit", "4", "--concurrency", "30n", "--keys", "1", "--seed", "1", "--schedule", "s.toml")
+    Path("s.toml").write_text(schedule)
+    assert command("run", *options, "--name", "r") == 1
+    assert "reads-see-what-is-committed" in Path("results/runs/r/verdict.json").read_text()
+    Path("s.toml").write_text("".join(line for line in schedule.splitlines(True) if '"replay"' not in line))
+    assert command("run", *options) == 0
+
+
 @pytest.mark.slow
 @pytest.mark.skipif(shutil.which("cargo") is None, reason="needs cargo and access to crates.io")
 def test_raft_rs_conforms() -> None:
