@@ -79,7 +79,7 @@ def test_second_signal_aborts_the_run(tmp_path: Path, name: str, engine: docker.
     assert leftovers(engine, name) == []
 
 
-@pytest.mark.usefixtures("in_a_folder_of_its_own")
+@pytest.mark.usefixtures("in_tmp_path")
 def test_node_that_fails_to_start_is_reported(
     tmp_path: Path, name: str, engine: docker.DockerClient, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -94,7 +94,7 @@ def test_node_that_fails_to_start_is_reported(
     assert leftovers(engine, name) == []
 
 
-@pytest.mark.usefixtures("in_a_folder_of_its_own")
+@pytest.mark.usefixtures("in_tmp_path")
 def test_missing_image_is_reported(name: str, engine: docker.DockerClient, capsys: pytest.CaptureFixture[str]) -> None:
     code = command("run", *QUICK, "--image", "raftstorm/node:no-such-tag", "--name", name)
     err = capsys.readouterr().err

@@ -27,7 +27,7 @@ def test_a_history_is_judged(tmp_path: Path) -> None:
     assert raftstorm.check(STALE.replace(b":value 0", b":value 1"), "register").verdict is Verdict.VALID
 
 
-@pytest.mark.usefixtures("in_a_folder_of_its_own")
+@pytest.mark.usefixtures("in_tmp_path")
 def test_a_run_is_made_and_read() -> None:
     """In a thread too, where nobody can answer signals."""
     with ThreadPoolExecutor() as pool:

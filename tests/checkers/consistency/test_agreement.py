@@ -25,7 +25,7 @@ from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.sequential.steps import INITIAL, steps
 from tests.checkers.consistency.brute_force import BruteForce
 from tests.checkers.consistency.histories import random_history
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 SHAPES = {
     "no compare-and-sets": {"cas": 0.0},

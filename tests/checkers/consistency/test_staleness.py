@@ -16,7 +16,7 @@ from raftstorm.checkers.history import READS, History, Operation
 from raftstorm.checkers.sequential.steps import INITIAL as NULL
 from raftstorm.checkers.sequential.steps import steps
 from tests.checkers.consistency.histories import Row, history, random_history
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 
 def at(index: int) -> dict[str, Any]:

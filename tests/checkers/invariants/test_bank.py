@@ -28,7 +28,7 @@ from tests.checkers.invariants.histories import (
     ok,
     simulate,
 )
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 INITIAL = {"a": 5, "b": 5, "c": 0}
 

@@ -14,7 +14,7 @@ from raftstorm.checkers.invariants import CausalReverse
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.invariants.histories import call, check, completed, fail, history, kinds, lost, ok, simulate
 from tests.checkers.invariants.test_set_full import Set, add, corrupt, read, remove
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 
 def insert(process: int, key: str) -> Any:

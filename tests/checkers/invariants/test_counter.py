@@ -15,7 +15,7 @@ from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants import CounterBounds
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.invariants.histories import Call, call, check, completed, fail, history, kinds, lost, ok, simulate
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 
 def add(process: int, number: int) -> Any:

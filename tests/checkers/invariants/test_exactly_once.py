@@ -14,7 +14,7 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants import ExactlyOnce
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.invariants.histories import Call, call, check, completed, fail, history, kinds, lost, ok, simulate
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 
 def send(process: int, request: Any, index: int | None = None) -> Any:

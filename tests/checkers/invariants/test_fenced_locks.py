@@ -27,7 +27,7 @@ from tests.checkers.invariants.histories import (
     ok,
     simulate,
 )
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 NOT_HELD = ["holder-told-not-held", "two-holders"]
 

@@ -13,7 +13,7 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants import LeaseTimes
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.invariants.histories import call, check, completed, fail, history, kinds, lost, ok
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 STEP_NS = 100_000_000
 CHECKER = LeaseTimes(lasts_s=1.0)

@@ -15,7 +15,7 @@ from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants import LongFork
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.invariants.histories import Call, call, check, completed, fail, history, kinds, lost, simulate
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 
 def insert(process: int, key: str) -> Any:

@@ -15,7 +15,7 @@ from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants import Monotonic
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.invariants.histories import Call, call, check, completed, history, kinds, ok, simulate
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 
 def read(process: int, number: Any, key: str | None = None) -> Any:

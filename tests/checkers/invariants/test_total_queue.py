@@ -26,7 +26,7 @@ from tests.checkers.invariants.histories import (
     ok,
     simulate,
 )
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 
 def put(process: int, element: Any) -> Any:

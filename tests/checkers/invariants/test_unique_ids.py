@@ -14,7 +14,7 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants import UniqueIds
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.invariants.histories import call, check, completed, fail, history, lost, ok
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 
 def generated(*ids: Any) -> list[Any]:

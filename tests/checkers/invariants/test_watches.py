@@ -12,7 +12,7 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants import WatchedEvents
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.invariants.histories import call, check, completed, fail, history, kinds, lost, ok
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 
 def wrote(process: int, value: int, index: int) -> list[Any]:

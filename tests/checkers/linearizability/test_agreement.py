@@ -36,7 +36,7 @@ from tests.checkers.linearizability.brute_force import linearizable
 from tests.checkers.linearizability.histories import Shape, Simulation
 from tests.checkers.linearizability.validate_counterexample import core_flaw
 from tests.checkers.linearizability.validate_witness import flaw
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 SHAPES = {
     "distinct": Shape(),

@@ -16,7 +16,7 @@ from raftstorm.checkers.verdict import Verdict
 from tests.checkers.linearizability.histories import Row, Shape, Simulation, operations
 from tests.checkers.linearizability.validate_counterexample import core_flaw
 from tests.checkers.linearizability.validate_witness import flaw
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 STALE: list[Row] = [(3, "w", 41, 0, 1), (3, "w", 52, 2, 3), (7, "r", 41, 4, 5), (7, "r", 52, 6, 7)]
 SEQUENTIAL: list[Row] = [(0, "w", 1, 0, 1), (1, "r", 1, 2, 3), (0, "w", 2, 4, 5), (1, "r", 2, 6, 7)]

@@ -21,7 +21,7 @@ from raftstorm.checkers.objects.search import search
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.objects.histories import Shape, Simulation, history
 from tests.checkers.objects.validate import core_flaw, flaw, possible
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 SHAPES = {
     "fifo-queue": Shape("fifo-queue"),

@@ -26,7 +26,7 @@ from tests.checkers.objects import validate
 from tests.checkers.objects.histories import Row, Shape, Simulation, history, operations
 from tests.checkers.objects.test_agreement import SHAPES
 from tests.checkers.objects.validate import core_flaw, flaw
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 GOOD: list[Row] = [(0, "enqueue", 1, 1, 0, 1), (0, "dequeue", None, 1, 2, 3)]
 BAD: list[Row] = [(0, "enqueue", 1, 1, 0, 1), (0, "dequeue", None, 2, 2, 3)]

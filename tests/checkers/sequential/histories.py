@@ -10,7 +10,7 @@ import msgspec
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 Row = tuple[int, str, str, Any, str, int | None]
 """process, f, key, value, outcome (ok, info), log index. Each row completes before the next is invoked. f is r, w, c

@@ -13,7 +13,7 @@ from raftstorm.checkers.transactions import ListAppend, RwRegister
 from raftstorm.checkers.verdict import Result
 from tests.checkers.transactions.serial_oracle import explained
 from tests.checkers.transactions.simulated_databases import LEVELS, Shape, shapes, simulate
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 SERIAL = {"serializable": "", "strong-session-serializable": "process", "strict-serializable": "realtime"}
 """Model -> the order that its serial orders respect."""

@@ -27,7 +27,7 @@ from raftstorm.checkers.transactions.transaction_table import OK, tabulate
 from raftstorm.checkers.verdict import Result, Verdict
 from tests.checkers.transactions.histories import check_lists, check_registers, history, parse
 from tests.checkers.transactions.simulated_databases import LEVELS, Shape, simulate
-from tests.dice import randoms
+from tests.seeded_random import randoms
 
 
 def check(recorded: History, write: str) -> Result:

@@ -19,7 +19,6 @@ from raftstorm.harness.nemesis.schedule_player import play_schedule
 from raftstorm.harness.system import Definite, Indefinite
 from raftstorm.harness.world import Future
 from raftstorm.harness.world.sync import Queue
-from tests.answering import answering
 from tests.end_to_end.conformance.sites import (
     FAULT,
     LEADER_S,
@@ -30,6 +29,7 @@ from tests.end_to_end.conformance.sites import (
     verified,
 )
 from tests.harness.nemesis.fakes import FakeRecorder
+from tests.readiness import wait_for_status
 
 OTHER: Final = "f2"
 TOLERANCE_S: Final = 0.01
@@ -43,7 +43,7 @@ async def starts(site: Site) -> None:
     """Every server runs, reports its node's name, and needs no healing."""
     for node in site.nodes:
         assert await site.system.pid(node)
-        await answering(site.world, site.system, node)
+        await wait_for_status(site.world, site.system, node)
     await site.verify()
 
 
@@ -176,7 +176,7 @@ async def killed_servers_are_gone(site: Site) -> None:
     failure_reason(await processes.kill(["n2"]))
     verified(await processes.restart(["n2"]))
     assert await site.system.pid(site.node("n2")) not in (None, before)
-    await answering(site.world, site.system, site.node("n2"))
+    await wait_for_status(site.world, site.system, site.node("n2"))
 
 
 async def paused_servers_are_silent(site: Site) -> None:
@@ -187,7 +187,7 @@ async def paused_servers_are_silent(site: Site) -> None:
     assert await site.system.pid(site.node("n2")) == before
     assert not await responds(site, "n2")
     verified(await processes.resume(["n2"]))
-    await answering(site.world, site.system, site.node("n2"))
+    await wait_for_status(site.world, site.system, site.node("n2"))
 
 
 def off_by_s(error: str) -> float:

@@ -140,7 +140,7 @@ def journal() -> list[JournalEntry]:
 
 
 @needs_dask
-@pytest.mark.usefixtures("in_a_folder_of_its_own")
+@pytest.mark.usefixtures("in_tmp_path")
 def test_killed_worker_neither_loses_nor_repeats_a_run(cluster: Cluster) -> None:
     Path("night.toml").write_text(NIGHT.format(runs=RUNS))
     Path("faults.toml").write_text(FAULTS)
@@ -175,7 +175,7 @@ def test_workers_may_start_after_the_scheduler(tmp_path: Path) -> None:
 
 
 @needs_dask
-@pytest.mark.usefixtures("in_a_folder_of_its_own")
+@pytest.mark.usefixtures("in_tmp_path")
 def test_workers_with_a_different_build_are_refused(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -216,7 +216,7 @@ def test_dask_not_installed(monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
 
 
 @needs_dask
-@pytest.mark.usefixtures("in_a_folder_of_its_own")
+@pytest.mark.usefixtures("in_tmp_path")
 @pytest.mark.parametrize("listens", [False, True])
 def test_unresponsive_scheduler(
     listens: bool, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
@@ -246,7 +246,7 @@ def test_invalid_address(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @needs_dask
-@pytest.mark.usefixtures("in_a_folder_of_its_own")
+@pytest.mark.usefixtures("in_tmp_path")
 def test_explore_finds_the_same_failures_on_workers(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
     Path("our_node").symlink_to(shipped_source())
     options = ["--bug", "never-sync", "--node-source", "our_node", "--seed", "1", "--runs", "2", "--time-limit", "2"]

@@ -10,7 +10,7 @@ import pytest
 
 from tests.command import command
 
-pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 
 # At this rate too few operations complete for a verdict.
 OPTIONS = {

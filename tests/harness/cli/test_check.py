@@ -40,7 +40,7 @@ LINES = [
 OURS = "".join(json.dumps(line) + "\n" for line in LINES)
 
 
-pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 
 
 def checked(capsys: pytest.CaptureFixture[str], text: str | bytes, *arguments: str) -> tuple[int, dict[str, Any], str]:

@@ -56,7 +56,7 @@ CASES: dict[str, tuple[list[Step], Any]] = {
 }
 """For each model, a history and an initial value that changes its verdict unless it is rejected."""
 VALID = ("fenced-mutex", "bank", "overdraft-bank")
-pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 
 
 def etcd_report(calls: list[Call]) -> str:

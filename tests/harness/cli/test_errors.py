@@ -22,7 +22,7 @@ INVOKE = '{"index":0,"time":5,"process":0,"type":"invoke","f":"write","key":"r0"
 OK = '{"index":1,"time":9,"process":0,"type":"ok","f":"write","key":"r0","value":1,"node":"n1","log_index":3}\n'
 
 
-pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 
 
 @pytest.mark.parametrize(

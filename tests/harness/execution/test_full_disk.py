@@ -11,7 +11,7 @@ import pytest
 from raftstorm.results.store import RunFolder
 from tests.command import command
 
-pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 SMALL = ("run", "--cluster", "sim", "--time-limit", "4", "--rate", "40", "--nemesis", "none", "--name", "one")
 
 

@@ -27,7 +27,7 @@ SMALL = ("--nodes", "3", "--time-limit", "3", "--nemesis", "none", "--jobs", "1"
 LEARNED = ROOT / "tests" / "released" / "version_0_1_0" / "search-that-learned"
 """A search stored by the first release, which could fork earlier trials."""
 
-pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 
 
 def explore(*arguments: str) -> int:

@@ -30,7 +30,7 @@ FOUND_AT = {"easy": 1, "hard": 7, "too-hard": NEVER, None: NEVER}
 """The seed at which each is found."""
 
 
-pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 
 
 class Clock:

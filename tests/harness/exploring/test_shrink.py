@@ -184,7 +184,7 @@ def test_valid_run_is_not_captured() -> None:
     assert capture_failing_run(create_plan(experiment(time_limit=2, nemesis="none"))) is None
 
 
-@pytest.mark.usefixtures("in_a_folder_of_its_own")
+@pytest.mark.usefixtures("in_tmp_path")
 def test_shrunk_run_is_reproducible(capsys: pytest.CaptureFixture[str]) -> None:
     tried, _ = first_finding(bug="forget-vote", time_limit=3, swarm=False)
     assert command(*shlex.split(run_command(tried))[1:], "--name", "it") == 1
@@ -206,7 +206,7 @@ def test_shrunk_run_is_reproducible(capsys: pytest.CaptureFixture[str]) -> None:
     assert again["digest"] == folder.run()["simulation"]["digest"]
 
 
-@pytest.mark.usefixtures("in_a_folder_of_its_own")
+@pytest.mark.usefixtures("in_tmp_path")
 def test_runs_that_cannot_be_shrunk(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     folder = Path("results/runs/other")
     folder.mkdir(parents=True)

@@ -11,7 +11,7 @@ import pytest
 from raftstorm.harness.nightly.bisection import narrow_range
 from tests.harness.nightly.repository import LATEST, commit, create_repository, edit, git, run_nightly
 
-pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 
 
 def test_range_is_as_narrow_as_skipped_commits_allow() -> None:

@@ -9,7 +9,7 @@ import pytest
 from raftstorm.harness.nightly.git_checkout import changing_commits, export_commit
 from tests.harness.nightly.repository import commit, create_repository
 
-pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 
 
 def test_export_and_commit_range(tmp_path: Path) -> None:

@@ -37,7 +37,7 @@ EVENTS: list[dict[str, Any]] = [
 ]
 
 
-pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 
 
 def record(run: dict[str, Any], events: list[dict[str, Any]]) -> None:

@@ -71,7 +71,7 @@ def test_state_comparison_finds_what_clients_miss() -> None:
     assert (found.checker, found.rule) == ("member-states", "same-log-same-state")
 
 
-@pytest.mark.usefixtures("in_a_folder_of_its_own")
+@pytest.mark.usefixtures("in_tmp_path")
 def test_nodes_without_state_requests_are_not_compared() -> None:
     """Like those of version 0.1.0."""
     folder = copied("older", ("replica/replica.py", 'case "state"', 'case "something else"'))

@@ -18,7 +18,7 @@ NS = 1_000_000_000
 RESULTS = Path("results/runs")
 
 
-pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 
 
 def run(name: str, *options: str) -> dict[str, Any]:

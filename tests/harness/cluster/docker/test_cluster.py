@@ -19,7 +19,7 @@ from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.node import Node
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.world.real import RealWorld
-from tests.answering import answering
+from tests.readiness import wait_for_status
 
 docker_test = pytest.mark.docker
 
@@ -123,7 +123,7 @@ def test_the_node_runs_is_killed_and_comes_back(name: str, node_image: str) -> N
             assert await SYSTEM.pid(node) == pid
             assert await SYSTEM.status(world, node, timeout_s=0.2) is None
             await node.control.run(f"kill -CONT {pid}")
-            await answering(world, SYSTEM, node)
+            await wait_for_status(world, SYSTEM, node)
 
             before = await node.control.read_file(SYSTEM.log_files(node)["node.log"])
             await kill(node, pid)

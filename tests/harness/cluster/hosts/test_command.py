@@ -12,7 +12,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.loading import build_experiment, read_plan
 from tests.command import command
 
-pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 HERE = ["--cluster", "ssh", "--inventory", "hosts.toml"]
 
 

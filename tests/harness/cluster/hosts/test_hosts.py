@@ -27,9 +27,9 @@ from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.world.real import RealWorld
-from tests.answering import answering
 from tests.end_to_end.processes import wait
 from tests.hosts import PLAIN, ROOT, SUDOER, Hosts, hosts
+from tests.readiness import wait_for_status
 
 pytestmark = pytest.mark.docker
 NETWORK = {"network", "processes"}
@@ -62,7 +62,7 @@ async def start(cluster: HostsCluster) -> RealWorld:
     await SYSTEM.install(cluster.nodes, {})
     await asyncio.gather(*(SYSTEM.start(node) for node in cluster.nodes))
     world = RealWorld(1)
-    await asyncio.gather(*(answering(world, SYSTEM, node) for node in cluster.nodes))
+    await asyncio.gather(*(wait_for_status(world, SYSTEM, node) for node in cluster.nodes))
     return world
 
 

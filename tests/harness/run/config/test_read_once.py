@@ -14,7 +14,7 @@ import pytest
 from raftstorm.harness.control.ssh_keys import generate, private_text, public_text
 from tests.command import command
 
-pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 SCHEDULE = '[[fault]]\nat = 1\nfor = 1\nkind = "kill"\nnodes = ["{}"]\n'
 
 

@@ -22,7 +22,7 @@ from raftstorm.node_image.raft.log import Log
 from tests.command import command
 from tests.harness.simulation.triggers.helpers import step, trigger
 
-pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 VIEW = ClusterView(("n1", "n2", "n3", "n4", "n5"))
 SHORT = ("--cluster", "sim", "--nodes", "3", "--workload", "register", "--rate", "20", "--seed", "1")
 

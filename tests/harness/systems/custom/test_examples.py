@@ -15,7 +15,7 @@ from raftstorm.harness.run.config.loading import load_file, read_plan
 from tests.end_to_end.processes import run
 from tests.paths import ROOT, manual_page
 
-pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
 EXAMPLES = ROOT / "docs/examples"
 GROUPS = 'groups = [["redis1"], ["redis2", "redis3"]]'
 

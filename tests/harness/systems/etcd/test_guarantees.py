@@ -28,7 +28,7 @@ Run = Callable[..., tuple[int, dict[str, Any]]]
 
 
 @pytest.fixture
-def run(name: str, in_a_folder_of_its_own: None, capsys: pytest.CaptureFixture[str]) -> Run:
+def run(name: str, in_tmp_path: None, capsys: pytest.CaptureFixture[str]) -> Run:
     """Run etcd, and return the exit code and the verdict."""
 
     def do(*arguments: str, cluster: str = "local") -> tuple[int, dict[str, Any]]:

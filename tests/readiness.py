@@ -12,7 +12,7 @@ DEADLINE_S: Final = 60.0
 POLL_INTERVAL_S: Final = 0.05
 
 
-async def answering(world: World, system: System, node: Node) -> Status:
+async def wait_for_status(world: World, system: System, node: Node) -> Status:
     """Returns the first status that the node reports."""
     async with world.timeout(DEADLINE_S):
         while (status := await system.status(world, node, timeout_s=10.0)) is None:
