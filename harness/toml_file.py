@@ -107,7 +107,9 @@ def read_toml(what: str, path: str, max_mb: int = MAX_MB) -> TomlFile:
     except tomllib.TOMLDecodeError as error:
         raise BadInput(f"{what} {path} is not TOML: {_add_hint(str(error))}.") from error
     except ValueError as error:  # exceeds Python's limit on integer digits
-        raise BadInput(f"{what} {path} has a number of more than {sys.get_int_max_str_digits()} digits.") from error
+        raise BadInput(
+            f"{what} {path} contains an integer with more than {sys.get_int_max_str_digits()} digits."
+        ) from error
 
 
 def _normalize_newlines(text: str) -> str:

@@ -178,7 +178,7 @@ class _Stack:
         return True
 
     def _split(self, begin: int, end: int) -> Iterator[tuple[int, int]]:
-        """Yields the maximal covered intervals within a range, in order."""
+        """Yields, in order, the maximal intervals of a range during which some element must be on the stack."""
         for gap in [*self._covered.below(begin, end, 1), end]:
             if begin < gap:
                 yield begin, gap

@@ -63,7 +63,7 @@ def with_context(
 
 
 def _exclude_claimed_elements(actions: Sequence[Action], once: Container[Value]) -> Sequence[Action]:
-    """Marks indeterminate removals with the elements that they did not take."""
+    """Records which elements each indeterminate removal cannot have taken."""
     unknown = [action for action in actions if action.call.f in (*REMOVALS, DRAIN) and action.call.output is UNKNOWN]
     if not unknown:
         return actions

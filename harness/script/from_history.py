@@ -92,7 +92,7 @@ def _details(event: Event, names: Mapping[str, str]) -> Mapping[str, Any]:
 
 
 def _substitute_roles(value: Any, names: Mapping[str, str]) -> Any:
-    """Replaces node names with roles in one detail of a fault."""
+    """Replaces node names with roles in one parameter of a fault."""
     if isinstance(value, list | tuple):
         return [_substitute_roles(part, names) for part in value]
     return names.get(value, value) if isinstance(value, str) else value

@@ -48,7 +48,7 @@ class GroupCommit:
         return self._storage.stored_bytes
 
     def deadline(self) -> float:
-        """Returns the monotonic time by which `flush` must be called. Only injected bugs need a timer."""
+        """Returns the monotonic time by which `flush` must be called. Only injected bugs delay it."""
         return _NEVER
 
     @property

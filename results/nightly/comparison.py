@@ -199,9 +199,7 @@ def _absent_failure(
 
 
 def _comparable(group: FailureGroup, now: Iterable[JournalEntry], runs: Iterable[JournalEntry]) -> list[JournalEntry]:
-    """Selects the runs of all current matrix cells that test the failure's system, since the failure could have
-    occurred in any of them.
-    """
+    """Returns the runs in which the failure could have occurred: those of the current cells for the same system."""
     cells = {run.cell for run in now}
     return [
         run for run in runs if run.cell in cells and run.tested.system == group.primary.system and run.could_show(group)

@@ -41,7 +41,7 @@ def test_encodings_with_a_byte_order_mark(tmp_path: Path, data: bytes) -> None:
         (b"a = 1\nb" + b" . b" * 200_000 + b" = 1", f"has a key of more than {MAX_KEY_PARTS} parts at line 2."),
         (b"['a'" + b'."a"' * MAX_KEY_PARTS + b"]", f"has a key of more than {MAX_KEY_PARTS} parts at line 1."),
         (b"# " + b"a" * MB, "is longer than 1 MB."),
-        (b"a = " + b"9" * 5000, "has a number of more than 4300 digits."),
+        (b"a = " + b"9" * 5000, "contains an integer with more than 4300 digits."),
         (b"a = sim", 'is not TOML: Invalid value (at line 1, column 5): text needs straight quotes, as in "sim".'),
         (b"a = 1\na = 2", "is not TOML: Cannot overwrite a value (at end of document): it was given before."),
     ],

@@ -204,7 +204,7 @@ def tagged_pids(tag: bytes) -> list[int]:
 
 
 def environment(pid: int) -> list[bytes]:
-    """Returns a process's environment, or nothing if it has exited or belongs to another user."""
+    """Returns a process's environment. It is empty if the process has exited or belongs to another user."""
     try:
         with open(f"/proc/{pid}/environ", "rb") as file:
             return file.read().split(b"\0")

@@ -21,7 +21,7 @@ _ERRORS: Final = (OSError, EOFError, RuntimeError, tarfile.TarError, zipfile.Bad
 
 
 def extract(archive: Path, target: Path, select: Callable[[Path], bool]) -> None:
-    """Extracts the selected regular files. Links and paths that would leave `target` are never created."""
+    """Extracts the selected regular files. Skips all links, and any path that escapes `target`."""
     total_bytes = 0
     try:
         with closing(_members(archive)) as members:

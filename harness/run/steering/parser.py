@@ -155,7 +155,7 @@ def _groups(words: Sequence[str], nodes: Sequence[str]) -> list[list[str]]:
         else:
             groups[-1].append(_node(word, nodes))
     if not all(groups):
-        raise BadInput("A group of the partition is empty: write partition n1 n2 / n3 n4 n5.")
+        raise BadInput("Partition groups cannot be empty. Example: `partition n1 n2 / n3 n4 n5`")
     return groups
 
 
@@ -177,13 +177,13 @@ def _cut(words: Sequence[str], nodes: Sequence[str]) -> tuple[str, dict[str, Any
 
 def _isolate(words: Sequence[str], nodes: Sequence[str]) -> tuple[str, dict[str, Any]]:
     if not words:
-        raise BadInput("isolate takes one or more nodes: isolate leader.")
+        raise BadInput("`isolate` takes one or more nodes. Example: `isolate leader`")
     return "partition", {"groups": [[_node(word, nodes) for word in words]]}
 
 
 def _delay(words: Sequence[str], nodes: Sequence[str]) -> tuple[str, dict[str, Any]]:
     if len(words) not in (2, 3):
-        raise BadInput("delay takes one node or two, and a duration: delay n1 n2 100ms.")
+        raise BadInput("`delay` takes one or two nodes and a duration. Example: `delay n1 n2 100ms`")
     *named, time = words
     pair = [_node(word, nodes) for word in named]
     links = _both_ways("delay", pair) if len(pair) == 2 else _all_links(pair[0], nodes)
@@ -198,7 +198,7 @@ def _all_links(node: str, nodes: Sequence[str]) -> list[list[str]]:
 
 def _both_ways(verb: str, pair: Sequence[str]) -> list[list[str]]:
     if len(pair) != 2 or pair[0] == pair[1]:
-        raise BadInput(f"{verb} takes two nodes: {verb} n1 n2.")
+        raise BadInput(f"`{verb}` takes two nodes. Example: `{verb} n1 n2`")
     return [[pair[0], pair[1]], [pair[1], pair[0]]]
 
 

@@ -155,7 +155,9 @@ class _OperatorRequest:
         refusals = {name: response.get("error") for name, response in self._responses.items() if not response["ok"]}
         effective = len(refusals) < len(self._connections)
         self._may_change_members = effective and self._step.do != "transfer"
-        return Evidence(effective=effective, reason=f"no leader accepted the request: {refusals or 'there is none'}")
+        return Evidence(
+            effective=effective, reason=f"no leader accepted the request: {refusals or 'no leader is available'}"
+        )
 
     def _send(self, name: str, request: dict[str, Any]) -> None:
         self._connections[name] = self._cluster.ports[name].submit(

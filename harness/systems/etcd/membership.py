@@ -115,7 +115,7 @@ class EtcdMembership:
         try:
             members = await self._members((await self._leader()).id)
         except (Definite, Indefinite) as error:
-            return Evidence(effective=False, reason=f"no node reports the members: {error}")
+            return Evidence(effective=False, reason=f"no node returned the member list: {error}")
         voting = [member.node for member in members if not member.learner]
         problem = None if voting == everyone else f"the members are {voting}, not {everyone}"
         return Evidence(effective=problem is None, details={"members": voting}, reason=problem)

@@ -75,12 +75,12 @@ def test_how_long(text: str, seconds: float | None) -> None:
         (f"kill leader --for {'9' * 400}s", "use --hold for no limit"),
         ("kill leader --for 5s --hold", "cannot be combined"),
         ("--for 5s", "No command was given"),
-        ("isolate", "isolate takes one or more nodes"),
-        ("cut n1 n1", "cut takes two nodes"),
-        ("cut n1 n2 n3", "cut takes two nodes"),
-        ("delay n1", "delay takes one node or two"),
+        ("isolate", "takes one or more nodes"),
+        ("cut n1 n1", "`cut` takes two nodes"),
+        ("cut n1 n2 n3", "`cut` takes two nodes"),
+        ("delay n1", "takes one or two nodes"),
         ("delay n1 n2 slow", "'slow' is not a duration"),
-        ("partition n1 /", "A group of the partition is empty"),
+        ("partition n1 /", "Partition groups cannot be empty"),
     ],
 )
 def test_invalid_commands(text: str, message: str) -> None:
