@@ -29,7 +29,7 @@ TTL_S: Final = WorkloadOptions().lease_ttl_s
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
     """Generates lock operations. Leases expire, so a key stays usable after an indeterminate outcome."""
-    return LockGenerator(after_unknown=None, kept=0.4, abandoned=0.2)
+    return LockGenerator(after_unknown=None, kept=0.4, abandoned=0.2 if options.abandon_leases else 0.0)
 
 
 async def call(session: Leases, invocation: Invocation, min_index: int, ttl_s: float = TTL_S) -> Response:

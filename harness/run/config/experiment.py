@@ -186,6 +186,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
             omitted_operations=traits(plugins.load("system", self.system)).omitted_operations,
             lease_share=self.lease_share,
             lease_ttl_s=self.lease_ttl,
+            abandon_leases=self.simulator_version > 1,
         )
 
 
