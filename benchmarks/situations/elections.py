@@ -85,8 +85,12 @@ class ElectionDetector(Detector):
                 yield "lease-restart"
 
     def _unknown(self, raft: Raft, candidate: str, votes: bool) -> Iterable[str]:
-        asked_by = self.view.rafts[candidate].configuration
-        return ["unknown-vote"] if votes and asked_by.has_voter(raft.id) and not raft._state.is_voter else []
+        candidate_configuration = self.view.rafts[candidate].configuration
+        return (
+            ["unknown-vote"]
+            if votes and candidate_configuration.has_voter(raft.id) and not raft._state.is_voter
+            else []
+        )
 
     def _on_vote_response(self, sender: str, machine: Machine, raft: Raft, message: VoteResponse) -> Iterator[str]:
         if not message.granted or raft.role is not Role.CANDIDATE:

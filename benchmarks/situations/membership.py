@@ -125,10 +125,10 @@ class MembershipDetector(Detector):
 
     def _miscounted_configurations(self, right: Configuration) -> Iterator[tuple[str, frozenset[str], Configuration]]:
         """Yields wrong ways to count a quorum: the situation, the extra nodes counted, and the configuration."""
-        nobody = frozenset[str]()
+        no_nodes = frozenset[str]()
         if right.is_joint:
             for voters in (right.voters, right.outgoing, right.voters | right.outgoing):
-                yield "joint", nobody, Configuration(voters)
+                yield "joint", no_nodes, Configuration(voters)
         if right.learners:
             yield "learners", right.learners, Configuration(right.voters | right.learners, right.outgoing)
         if removed := frozenset(self.view.machines) - right.members:

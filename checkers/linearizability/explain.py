@@ -242,9 +242,11 @@ class _Case(Case[Action]):
             return "stale-cas"
         since = [a for a in self.all_actions if a.certain and a.returned >= last.returned]
         showed_old = [a for a in since if old in required_values(a)]
-        in_place = {a.value for a in self.all_actions if a.kind != READ and a.returned < showed_old[-1].invoked} - {old}
-        came_back = any(in_place & set(required_values(a)) for a in since if a.returned > showed_old[-1].returned)
-        excluded = len({self._server(a) for a in showed_old}) > 1 and not came_back
+        other_values = {a.value for a in self.all_actions if a.kind != READ and a.returned < showed_old[-1].invoked} - {
+            old
+        }
+        reappeared = any(other_values & set(required_values(a)) for a in since if a.returned > showed_old[-1].returned)
+        excluded = len({self._server(a) for a in showed_old}) > 1 and not reappeared
         return "lost-write" if excluded else "stale-read"
 
     def _server(self, action: Action) -> object:

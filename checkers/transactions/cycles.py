@@ -144,7 +144,7 @@ def _search(graph: Graph, budget: Budget) -> Cycles:
             cycles, representatives, complete = search.kind(kind, form, examples)
             # If an earlier search was incomplete, this one may find a more severe kind.
             name = classify(cycles[0]) if cycles else f"{kind}{form}"
-            examples += [(name, place) for place in representatives]
+            examples += [(name, position) for position in representatives]
             if representatives:
                 found.count[name] = len(representatives)
                 found.examples[name] = cycles

@@ -30,12 +30,12 @@ def nightly_result(request: Request) -> Response:
     """Shows a result's summary, or its runs if a cell is selected or there is no summary yet."""
     store: RunStore = request.app.state.store
     folder = store.nightly_folder(request.path_params["night"])
-    night, cell = read_result(folder), request.query_params.get("cell")
-    runs = [run for run in night.runs if cell in (None, run.cell)]
+    result, cell = read_result(folder), request.query_params.get("cell")
+    runs = [run for run in result.runs if cell in (None, run.cell)]
     failing_first = sorted(runs, key=lambda run: (not run.failures, run.outcome == "valid"))
     has_summary = cell is None and (folder / "index.html").is_file()
     return render(
-        request, "nightly_result.html.j2", night=night, cell=cell, runs=failing_first, has_summary=has_summary
+        request, "nightly_result.html.j2", night=result, cell=cell, runs=failing_first, has_summary=has_summary
     )
 
 

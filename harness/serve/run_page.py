@@ -32,8 +32,8 @@ HEAD_SEARCH_BYTES: Final = 4096
 def requested_run(request: Request) -> RunFolder:
     """Returns the run named in the URL. Raises NotFound."""
     store: RunStore = request.app.state.store
-    name, night = request.path_params["run"], request.path_params.get("night")
-    return store.run(name) if night is None else store.nightly_run(night, request.path_params["directory"], name)
+    name, nightly = request.path_params["run"], request.path_params.get("night")
+    return store.run(name) if nightly is None else store.nightly_run(nightly, request.path_params["directory"], name)
 
 
 def finished_run(request: Request) -> Response:

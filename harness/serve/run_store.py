@@ -57,14 +57,14 @@ class RunStore:
 
     def locate(self, location: str) -> RunFolder:
         """Finds a run by NAME, or a nightly run by RESULT/SUBDIRECTORY/NAME. Raises NotFound."""
-        night, _, rest = location.partition("/")
-        return self.nightly_run(night, *rest.split("/", 1)) if "/" in rest else self.run(location)
+        nightly, _, rest = location.partition("/")
+        return self.nightly_run(nightly, *rest.split("/", 1)) if "/" in rest else self.run(location)
 
-    def nightly_run(self, night: str, directory: str, name: str) -> RunFolder:
+    def nightly_run(self, nightly: str, directory: str, name: str) -> RunFolder:
         """Finds a nightly run. A copy in failures/ resolves to its original, so that they share comments."""
-        folder = self.nightly_folder(night)
+        folder = self.nightly_folder(nightly)
         if directory not in NIGHTLY_RUN_DIRECTORIES or (folder / directory).is_symlink():
-            raise NotFound(f"The nightly result {night} has no runs in {directory!r}.")
+            raise NotFound(f"The nightly result {nightly} has no runs in {directory!r}.")
         is_copy = directory == "failures" and _subdirectory(folder, "runs") and _subdirectory(folder / "runs", name)
         return _run(folder / ("runs" if is_copy else directory), name)
 
@@ -79,7 +79,7 @@ class RunStore:
                 known = self._nights.get(folder)
                 read[folder] = known if known and known[0] == stamps else (stamps, read_result(folder))
         self._nights = read
-        return sorted((night for _, night in read.values() if night.runs), key=lambda night: night.began)
+        return sorted((nightly for _, nightly in read.values() if nightly.runs), key=lambda nightly: nightly.began)
 
     def nightly_folder(self, name: str) -> Path:
         if (folder := _subdirectory(self.nights, name)) is None:

@@ -29,7 +29,7 @@ FAR: Final = 10
 MAX_TERM_LAG: Final = 2
 """Larger term differences are clamped to this."""
 MAX_LEADERS: Final = 2
-NEVER_ASKED: Final = -1
+NEVER_REQUESTED: Final = -1
 
 
 class Coverage:
@@ -127,7 +127,7 @@ def _membership(raft: RaftState) -> tuple[int, bool]:
 def _reaches_quorum(cluster: SimulatedCluster, machine: Machine, raft: RaftState) -> int:
     """Returns 1 if the node can exchange messages with a quorum. Followers are skipped to save time."""
     if raft.role == FOLLOWER:
-        return NEVER_ASKED
+        return NEVER_REQUESTED
     is_open = cluster.network.is_open
     name = machine.name
     others = {

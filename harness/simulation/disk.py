@@ -45,7 +45,7 @@ class Damage:
     file: str
     byte: int
     lost: bytes
-    harm: Corruption
+    corruption: Corruption
 
 
 class DiskError(OSError):
@@ -191,10 +191,10 @@ class Disk:
 
     # Corruption
 
-    def harm(self, harm: Corruption, rng: Random, among: Sequence[str] = ANY) -> Damage | None:
+    def corrupt(self, corruption: Corruption, rng: Random, among: Sequence[str] = ANY) -> Damage | None:
         """Corrupts a durable file that matches a pattern in `among`. Returns None if no file is suitable."""
         files = [SyncedFile(name, file.durable, file.settled) for name, file in self._files.items()]
-        target = choose_damage(files, harm, rng, among)
+        target = choose_damage(files, corruption, rng, among)
         if target is None:
             return None
         name, byte, bit = target
@@ -216,7 +216,7 @@ class Disk:
         file = self._files.get(damage.file)
         if file is None:
             return
-        if damage.harm is Corruption.BIT_FLIP and damage.byte < len(file.data):
+        if damage.corruption is Corruption.BIT_FLIP and damage.byte < len(file.data):
             file.data[damage.byte : damage.byte + 1] = damage.lost
-        elif damage.harm is Corruption.TRUNCATION and damage.byte == len(file.data):
+        elif damage.corruption is Corruption.TRUNCATION and damage.byte == len(file.data):
             self._files[damage.file] = _File.fully_synced(file.data + damage.lost)

@@ -49,7 +49,7 @@ def check_damaged_copies(cluster: SimulatedCluster) -> Problem | None:
 def _corrupted(disk: Disk, rng: Random) -> Iterator[tuple[str, Files]]:
     for corruption in CORRUPTIONS:
         copy = deepcopy(disk)
-        if (damage := copy.harm(corruption, rng, [*SimulatedSystem.files.values()])) is not None:
+        if (damage := copy.corrupt(corruption, rng, [*SimulatedSystem.files.values()])) is not None:
             yield f"{damage.file} is damaged at byte {damage.byte} ({corruption})", copy.read()
 
 

@@ -268,7 +268,7 @@ class SimulatedDisks(_MachineFaults):
         for machine in self._machines(names):
             if machine.runs:
                 machine.kill()
-            damage = machine.disk.harm(corruption, self._rng, among)
+            damage = machine.disk.corrupt(corruption, self._rng, among)
             if damage is None:
                 problems.append(f"{machine.name}: there is no file that could be damaged that way")
                 continue

@@ -1,8 +1,8 @@
 "use strict";
 // A timeline track with the failure probability over time, from `raftstorm pinpoint`. `curve` is { failure,
-// answer, points: [[time, came, tries]], step: [from, to] or null }.
+// answer, points: [[time, failures, tries]], step: [from, to] or null }.
 function probabilityTrack(curve) {
-  const HEIGHT = 56, level = ([, came, tries], top) => top + HEIGHT - 6 - (tries ? came / tries : 0) * (HEIGHT - 12);
+  const HEIGHT = 56, level = ([, failures, tries], top) => top + HEIGHT - 6 - (tries ? failures / tries : 0) * (HEIGHT - 12);
   return {
     name: "fails again", height: HEIGHT,
     draw(pen, top) {
@@ -25,9 +25,9 @@ function probabilityTrack(curve) {
       context.restore();
     },
     about(time, y, near) {
-      const [at, came, tries] = curve.points.reduce((best, point) => Math.abs(point[0] - time) < Math.abs(best[0] - time) ? point : best);
+      const [at, failures, tries] = curve.points.reduce((best, point) => Math.abs(point[0] - time) < Math.abs(best[0] - time) ? point : best);
       if (Math.abs(at - time) > 2 * near) return { lines: [curve.failure, curve.answer] };
-      return { lines: [`${curve.failure}: recurred in ${came} of ${tries} runs forked at ${Raftstorm.seconds(at, 3)}`] };
+      return { lines: [`${curve.failure}: recurred in ${failures} of ${tries} runs forked at ${Raftstorm.seconds(at, 3)}`] };
     },
   };
 }

@@ -92,8 +92,8 @@ async def _run_script(world: World, system: System, client: Any, script: list[St
             mode = [f"mode={keywords['mode']!r}"] if "mode" in keywords and len(system.read_modes) > 1 else []
             item = f"{step.method}({', '.join([*map(repr, arguments), *mode])})"
             try:
-                answer = await getattr(client, step.method)(*arguments, **keywords)
-                value = answer.value if answer.matched else REFUSED
+                response = await getattr(client, step.method)(*arguments, **keywords)
+                value = response.value if response.matched else REFUSED
             except Exception as error:
                 if not isinstance(error, Definite if step.expected == REFUSED else Refused):
                     yield Check(item, False, describe_failure(error), "this call must succeed on a healthy cluster")

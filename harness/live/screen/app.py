@@ -270,7 +270,7 @@ class LiveScreen(App[None]):
             self._log_command(command, response.get("at_s"))
             self._event_log.add(response)
             self._event_log.anchor()
-            self.call_after_refresh(self._make_room, response["text"])
+            self.call_after_refresh(self._fit_response, response["text"])
         self._tick()
 
     def _log_command(self, command: PendingCommand, at_s: float | None = None) -> None:
@@ -282,7 +282,7 @@ class LiveScreen(App[None]):
             self._event_log.add(event)
         self._held.clear()
 
-    def _make_room(self, response: str) -> None:
+    def _fit_response(self, response: str) -> None:
         """Hides the panels until Esc or the next command, if a response would not fit below them."""
         width = max(1, self.size.width - 3)
         needed = 1 + sum(len(textwrap.wrap(line, width)) or 1 for line in response.splitlines())

@@ -1,6 +1,6 @@
 """Checks a stored run of a user's system without importing that system.
 
-A run directory may come from somebody else, so the file or module that run.json names is never executed. Instead,
+A run directory may come from another user, so the file or module that run.json names is never executed. Instead,
 run.json records the few facts about the system that checking needs.
 """
 

@@ -13,7 +13,7 @@ from raftstorm.checkers.stats import counts, latencies
 from raftstorm.checkers.verdict import NOT_PROVEN, Result, Verdict, merge
 
 
-def verdict_object(results: Sequence[Result], history: History, asked_faults: Sequence[str]) -> dict[str, Any]:
+def verdict_object(results: Sequence[Result], history: History, requested_faults: Sequence[str]) -> dict[str, Any]:
     verdict = merge(result.verdict for result in results)
     unproven = verdict is Verdict.VALID and any(result.details.get("proven") is False for result in results)
     return {
@@ -22,7 +22,7 @@ def verdict_object(results: Sequence[Result], history: History, asked_faults: Se
         "operations": counts(history),
         "anomalies": serialize_anomalies(results),
         "checkers": [msgspec.to_builtins(result) for result in results],
-        "faults": coverage(history.nemesis, asked_faults),
+        "faults": coverage(history.nemesis, requested_faults),
         "latencies": latencies(history.operations),
         "history_cut": history.cut,
     }

@@ -50,7 +50,7 @@ const Address = {
     const parts = {};
     for (const part of location.hash.slice(1).split("&")) {
       const [, name, text] = /^(t|op|q|rows)=(.*)$/.exec(part) || [];
-      if (name) try { parts[name] = decodeURIComponent(text); } catch { /* cut off: not ours to mend */ }
+      if (name) try { parts[name] = decodeURIComponent(text); } catch { /* ignore a truncated value */ }
     }
     const [, from, to] = /^([\d.]+)-([\d.]+)$/.exec(parts.t || "") || [];
     parts.t = +to > +from ? [from * 1e6, to * 1e6] : null;

@@ -53,11 +53,11 @@ def test_the_same_node_from_a_folder_makes_the_same_run(absolute: bool) -> None:
     with node_loader.use_node_source(experiment(time_limit=3, node_source=str(folder))):
         import node_image.raft as by_its_own_name
         import raftstorm.node_image.raft as by_ours
-        from raftstorm.harness.simulation import simulate as anew
+        from raftstorm.harness.simulation import simulate as reloaded
 
         assert by_its_own_name is by_ours
         assert Path(by_ours.__file__).is_relative_to(folder.resolve())
-        assert anew.simulate(create_plan(usual)).digest == simulate(create_plan(usual)).digest
+        assert reloaded.simulate(create_plan(usual)).digest == simulate(create_plan(usual)).digest
     from raftstorm.harness.simulation import simulate as before
 
     assert before.simulate is simulate
@@ -114,15 +114,15 @@ def test_missing_interface_is_a_one_line_error(
 ) -> None:
     copied("mine", change)
     assert command("run", *QUICK, "--node-source", "mine") == 3
-    said = capsys.readouterr().err
-    assert sentence in said
-    assert said.count("\n") == 1
+    message = capsys.readouterr().err
+    assert sentence in message
+    assert message.count("\n") == 1
     assert not Path("results").exists()
 
 
 def _last_json(capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
-    said: dict[str, Any] = json.loads(capsys.readouterr().out.splitlines()[-1])
-    return said
+    output: dict[str, Any] = json.loads(capsys.readouterr().out.splitlines()[-1])
+    return output
 
 
 def test_copy_may_take_two_election_timeouts_to_abandon_a_transfer() -> None:

@@ -19,18 +19,18 @@ from tests.harness.simulation.clusters import lead, pass_time, started
 SEEDS = range(200)
 
 
-def disk(seed: int, *, durable: bytes = b"", handed: bytes = b"", written: bytes = b"") -> Disk:
+def disk(seed: int, *, durable: bytes = b"", flushed: bytes = b"", written: bytes = b"") -> Disk:
     """Creates a disk whose file `log` consists of these parts."""
-    made = Disk(Random(seed))
+    result = Disk(Random(seed))
     if durable:
-        made.write("log", durable)
-        made.synced("log", made.begin_sync("log"))
-    if handed:
-        made.write("log", handed)
-        made.begin_sync("log")
+        result.write("log", durable)
+        result.synced("log", result.begin_sync("log"))
+    if flushed:
+        result.write("log", flushed)
+        result.begin_sync("log")
     if written:
-        made.write("log", written)
-    return made
+        result.write("log", written)
+    return result
 
 
 def outcomes(crash: str, **parts: bytes) -> set[bytes | None]:
@@ -44,15 +44,15 @@ def outcomes(crash: str, **parts: bytes) -> set[bytes | None]:
 
 
 def test_kill_loses_unflushed_data() -> None:
-    assert outcomes("kill", durable=b"dd", handed=b"hh", written=b"ww") == {b"dd", b"ddhh"}
+    assert outcomes("kill", durable=b"dd", flushed=b"hh", written=b"ww") == {b"dd", b"ddhh"}
     assert outcomes("kill", durable=b"dd") == {b"dd"}
-    assert outcomes("kill", handed=b"hh") == {None, b"hh"}
+    assert outcomes("kill", flushed=b"hh") == {None, b"hh"}
     assert outcomes("kill", written=b"ww") == {None}
 
 
 def test_recovered_data_survives_later_kills() -> None:
     for seed in SEEDS:
-        twice = disk(seed, durable=b"dd", handed=b"hh")
+        twice = disk(seed, durable=b"dd", flushed=b"hh")
         twice.kill()
         found = twice.read()
         twice.kill()
@@ -62,7 +62,7 @@ def test_recovered_data_survives_later_kills() -> None:
 def test_power_failure_loses_the_page_cache() -> None:
     after = set()
     for seed in SEEDS:
-        twice = disk(seed, durable=b"dd", handed=b"h")
+        twice = disk(seed, durable=b"dd", flushed=b"h")
         twice.kill()
         twice.lose_power()
         after.add(twice.read()["log"])
@@ -70,7 +70,7 @@ def test_power_failure_loses_the_page_cache() -> None:
 
 
 def test_power_failure_tears_flushed_data() -> None:
-    after = outcomes("lose_power", durable=b"dd", handed=b"abc", written=b"ww")
+    after = outcomes("lose_power", durable=b"dd", flushed=b"abc", written=b"ww")
     assert {b"dd", b"dda", b"ddab", b"ddabc"} < after
     assert b"dd\0\0\0" in after  # its sector was never written
 
@@ -78,25 +78,25 @@ def test_power_failure_tears_flushed_data() -> None:
 def test_a_power_failure_loses_single_sectors() -> None:
     """A disk writes in any order, so a sector after a lost one may survive."""
     pages = b"".join(bytes([65 + number]) * SECTOR_BYTES for number in range(4))
-    after = {data for data in outcomes("lose_power", handed=pages) if data is not None}
+    after = {data for data in outcomes("lose_power", flushed=pages) if data is not None}
     assert any(data[:SECTOR_BYTES].count(0) == SECTOR_BYTES and data.count(b"D") for data in after)
 
 
 @given(st.integers(), st.binary(max_size=1500), st.binary(max_size=1500), st.binary(max_size=20))
-def test_durable_bytes_outlive_any_crash(seed: int, durable: bytes, handed: bytes, written: bytes) -> None:
-    crashed = disk(seed, durable=durable, handed=handed, written=written)
-    before = len(durable + handed + written)
+def test_durable_bytes_survive_any_crash(seed: int, durable: bytes, flushed: bytes, written: bytes) -> None:
+    crashed = disk(seed, durable=durable, flushed=flushed, written=written)
+    before = len(durable + flushed + written)
     rng = Random(seed)
     for _ in range(3):
         rng.choice((crashed.kill, crashed.lose_power))()
         data = crashed.read().get("log", b"")
         assert data.startswith(durable)
-        assert len(data) <= len(durable + handed)
-        assert all(byte in (0, kept) for byte, kept in zip(data, durable + handed, strict=False))
+        assert len(data) <= len(durable + flushed)
+        assert all(byte in (0, kept) for byte, kept in zip(data, durable + flushed, strict=False))
     assert crashed.lost_bytes == before - len(data)
 
 
-def test_a_full_disk_takes_nothing_new() -> None:
+def test_a_full_disk_rejects_new_data() -> None:
     full = disk(1, durable=b"dd")
     full.failing.add(DiskFailure.FULL)
     full.write("log", b"more")
@@ -112,7 +112,7 @@ def test_a_full_disk_takes_nothing_new() -> None:
     assert full.read() == {"log": b"ddmore"}
 
 
-def test_writes_that_fail_and_reads_that_fail() -> None:
+def test_write_and_read_errors() -> None:
     failing = disk(1, durable=b"dd")
     failing.failing = {DiskFailure.WRITES, DiskFailure.READS}
     failing.write("log", b"more")
@@ -125,23 +125,23 @@ def test_writes_that_fail_and_reads_that_fail() -> None:
     assert Disk(Random(1)).read() == {}, "where there is nothing to read, no read fails"
 
 
-def test_a_sync_that_power_tears_leaves_a_part() -> None:
+def test_a_torn_sync_leaves_partial_data() -> None:
     left = set()
     for seed in SEEDS:
-        torn = disk(seed, durable=b"dd", handed=b"hhhh", written=b"w")
+        torn = disk(seed, durable=b"dd", flushed=b"hhhh", written=b"w")
         assert torn.can_tear("log")
         torn.lose_power("log")
         left.add(torn.read()["log"])
         assert torn.tears == 1
     assert left == {b"ddh", b"ddhh", b"ddhhh"}
-    assert not disk(1, durable=b"dd", handed=b"h", written=b"www").can_tear("log")
+    assert not disk(1, durable=b"dd", flushed=b"h", written=b"www").can_tear("log")
     assert not Disk(Random(1)).can_tear("log")
 
 
 def test_failed_sync_leaves_durability_unknown() -> None:
     after = set()
     for seed in SEEDS:
-        failing = disk(seed, durable=b"dd", handed=b"hh")
+        failing = disk(seed, durable=b"dd", flushed=b"hh")
         failing.failing.add(DiskFailure.SYNCS)
         with pytest.raises(DiskError, match="log: input/output error"):
             failing.synced("log", 4)
@@ -162,7 +162,7 @@ def test_replacement_is_atomic() -> None:
     assert after == {b"old", b"new"}
 
 
-def test_the_newest_removals_are_undone_by_a_power_failure_and_not_by_a_kill() -> None:
+def test_only_power_failure_undoes_recent_removals() -> None:
     after = set()
     for seed in SEEDS:
         for crash in (Disk.kill, Disk.lose_power):
@@ -187,9 +187,9 @@ def test_a_sync_of_a_new_file_makes_removals_durable() -> None:
         assert removing.read() == {"next": b"y"}
 
 
-def test_a_truncated_file_is_durable_as_it_is() -> None:
+def test_truncation_is_durable() -> None:
     for seed in SEEDS:
-        cut = disk(seed, durable=b"dd", handed=b"hh")
+        cut = disk(seed, durable=b"dd", flushed=b"hh")
         cut.truncate("log", 3)
         cut.lose_power()
         assert cut.read() == {"log": b"ddh"}
@@ -206,17 +206,17 @@ def killed_with_a_log(cluster: SimulatedCluster) -> Machine:
 
 
 @pytest.mark.parametrize("stored", FileKind)
-@pytest.mark.parametrize("harm", Corruption)
+@pytest.mark.parametrize("corruption", Corruption)
 @pytest.mark.parametrize("seed", range(12))
-def test_recovery_refuses_corruption_until_repair(seed: int, harm: Corruption, stored: FileKind) -> None:
-    segment_bytes = 200 if seed % 2 or harm is Corruption.TRUNCATION else 1 << 20
+def test_recovery_refuses_corruption_until_repair(seed: int, corruption: Corruption, stored: FileKind) -> None:
+    segment_bytes = 200 if seed % 2 or corruption is Corruption.TRUNCATION else 1 << 20
     machine = killed_with_a_log(started(3, seed=seed, snapshot_every_entries=12, segment_bytes=segment_bytes))
-    sound = machine.disk.read()
-    damage = machine.disk.harm(harm, Random(seed), [RaftSystem.files[stored]])
+    intact = machine.disk.read()
+    damage = machine.disk.corrupt(corruption, Random(seed), [RaftSystem.files[stored]])
     assert damage is not None
     assert (damage.file == "snapshot") == (stored is FileKind.SNAPSHOT)
-    before, after = sound[damage.file], machine.disk.read()[damage.file]
-    if harm is Corruption.TRUNCATION:
+    before, after = intact[damage.file], machine.disk.read()[damage.file]
+    if corruption is Corruption.TRUNCATION:
         assert after == before[: damage.byte] != before
     else:
         assert [at for at in range(len(before)) if before[at] != after[at]] == [damage.byte]
@@ -226,7 +226,7 @@ def test_recovery_refuses_corruption_until_repair(seed: int, harm: Corruption, s
     assert refused.value.file == damage.file
     assert refused.value.offset <= damage.byte
     machine.disk.repair(damage)
-    assert machine.disk.read() == sound
+    assert machine.disk.read() == intact
     assert machine.start()
 
 
@@ -236,23 +236,23 @@ def write(machine: object, number: int) -> None:
 
 
 def test_empty_disk_cannot_be_corrupted() -> None:
-    for harm in Corruption:
-        assert Disk(Random(1)).harm(harm, Random(1)) is None
-        assert disk(1, handed=b"h").harm(harm, Random(1)) is None
-        assert disk(1, durable=b"only").harm(harm, Random(1)) is None
+    for corruption in Corruption:
+        assert Disk(Random(1)).corrupt(corruption, Random(1)) is None
+        assert disk(1, flushed=b"h").corrupt(corruption, Random(1)) is None
+        assert disk(1, durable=b"only").corrupt(corruption, Random(1)) is None
 
 
 def test_bit_flip_avoids_the_last_batch() -> None:
-    hit = set()
+    damaged_bytes = set()
     for seed in SEEDS:
         longer = disk(seed, durable=b"old")
         longer.write("log", b"newer")
         longer.synced("log", longer.begin_sync("log"))
-        damage = longer.harm(Corruption.BIT_FLIP, Random(seed))
+        damage = longer.corrupt(Corruption.BIT_FLIP, Random(seed))
         assert damage is not None
-        hit.add(damage.byte)
+        damaged_bytes.add(damage.byte)
         longer.write("log", b"torn")
         longer.begin_sync("log")
         longer.lose_power("log")
-        assert longer.harm(Corruption.BIT_FLIP, Random(seed)) is None
-    assert hit == {0, 1, 2}
+        assert longer.corrupt(Corruption.BIT_FLIP, Random(seed)) is None
+    assert damaged_bytes == {0, 1, 2}

@@ -52,7 +52,9 @@ def stage() -> Stage:
 
 
 def test_capabilities_match_the_backend_table(stage: Stage) -> None:
-    assert {name for name, place in vars(stage.able).items() if place is not None} == set(BACKEND_CAPABILITIES["sim"])
+    assert {name for name, capability in vars(stage.able).items() if capability is not None} == set(
+        BACKEND_CAPABILITIES["sim"]
+    )
 
 
 def test_partition_and_healing_are_verified(stage: Stage) -> None:
@@ -101,7 +103,7 @@ def test_a_restart_waits_until_the_node_takes_part(stage: Stage) -> None:
 def test_failed_start_is_reported(stage: Stage) -> None:
     assert stage.processes is not None
     stage.works(stage.processes.kill(["n2"]))
-    assert stage.cluster.machines["n2"].disk.harm(Corruption.BIT_FLIP, Random(1)) is not None
+    assert stage.cluster.machines["n2"].disk.corrupt(Corruption.BIT_FLIP, Random(1)) is not None
     assert stage.fails(stage.processes.restart(["n2"])) == "n2 refuses to start from its disk"
 
 

@@ -50,9 +50,9 @@ def test_leader_with_inbound_links_cut() -> None:
     name = lead(cluster).name
     cluster.network.cut([Link(other, name) for other in cluster.names if other != name])
     pass_time(cluster, 5)
-    alone, nobody = found
+    alone, no_leader = found
     assert alone.startswith(f"{name} has led term ")
-    assert nobody.startswith("nobody has been elected for ")
+    assert no_leader.startswith("nobody has been elected for ")
 
 
 def test_a_leader_with_a_quorum_may_lead_for_ever() -> None:
@@ -209,5 +209,5 @@ def test_lease_expiry_is_probed_without_reads(bug: str | None) -> None:
     pass_time(cluster, 1)
     lead(cluster).wall_shift_s = -60.0
     isolate(cluster)
-    pass_time(cluster, 0.295)  # nobody is elected yet
+    pass_time(cluster, 0.295)  # there is no leader yet
     assert noticed == ([] if bug is None else ["leases-end-in-time"])

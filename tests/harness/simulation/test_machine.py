@@ -179,9 +179,9 @@ def test_a_node_that_fails_ends_with_critical_in_its_log() -> None:
     machine = lead(cluster)
     machine.submit(fails)
     assert not machine.runs
-    said = machine.log[-1]
-    assert "CRITICAL the node failed" in said
-    assert "ZeroDivisionError: by nothing" in said
+    message = machine.log[-1]
+    assert "CRITICAL the node failed" in message
+    assert "ZeroDivisionError: by nothing" in message
     until(cluster, lambda: cluster.leader is not None and cluster.leader is not machine)
 
 
@@ -215,7 +215,7 @@ def test_a_disk_that_is_refused(damaged: bool, level: str) -> None:
     cluster = started()
     machine = lead(cluster)
     machine.kill()
-    assert machine.disk.harm(Corruption.BIT_FLIP, cluster.world.random("flips")) is not None
+    assert machine.disk.corrupt(Corruption.BIT_FLIP, cluster.world.random("flips")) is not None
     machine.damaged = damaged
     assert not machine.start()
     assert f"{level:8} storage: the node must not start" in machine.log[-1]

@@ -33,7 +33,7 @@ async def write(cluster: SimulatedCluster, keys: int) -> None:
 
 
 def after_a_snapshot(bug: str | None) -> Result:
-    """A follower that has missed a lot is given one. As with real nodes, nobody compares its state with that."""
+    """A follower that has missed a lot receives a snapshot. As with real nodes, its state is not compared with it."""
     cluster = started(bug=bug, snapshot_every_entries=20, trailing_entries=5)
     cluster.safety._check_installed_state = lambda node, snapshot: None  # type: ignore[method-assign]
     behind = follower(cluster)
@@ -76,9 +76,9 @@ def test_nodes_without_state_requests_are_not_compared() -> None:
     """Like those of version 0.1.0."""
     folder = copied("older", ("replica/replica.py", 'case "state"', 'case "something else"'))
     with node_loader.use_node_source(experiment(**QUIET, node_source=str(folder))):
-        from raftstorm.harness.simulation.simulate import simulate as anew
+        from raftstorm.harness.simulation.simulate import simulate as simulate_reloaded
 
-        outcome = anew(create_plan(experiment(**QUIET)))
+        outcome = simulate_reloaded(create_plan(experiment(**QUIET)))
     assert "comparing members" in [phase["name"] for phase in outcome.phases]
     reported = verdicts(outcome)
     assert "member-states" not in reported

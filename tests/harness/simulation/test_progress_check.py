@@ -39,7 +39,7 @@ def test_a_voter_that_does_not_know_of_its_vote(bug: str | None) -> None:
 
 
 def test_star_topology_makes_progress() -> None:
-    """The others hear nobody but it, so only it can be elected."""
+    """The other nodes hear only this node, so no other can be elected."""
     cluster = started(5)
     found = watched(cluster)
     centre = follower(cluster).name

@@ -157,7 +157,7 @@ def test_invalid_options_are_one_line_errors(
     options: list[str], sentence: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert command("run", *options) == 3
-    said = capsys.readouterr().err.strip()
-    assert sentence in said
-    assert len(said.splitlines()) == 1
+    message = capsys.readouterr().err.strip()
+    assert sentence in message
+    assert len(message.splitlines()) == 1
     assert not Path("results").exists()

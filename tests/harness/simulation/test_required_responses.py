@@ -19,7 +19,7 @@ def noticed(cluster: SimulatedCluster) -> list[str]:
 
 @pytest.mark.parametrize("bug", [None, "silent-in-a-newer-term"])
 def test_failed_candidate_reports_its_newer_term(bug: str | None) -> None:
-    """It was told to stand, and nobody has heard it."""
+    """The node was instructed to campaign, and no peer received its requests."""
     cluster = started(3, bug=bug)
     found = noticed(cluster)
     pass_time(cluster, 0.1)
@@ -51,7 +51,7 @@ def test_a_voter_that_does_not_know_of_its_vote(bug: str | None) -> None:
 
 
 def test_node_that_hears_a_leader_may_ignore_candidates() -> None:
-    """One that returns asks for votes before it has heard the leader; and one that hears nobody asks for ever."""
+    """A returning node requests votes before it hears the leader, and an isolated node requests them forever."""
     cluster = started(5)
     found = noticed(cluster)
     name = follower(cluster).name

@@ -118,7 +118,7 @@ def snapshot_at(committed: Sequence[Any], index: int, change: Callable[[list[Any
     return Snapshot(index, 1, Configuration(frozenset({"n1"})), msgpack.packb(parts))
 
 
-def judged(change: Callable[[list[Any]], None], before: Sequence[int] = ()) -> str | None:
+def violated_rule(change: Callable[[list[Any]], None], before: Sequence[int] = ()) -> str | None:
     """`before`: the indexes of snapshots that others have made by then."""
     lock = {"id": 1, "op": "acquire", "key": "lock", "ttl_ms": 5, "session": "t", "seq": 1, "opened": 0}
     committed = log(None, IN_SESSION, lock, {**WRITE, "value": 6}, {**WRITE, "value": 8})
@@ -175,7 +175,7 @@ def test_snapshot_matches_the_reference_state(
     change: Callable[[list[Any]], None], rule: str | None, before: Sequence[int]
 ) -> None:
     """Also that of a node which is behind the others."""
-    assert judged(change, before) == rule
+    assert violated_rule(change, before) == rule
 
 
 def test_a_transaction_that_was_refused_has_changed_nothing() -> None:

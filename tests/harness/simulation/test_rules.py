@@ -63,11 +63,11 @@ class Scene:
     def __init__(self, committed: Sequence[Any] = ()) -> None:
         self.violations: list[str] = []
         self.texts: list[str] = []
-        self.rules = Rules(BundledImplementation(), cast(Any, self._tell), self._tell, committed)
+        self.rules = Rules(BundledImplementation(), cast(Any, self._record), self._record, committed)
         self.number = 0
         self.now = 0.0
 
-    def _tell(self, rule: str, what: str, **details: Any) -> None:
+    def _record(self, rule: str, what: str, **details: Any) -> None:
         if not self.violations:  # what comes after the first one proves nothing
             self.violations.append(rule)
             self.texts.append(describe_violation(rule, what))
@@ -216,7 +216,7 @@ def test_leader_needs_a_quorum_of_votes(scene: Scene, voters: tuple[str, ...], h
     assert scene.violations == ([] if holds else ["elected-by-a-quorum"])
 
 
-def test_a_vote_of_another_term_elects_nobody(scene: Scene) -> None:
+def test_a_vote_of_another_term_does_not_count(scene: Scene) -> None:
     leader = scene.elect(scene.start(FakeRaft("n1", 4)), "n2", "n3")
     leader.role, leader.term = Role.CANDIDATE, 5
     scene.ready(leader)
@@ -541,7 +541,7 @@ def test_a_followers_read_sees_what_was_committed(index: int | None, holds: bool
 )
 @pytest.mark.parametrize("asker", ["n1", "n4"])
 def test_reads(led: Scene, index: int, responses: tuple[str, ...], violations: list[str], asker: str) -> None:
-    """Answers that came before the read confirm nothing."""
+    """Responses that arrived before the read confirm nothing."""
     leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     for name in ("n2", "n3"):
         led.receive(leader, name, HeartbeatResponse(4, 1))

@@ -99,9 +99,9 @@ def test_these_runs_have_all_kinds_of_fault() -> None:
 def test_a_bug_is_found(bug: str, first: int, checker: str, words: str) -> None:
     assert bug in BUGS
     for seed in range(first, first + 19):
-        told = found(simulated(seed, bug))
-        if checker in told:
-            assert re.search(words, told[checker])
+        reported = found(simulated(seed, bug))
+        if checker in reported:
+            assert re.search(words, reported[checker])
             return
     raise AssertionError(f"{bug} was not found")
 
@@ -131,9 +131,9 @@ def liveness(seed: int = 3) -> list[str]:
     """Returns the findings of a run without faults."""
     outcome = simulate(read_plan(FEW | {"seed": seed, "time-limit": 2.0, "nemesis": "none"}))
     assert all(finding.kind == "liveness" for finding in outcome.findings)
-    told = simulation_result({"findings": msgspec.to_builtins(outcome.findings), "steps": outcome.steps})
-    assert (told.verdict is Verdict.INVALID) == bool(outcome.findings)
-    assert told.operations == outcome.steps > 0
+    reported = simulation_result({"findings": msgspec.to_builtins(outcome.findings), "steps": outcome.steps})
+    assert (reported.verdict is Verdict.INVALID) == bool(outcome.findings)
+    assert reported.operations == outcome.steps > 0
     return [finding.text for finding in outcome.findings]
 
 

@@ -79,10 +79,10 @@ CASES: dict[str, Story] = {}
 def case(*rules: str, **options: Any) -> Callable[[Callable[[Scenario, bool], None]], None]:
     """Registers a scenario, whose argument says whether the situation should occur."""
 
-    def declare(tell: Callable[[Scenario, bool], None]) -> None:
+    def declare(build: Callable[[Scenario, bool], None]) -> None:
         def play(matters: bool) -> Situations:
             scenario = Scenario(**options)
-            tell(scenario, matters)
+            build(scenario, matters)
             return scenario.seen
 
         CASES.update(dict.fromkeys(rules, play))

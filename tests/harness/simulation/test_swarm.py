@@ -19,25 +19,25 @@ SEEDS = range(300)
 
 
 def test_swarm_picks_subsets() -> None:
-    drawn = [swarm.choose_kinds(Random(seed), KINDS) for seed in SEEDS]
-    assert {len(kinds) for kinds in drawn} >= set(range(1, len(KINDS)))
+    expected = [swarm.choose_kinds(Random(seed), KINDS) for seed in SEEDS]
+    assert {len(kinds) for kinds in expected} >= set(range(1, len(KINDS)))
     for name, kind in KINDS.items():
-        having = [kinds[name] for kinds in drawn if name in kinds]
-        assert 0.25 < len(having) / len(drawn) < 0.85
+        having = [kinds[name] for kinds in expected if name in kinds]
+        assert 0.25 < len(having) / len(expected) < 0.85
         assert all(some.variants for some in having)
         assert {variant for some in having for variant in some.variants} == set(kind.variants)
         assert any(len(some.variants) < len(kind.variants) for some in having)
 
 
 def test_half_of_the_runs_combine_triggers_with_few_other_faults() -> None:
-    drawn = [swarm.choose_kinds(Random(seed), KINDS) for seed in SEEDS]
-    assert 0.45 < sum("trigger" in kinds and len(kinds) <= 3 for kinds in drawn) / len(drawn) < 0.6
+    expected = [swarm.choose_kinds(Random(seed), KINDS) for seed in SEEDS]
+    assert 0.45 < sum("trigger" in kinds and len(kinds) <= 3 for kinds in expected) / len(expected) < 0.6
 
 
 def test_a_quarter_of_the_runs_have_a_theme() -> None:
-    drawn = [choose_theme(Random(seed), swarm.simulated(KINDS)) for seed in SEEDS]
-    assert 0.15 < sum(theme is not None for theme in drawn) / len(drawn) < 0.35
-    assert all(theme in drawn for theme in THEMES)
+    expected = [choose_theme(Random(seed), swarm.simulated(KINDS)) for seed in SEEDS]
+    assert 0.15 < sum(theme is not None for theme in expected) / len(expected) < 0.35
+    assert all(theme in expected for theme in THEMES)
     assert not any(choose_theme(Random(seed), {"kill": KINDS["kill"]}) for seed in SEEDS)
 
 
@@ -64,28 +64,28 @@ def test_empty_fault_set() -> None:
 
 
 def test_nodes_share_valid_settings() -> None:
-    drawn = [swarm.configurations(Random(seed), NAMES, None) for seed in SEEDS]
-    for configs in drawn:
+    expected = [swarm.configurations(Random(seed), NAMES, None) for seed in SEEDS]
+    for configs in expected:
         assert list(configs) == [config.node for config in configs.values()] == NAMES
         assert len({config.snapshot_every_entries for config in configs.values()}) == 1
         timeout_s = configs["n1"].election_timeout_s
         assert configs["n1"].heartbeat_interval_s < timeout_s / 2
-    assert len({configs["n1"].snapshot_every_entries for configs in drawn}) == 4
+    assert len({configs["n1"].snapshot_every_entries for configs in expected}) == 4
     assert swarm.configurations(Random(1), NAMES, "forget-vote")["n2"].bug == "forget-vote"
 
 
 def test_drift_stays_within_the_lease_margin() -> None:
     for seed in SEEDS:
-        drawn = swarm.oscillators(Random(seed), NAMES)
-        rates = [oscillator.rate for oscillator in drawn.values()]
+        expected = swarm.oscillators(Random(seed), NAMES)
+        rates = [oscillator.rate for oscillator in expected.values()]
         config = swarm.configurations(Random(seed), NAMES, None)["n1"]
         # A lease of T * (1 - bound) by the slowest clock ends before the T of the fastest.
         assert (1 - config.clock_drift_bound) / min(rates) < 1 / max(rates)
 
 
 def test_explicit_drift() -> None:
-    drawn = swarm.oscillators(Random(1), NAMES, 20)
-    assert {oscillator.rate for oscillator in drawn.values()} == {0.8, 1.2}
+    expected = swarm.oscillators(Random(1), NAMES, 20)
+    assert {oscillator.rate for oscillator in expected.values()} == {0.8, 1.2}
 
 
 @pytest.mark.parametrize("swarmed", [True, False])
@@ -98,9 +98,9 @@ def test_when_swarm_is_enabled(swarmed: bool) -> None:
 
 
 @pytest.mark.parametrize(
-    ("asked", "drawn"), [({"concurrency": "2n"}, {"2n"}), ({}, {"2n", "6n"})], ids=["asked for", "drawn"]
+    ("requested", "expected"), [({"concurrency": "2n"}, {"2n"}), ({}, {"2n", "6n"})], ids=["requested", "random"]
 )
-def test_default_concurrency_is_random(asked: dict[str, str], drawn: set[str]) -> None:
+def test_default_concurrency_is_random(requested: dict[str, str], expected: set[str]) -> None:
     options = {"cluster": "sim", "nodes": 3, "time-limit": 1.0, "rate": 10.0, "workload": "register"}
-    options |= {"swarm": True, **asked}
-    assert {simulate(read_plan(options, {"seed": seed})).experiment.concurrency for seed in range(12)} == drawn
+    options |= {"swarm": True, **requested}
+    assert {simulate(read_plan(options, {"seed": seed})).experiment.concurrency for seed in range(12)} == expected
