@@ -1,7 +1,7 @@
-"""PySyncObj as a system under test: how it is installed, started and spoken to.
+"""PySyncObj as a system under test: how to install it, start it and connect to it.
 
-server.py, which runs on the nodes, keeps registers in a PySyncObj object and speaks lines of JSON on the client port.
-It and PySyncObj itself are Python alone, so they are brought to the nodes as files, wherever these are.
+server.py, which runs on the nodes, keeps registers in a PySyncObj object and serves JSON lines on the client port.
+Both it and PySyncObj are pure Python, so they are uploaded to the nodes as files, on any backend.
 """
 
 from __future__ import annotations
@@ -20,29 +20,31 @@ from raftstorm.harness.system import Definite, Indefinite, Response, Status
 from raftstorm.harness.world import World
 
 DEFINITE = {"QUEUE_FULL", "MISSING_LEADER", "NOT_LEADER", "DISCARDED", "REQUEST_DENIED"}
-"""What PySyncObj says of a command that is in no log, or was overwritten there. LEADER_CHANGED and UNKNOWN_OUTCOME say
-that nobody knows."""
+"""PySyncObj's errors for a command that is in no log, or was overwritten. With LEADER_CHANGED and UNKNOWN_OUTCOME,
+the outcome is unknown."""
 
 
 class Session(LineSession):
     async def read(self, key: str, *, mode: str, min_index: int = 0) -> Response:
-        """Linearizable reads go through the log; stale ones are what the node holds."""
-        return Response(value=await self.ask("read" if mode == "linearizable" else "look", key))
+        """Linearizable reads go through the log; stale reads return the node's local state."""
+        return Response(value=await self.call("read" if mode == "linearizable" else "look", key))
 
     async def write(self, key: str, value: Any) -> Response:
-        await self.ask("write", key, value)
+        await self.call("write", key, value)
         return Response(value=value)
 
     async def cas(self, key: str, expected: Any, new: Any) -> Response:
-        matched, seen = await self.ask("cas", key, expected, new)
-        return Response(value=seen, matched=matched)
+        matched, current = await self.call("cas", key, expected, new)
+        return Response(value=current, matched=matched)
 
-    async def ask(self, *request: Any) -> Any:
-        """The result. Raises Definite, Indefinite."""
-        answer = await self.exchange(json.dumps(request).encode(), json.loads)
-        if "error" in answer:
-            raise (Definite if answer["error"] in DEFINITE else Indefinite)(answer["error"].lower().replace("_", "-"))
-        return answer["result"]
+    async def call(self, *request: Any) -> Any:
+        """Sends a request and returns its result. Raises Definite or Indefinite."""
+        response = await self.exchange(json.dumps(request).encode(), json.loads)
+        if "error" in response:
+            raise (Definite if response["error"] in DEFINITE else Indefinite)(
+                response["error"].lower().replace("_", "-")
+            )
+        return response["result"]
 
 
 class PySyncObjSystem(BaseSystem):
@@ -53,7 +55,7 @@ class PySyncObjSystem(BaseSystem):
         for node in nodes:
             others = [other.peer_address for other in nodes if other is not node]
             peers = json.dumps({"self": node.peer_address, "others": others}).encode()
-            await self.upload_code(node, {**shipped(), "peers.json": peers})
+            await self.upload_code(node, {**code_files(), "peers.json": peers})
 
     async def start(self, node: Node) -> int:
         layout = node.layout
@@ -66,15 +68,15 @@ class PySyncObjSystem(BaseSystem):
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
         session = self.connect(world, node, timeout_s=timeout_s, session="")
         try:
-            return Status(id=node.name, **await session.ask("status", ""))
+            return Status(id=node.name, **await session.call("status", ""))
         except (Definite, Indefinite):
             return None
         finally:
             session.close()
 
 
-def shipped() -> dict[str, bytes]:
-    """The installed PySyncObj and the server, by path below the folder of code."""
+def code_files() -> dict[str, bytes]:
+    """Returns the files of PySyncObj and the server, by path relative to the node's code directory."""
     spec = find_spec("pysyncobj")
     folder = Path(spec.origin).parent if spec is not None and spec.origin else Path()
     library = {f"pysyncobj/{path.name}": path.read_bytes() for path in folder.glob("*.py")}

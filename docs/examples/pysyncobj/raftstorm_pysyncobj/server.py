@@ -1,9 +1,9 @@
-"""The server on each node: registers replicated by PySyncObj, behind a port that speaks lines of JSON.
+"""The server on each node: registers replicated by PySyncObj, behind a port that serves JSON lines.
 
     server.py DATA LISTEN CLIENT_PORT PEER_PORT
 
-A request is a list, [what, key, ...]; the answer {"result": ...} or {"error": why}, in the words of PySyncObj. The
-server speaks first, one line, so that a client knows that somebody is there.
+A request is a list, [operation, key, ...]. The response is {"result": ...} or {"error": reason}, with PySyncObj's
+name for the reason. The server first sends a greeting line, so that the client knows that it is running.
 """
 
 import json
@@ -35,39 +35,39 @@ class Registers(SyncObjConsumer):
 
     @replicated
     def cas(self, key, expected, new):
-        """Whether it matched, and the value afterwards."""
-        seen = self.values.get(key)
-        if seen != expected:
-            return [False, seen]
+        """Returns whether the value matched, and the value afterwards."""
+        current = self.values.get(key)
+        if current != expected:
+            return [False, current]
         self.values[key] = new
         return [True, new]
 
 
 class Handler(socketserver.StreamRequestHandler):
     def handle(self):
-        with suppress(ConnectionError):  # a client that waits no longer hangs up
+        with suppress(ConnectionError):  # a client disconnects when it times out
             self.serve()
 
     def serve(self):
-        self.say({"hello": "registers"})
+        self.respond({"hello": "registers"})
         for line in self.rfile:
-            what, key, *arguments = json.loads(line)
-            if what == "status":
-                self.say({"result": status(self.server.raft)})
-            elif what == "look":
-                self.say({"result": self.server.registers.values.get(key)})
+            operation, key, *arguments = json.loads(line)
+            if operation == "status":
+                self.respond({"result": status(self.server.raft)})
+            elif operation == "look":
+                self.respond({"result": self.server.registers.values.get(key)})
             else:
-                self.say(self.command(getattr(self.server.registers, what), key, *arguments))
+                self.respond(self.command(getattr(self.server.registers, operation), key, *arguments))
 
     def command(self, method, *arguments):
-        done, came = threading.Event(), []
-        method(*arguments, callback=lambda result, reason: (came.extend((result, reason)), done.set()))
+        done, outcome = threading.Event(), []
+        method(*arguments, callback=lambda result, reason: (outcome.extend((result, reason)), done.set()))
         if not done.wait(WAIT_S):
             return {"error": "TIMEOUT"}
-        result, reason = came
+        result, reason = outcome
         return {"result": result} if reason == FAIL_REASON.SUCCESS else {"error": REASONS.get(reason, str(reason))}
 
-    def say(self, message):
+    def respond(self, message):
         self.wfile.write(json.dumps(message).encode() + b"\n")
         self.wfile.flush()
 
@@ -78,13 +78,13 @@ class Server(socketserver.ThreadingTCPServer):
 
 
 def status(raft):
-    told = raft.getStatus()
+    state = raft.getStatus()
     return {
-        "term": told["raft_term"],
-        "role": "leader" if told["state"] == LEADER else "follower",
-        "leader": None if told["leader"] is None else str(told["leader"]),
-        "commit": told["commit_idx"],
-        "applied": told["last_applied"],
+        "term": state["raft_term"],
+        "role": "leader" if state["state"] == LEADER else "follower",
+        "leader": None if state["leader"] is None else str(state["leader"]),
+        "commit": state["commit_idx"],
+        "applied": state["last_applied"],
         "wall": time.time_ns(),
         "mono": time.monotonic_ns(),
     }
