@@ -1,6 +1,6 @@
-"""docs/guides/checking.md: its files, commands and outputs are as the page shows them.
+"""Runs the commands of docs/guides/checking.md and compares their output with the page.
 
-RAFTSTORM_WRITE_DOCS=1 .venv/bin/pytest tests/test_docs_checking.py     writes the outputs and the models anew
+RAFTSTORM_WRITE_DOCS=1 .venv/bin/pytest tests/test_docs_checking.py     regenerates the page
 """
 
 from __future__ import annotations
@@ -27,30 +27,32 @@ WRITE = "RAFTSTORM_WRITE_DOCS" in os.environ
 MODEL_ROWS = re.compile(r"(?<=\|---\|---\|---\|---\|\n).*?(?=\n\n)", re.DOTALL)
 
 
-def ran(command: str, capsys: pytest.CaptureFixture[str]) -> tuple[int, str]:
-    """Its exit code, and what it printed to stdout."""
+def run_command(command: str, capsys: pytest.CaptureFixture[str]) -> tuple[int, str]:
+    """Returns the command's exit code and standard output."""
     program, *arguments = shlex.split(command)
     if program == "python":
         environment = {**os.environ, "PYTHONPATH": str(ROOT)}
-        ended = subprocess.run(
+        process = subprocess.run(
             [sys.executable, *arguments], env=environment, capture_output=True, text=True, check=False
         )
-        return ended.returncode, ended.stdout
+        return process.returncode, process.stdout
     with pytest.raises(SystemExit) as exit_:
         main(arguments)
     return int(exit_.value.code or 0), capsys.readouterr().out
 
 
-def test_the_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+def test_documented_output_is_current(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("COLUMNS", "100")
 
-    def replayed(block: re.Match[str]) -> str:
+    def replay_block(block: re.Match[str]) -> str:
         if block["what"] == "file":
             Path(block["name"]).write_text(block["text"])
             return block[0]
         command = block["text"].split("\n", 1)[0].removeprefix("$ ")
-        code, out = ran(command, capsys)
+        code, out = run_command(command, capsys)
         assert code == int(block["name"]), command
         if block["what"] == "quiet":
             return block[0]
@@ -58,20 +60,20 @@ def test_the_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytes
         return f"```{block['kind']} exit={code}\n$ {command}\n{out}\n```"
 
     page = PAGE.read_text()
-    found = BLOCK.sub(replayed, page)
+    regenerated = BLOCK.sub(replay_block, page)
     if WRITE:
-        PAGE.write_text(found)
+        PAGE.write_text(regenerated)
     else:
-        assert found == page, "what is printed has changed; see above for the command that writes the page anew"
+        assert regenerated == page, "the output has changed; this file's docstring shows how to regenerate the page"
 
 
-def test_models_are_as_the_page_has_them() -> None:
+def test_all_models_are_documented() -> None:
     rows = MODEL_ROWS.search(PAGE.read_text())
     assert rows is not None
     cells = [row.strip("| ").split(" | ") for row in rows[0].split("\n")]
-    told = {name: functions for name, _, functions, _ in cells}
-    assert told == {name: ", ".join(model.functions) for name, model in MODELS.items()}
+    documented = {name: functions for name, _, functions, _ in cells}
+    assert documented == {name: ", ".join(model.functions) for name, model in MODELS.items()}
 
 
-def test_formats_are_all_there() -> None:
+def test_all_formats_are_documented() -> None:
     assert all(f"| {name} |" in (ROOT / "docs/reference/history-format.md").read_text() for name in READERS)

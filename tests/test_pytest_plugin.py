@@ -1,4 +1,4 @@
-"""The pytest plugin, in projects of others: docs/guides/testing.md's own, with tests added whose outcome is known."""
+"""Runs the pytest plugin on the example project of docs/guides/testing.md, plus tests with known outcomes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.paths import manual_page
 PAGE = manual_page("testing.md")
 DEADLINE_S = 60.0
 
-OTHERS = """
+EXTRA_TESTS = """
 import pytest
 
 
@@ -99,7 +99,7 @@ def blocks(language: str) -> list[str]:
 
 @pytest.fixture
 def project(tmp_path: Path) -> Path:
-    """As the page has it."""
+    """Writes the example project from the guide."""
     (settings,) = blocks("toml")
     (tmp_path / "pyproject.toml").write_text(settings)
     for code in blocks("python"):
@@ -107,23 +107,25 @@ def project(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def started(folder: Path, *options: str) -> subprocess.Popen[str]:
+def start_pytest(folder: Path, *options: str) -> subprocess.Popen[str]:
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST")}
-    # Without the plug-ins of others that are installed here: they take longer to import than pytest.
-    without = [f"-pno:{plugin}" for plugin in ("cacheprovider", "hypothesispytest", "anyio")]
-    command = [sys.executable, "-m", "pytest", *without, *options]
+    # Disable third-party plug-ins, which take longer to import than pytest.
+    disabled = [f"-pno:{plugin}" for plugin in ("cacheprovider", "hypothesispytest", "anyio")]
+    command = [sys.executable, "-m", "pytest", *disabled, *options]
     return subprocess.Popen(command, cwd=folder, env=environment, stdout=subprocess.PIPE, text=True)
 
 
 def test_outcomes(project: Path) -> None:
-    (project / "test_others.py").write_text(OTHERS)
-    output, _ = started(project, "-n", "2", "--dist=worksteal", "--runxfail", "--junitxml=outcomes.xml").communicate()
+    (project / "test_others.py").write_text(EXTRA_TESTS)
+    output, _ = start_pytest(
+        project, "-n", "2", "--dist=worksteal", "--runxfail", "--junitxml=outcomes.xml"
+    ).communicate()
     cases = {case.attrib["name"]: case for case in ElementTree.parse(project / "outcomes.xml").iter("testcase")}
     assert cases.keys() == OUTCOMES.keys(), output
-    for name, (outcome, words) in OUTCOMES.items():
+    for name, (outcome, pattern) in OUTCOMES.items():
         (result,) = [*cases[name]] or [ElementTree.Element("passed")]
         assert result.tag == outcome, output
-        assert re.search(words, f"{result.get('message')}\n{result.text}"), output
+        assert re.search(pattern, f"{result.get('message')}\n{result.text}"), output
     assert "Captured raftstorm call" in output
     assert "raftstorm: VALID\n" in output  # of the test that failed by itself
     first, second = (folder.read_bytes() for folder in project.glob("results/runs/test_twice-*/history.jsonl"))
@@ -131,13 +133,13 @@ def test_outcomes(project: Path) -> None:
 
 
 def test_a_setting_without_a_value(project: Path) -> None:
-    output, _ = started(project, "-o", "raftstorm=nodes", "test_failover.py").communicate()
+    output, _ = start_pytest(project, "-o", "raftstorm=nodes", "test_failover.py").communicate()
     assert "takes lines like nodes=3, not 'nodes'." in output
 
 
 def test_the_session_ends_with_a_killed_pytest(project: Path) -> None:
     (project / "test_killed.py").write_text("import signal\n\ndef test_killed(raftstorm_cluster): signal.pause()\n")
-    tests = started(project, "test_killed.py")
+    tests = start_pytest(project, "test_killed.py")
     try:
         wait_for(lambda: [*project.glob("results/runs/test_killed-*/history.jsonl")])
         (folder,) = project.glob("results/runs/test_killed-*")
@@ -150,19 +152,19 @@ def test_the_session_ends_with_a_killed_pytest(project: Path) -> None:
 
 
 def wait_for(condition: Callable[[], object]) -> None:
-    ends_s = time.monotonic() + DEADLINE_S
+    deadline_s = time.monotonic() + DEADLINE_S
     while not condition():
-        assert time.monotonic() < ends_s
+        assert time.monotonic() < deadline_s
         time.sleep(0.05)
 
 
 def processes_of(folder: Path) -> list[str]:
-    """Those whose command names the run."""
+    """Returns the ids of the processes whose command line names the run."""
     found = []
     for command in Path("/proc").glob("[0-9]*/cmdline"):
         try:
             if folder.name.encode() in command.read_bytes():
                 found.append(command.parent.name)
-        except OSError:  # it has ended
+        except OSError:  # the process has exited
             continue
     return found

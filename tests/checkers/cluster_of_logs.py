@@ -1,5 +1,5 @@
-"""Nodes that are nothing but logs, and break no rule unless told to: what they write about themselves is what checkers
-of traces must accept."""
+"""Model nodes that consist only of logs. They violate no invariant unless a test makes them, so the trace checkers
+must accept their traces."""
 
 from __future__ import annotations
 
@@ -73,8 +73,8 @@ class Cluster:
         self.traces[node.name].append(line | {"voters": voters, "outgoing": outgoing, "learners": learners})
 
     def elect(self, node: Node) -> None:
-        """By a majority of all whose logs are not ahead of its own, in a term that nobody knows yet. Changes of the
-        members change no majority here: only what nodes write is checked."""
+        """Elects the node in a new term, by a majority whose logs are not ahead of its own. Membership changes
+        do not affect the majority here, since only the traces are checked."""
         voters = [other for other in self.nodes.values() if other.end <= node.end]
         if len(voters) <= len(NODES) // 2:
             return
@@ -100,7 +100,7 @@ class Cluster:
             return
         node.term, node.leads = leader.term, False
         same = next(
-            (place for place, (one, other) in enumerate(zip(node.log, leader.log, strict=False)) if one != other),
+            (position for position, (one, other) in enumerate(zip(node.log, leader.log, strict=False)) if one != other),
             min(len(node.log), len(leader.log)),
         )
         upto = self.rng.randint(same, len(leader.log))
@@ -129,7 +129,7 @@ class Cluster:
         if node.term != leader.term:
             return 0
         pairs = zip(node.disk.log, leader.log, strict=False)
-        return next((place for place, (one, other) in enumerate(pairs) if one != other), len(node.disk.log))
+        return next((position for position, (one, other) in enumerate(pairs) if one != other), len(node.disk.log))
 
     def restart(self, node: Node) -> None:
         """What it had not synced is in the kernel's memory. It syncs that before it takes part, unless the power fails

@@ -49,13 +49,13 @@ def test_correct_nodes() -> None:
 
 
 def was_there(before: Sequence[Line], last: Line) -> bool:
-    """Whether some line by itself tells that the last one lacks something."""
-    for place, line in enumerate(before):
+    """Returns True if a single earlier line shows that the last one lacks entries."""
+    for position, line in enumerate(before):
         if line["event"] == "start" or line["durable_index"] <= last["last_index"]:
             continue
         if min(line["commit"], line["durable_index"]) > last["last_index"]:
             return True
-        later = (*before[place:], last)
+        later = (*before[position:], last)
         if line["last_term"] == line["term"] and all(other["term"] <= line["term"] for other in later):
             return True
     return False
@@ -75,8 +75,8 @@ def test_lost_durable_entries() -> None:
 
 
 def removed_behind_a_snapshot(cluster: Cluster) -> tuple[Node, list[Any]] | None:
-    """A node whose snapshot covers what has taken the place of its removed entries, and those of them that were behind
-    it."""
+    """Finds a node whose snapshot covers the replacements of its removed entries, and the removed entries that
+    follow the snapshot."""
     for node in cluster.nodes.values():
         left = node.removed[max(node.disk.snapshot - node.removed_at, 0) :]
         if left and node.disk.snapshot > node.removed_at and left[-1][0] < node.log[node.disk.snapshot - 1][0]:
@@ -98,7 +98,7 @@ def test_truncated_entries_reappear() -> None:
         assert named in ([], [node.name]), seed
         revived += 1
         caught += len(named)
-    assert caught > 0.4 * revived > 10  # the rest takes a line that tells which term had taken their place
+    assert caught > 0.4 * revived > 10  # the rest needs a line that shows which term replaced them
 
 
 def test_configuration_differs_from_the_log() -> None:
@@ -197,7 +197,7 @@ def test_durable_prefix(trace: list[Line], expected: list[str]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("faults", "is_judged"),
+    ("faults", "is_checked"),
     [
         ([fault("power"), fault("disk", shape="sync-fails")], True),
         ([fault("disk", shape="truncate", targets=["n2"])], True),
@@ -206,8 +206,8 @@ def test_durable_prefix(trace: list[Line], expected: list[str]) -> None:
     ],
     ids=["what was synced stays", "another node", "its files were damaged", "who knows"],
 )
-def test_deliberately_damaged_disks(faults: list[Event], is_judged: bool) -> None:
-    assert kinds({"n1": [BEFORE, RESTARTED]}, faults) == ["lost-entries"] * is_judged
+def test_deliberately_damaged_disks(faults: list[Event], is_checked: bool) -> None:
+    assert kinds({"n1": [BEFORE, RESTARTED]}, faults) == ["lost-entries"] * is_checked
 
 
 def test_a_replacement_uses_its_bootstrap_configuration() -> None:

@@ -99,6 +99,6 @@ def test_pytest_failure(project: Path) -> None:
 def test_nightly_run(project: Path) -> None:
     (project / "night.toml").write_text(MATRIX)
     command = printed_command(output_of_failure("raftstorm nightly night.toml --seed 1", project))
-    night = project / "results/nights/latest"
-    assert printed_command((night / "summary.md").read_text()) == command
+    nightly_folder = project / "results/nights/latest"
+    assert printed_command((nightly_folder / "summary.md").read_text()) == command
     assert_reproduces(command, project, "results/nights/latest/failures", "zip")

@@ -49,7 +49,7 @@ class FinishedRun:
     """
 
     code: int
-    said: dict[str, Any]
+    output: dict[str, Any]
     err: str
     folder: Path
     elsewhere: End
@@ -60,7 +60,7 @@ class FinishedRun:
 
 @pytest.fixture(scope="module")
 def finished_run(machines: Hosts, tmp_path_factory: pytest.TempPathFactory) -> FinishedRun:
-    base = tmp_path_factory.mktemp("judged")
+    base = tmp_path_factory.mktemp("result")
     first, second = machines.machines[:2]
     name = f"test-{uuid4().hex[:8]}"
     folder = base / "results" / "runs" / name
@@ -77,7 +77,7 @@ def finished_run(machines: Hosts, tmp_path_factory: pytest.TempPathFactory) -> F
 
 
 def test_run_is_checked_and_leaves_nothing_behind(finished_run: FinishedRun) -> None:
-    output, folder = finished_run.said, finished_run.folder
+    output, folder = finished_run.output, finished_run.folder
     assert (finished_run.code, output["verdict"], output["anomalies"]) == (0, "valid", []), finished_run.err
     assert output["operations"]["ok"] > 100
     assert [node["name"] for node in json.loads((folder / "run.json").read_text())["nodes"]] == ["h1", "h2", "h3"]

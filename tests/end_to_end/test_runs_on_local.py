@@ -148,7 +148,7 @@ def test_clocks_drift_throughout_the_run(kept: Kept) -> None:
     assert len(traces) == 3
     for trace in traces:
         result = [json.loads(line)["mono"] for line in trace]
-        assert kept.began_ns <= min(result) <= max(result) <= time.monotonic_ns(), "traces tell the kernel's clock"
+        assert kept.began_ns <= min(result) <= max(result) <= time.monotonic_ns(), "traces use the kernel's clock"
 
 
 def test_lost_node_is_replaced(kept: Kept) -> None:

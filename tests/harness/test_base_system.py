@@ -66,25 +66,25 @@ def outcomes_of(
             await serve(reader, writer)
 
     async def main() -> list[object]:
-        came: list[object] = []
+        outcomes: list[object] = []
         async with await asyncio.start_server(served, "127.0.0.1", 0) as server:
             port = server.sockets[0].getsockname()[1]
             node = Node("n1", "127.0.0.1", port, "", control=None)  # type: ignore[arg-type]
             session = session_class(RealWorld(1), node, timeout_s=0.3, session="s")
             for request in requests:
                 try:
-                    came.append(await session.exchange(request, json.loads))
+                    outcomes.append(await session.exchange(request, json.loads))
                 except (Definite, Indefinite) as error:
-                    came.append(type(error))
+                    outcomes.append(type(error))
             session.close()
             await asyncio.sleep(0.05)  # the server's side sees it and ends
-        return came
+        return outcomes
 
     return asyncio.run(main())
 
 
 @pytest.mark.parametrize(
-    ("serve", "session_class", "came"),
+    ("serve", "session_class", "outcomes"),
     [
         (greets, LineSession, [1, 2]),
         (echoes, HelloSession, [1, 2]),
@@ -95,9 +95,9 @@ def outcomes_of(
     ],
 )
 def test_failures_are_definite_until_the_request_is_sent(
-    serve: Serve, session_class: type[LineSession], came: list[object]
+    serve: Serve, session_class: type[LineSession], outcomes: list[object]
 ) -> None:
-    assert outcomes_of(serve, [b"1", b"2"], session_class) == came
+    assert outcomes_of(serve, [b"1", b"2"], session_class) == outcomes
 
 
 def test_a_malformed_response_is_indeterminate() -> None:

@@ -20,7 +20,7 @@ STALE = b"""{:process 0, :type :invoke, :f :write, :value 1}
 """
 
 
-def test_a_history_is_judged(tmp_path: Path) -> None:
+def test_a_history_is_checked(tmp_path: Path) -> None:
     file = tmp_path / "stale.edn"
     file.write_bytes(STALE)
     assert raftstorm.check(file, "register").verdict is Verdict.INVALID
@@ -29,7 +29,7 @@ def test_a_history_is_judged(tmp_path: Path) -> None:
 
 @pytest.mark.usefixtures("in_tmp_path")
 def test_a_run_is_made_and_read() -> None:
-    """In a thread too, where nobody can answer signals."""
+    """It also works in a thread, where signal handlers cannot be installed."""
     with ThreadPoolExecutor() as pool:
         made = pool.submit(raftstorm.run, cluster="sim", seed=7, time_limit=2, workload=["register"], nemesis="none")
         run = made.result()

@@ -157,14 +157,14 @@ def route_types(paths: list[str]) -> dict[str, str]:
 
 def _routes() -> list[str]:
     run = min(Path("nights").glob("2*/runs/*/run.json")).parent
-    night = run.parents[1]
-    failure = json.loads((night / "night.json").read_text())["found"][0]["failure"]
+    nightly_folder = run.parents[1]
+    failure = json.loads((nightly_folder / "night.json").read_text())["found"][0]["failure"]
     pages = ("", "/", "/events", "/report.html", "/comments", "/comments POST text=hello&by=me&t=1-2&op=3")
     return [
         *("/", "/?text=vote&place=sim&verdict=invalid", "/runs/latest/", "/static/style.css"),
         *(f"/compare{page}?run=valid&run={run.relative_to('nights')}" for page in ("", "/courses")),
         *("/failures/", f"/failures/one?{urllib.parse.urlencode(failure)}"),
-        *("/nights/", f"/{night}/", f"/{night}/?cell=stale", f"/{night}/index.html"),
+        *("/nights/", f"/{nightly_folder}/", f"/{nightly_folder}/?cell=stale", f"/{nightly_folder}/index.html"),
         *(f"/{prefix}{page}" for prefix in ("runs/valid", run) for page in pages),
     ]
 

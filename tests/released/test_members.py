@@ -110,7 +110,7 @@ def test_a_history_with_fewer_members(stored: Path, capsys: pytest.CaptureFixtur
         assert check(capsys, name)[0] == code
 
 
-def test_an_unknown_option_says_who_wrote_it(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_unknown_option_names_the_version_that_wrote_it(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = stored / "runs" / "valid" / "run.json"
     change(path, lambda run: (run.update(version="7.8.9"), run["options"].update(moonlight=True)))
     code, output = check(capsys)

@@ -27,7 +27,7 @@ SECOND = 1_000_000_000
 MILLISECOND = 1_000_000
 NODES = ["n1", "n2", "n3", "n4", "n5"]
 BASE_MONO = 9_007_199_254_740_993 + 55
-"""A CLOCK_MONOTONIC past the integers that a browser holds."""
+"""A CLOCK_MONOTONIC value above JavaScript's safe integers."""
 FAULTS = [
     ("partition", "isolate-leader", [["n1"], ["n2", "n3", "n4", "n5"]], 0.16, 0.27),
     ("clock", "jump-forward", {"n2": "+200 ms"}, 0.22, 0.40),
@@ -64,27 +64,29 @@ class RunBuilder:
         return any(begin <= time <= end for begin, end in self._troubled)
 
 
-def clients(story: RunBuilder, operations: int, concurrency: int, keys: list[str]) -> None:
-    """Operations spread over the run; an unknown outcome retires its process."""
-    rng, state, written = story.rng, dict.fromkeys(keys, 0), dict.fromkeys(keys, 0)
-    step = story.length_ns * concurrency // max(operations, 1)
+def clients(builder: RunBuilder, operations: int, concurrency: int, keys: list[str]) -> None:
+    """Adds operations throughout the run. An unknown outcome retires its process."""
+    rng, state, written = builder.rng, dict.fromkeys(keys, 0), dict.fromkeys(keys, 0)
+    step = builder.length_ns * concurrency // max(operations, 1)
     turns = [(int(rng.random() * step), process) for process in range(concurrency)]
     heapq.heapify(turns)
     for log_index in range(operations):
         time, process = heapq.heappop(turns)
-        trouble = story.disturbed(time) and rng.random() < 0.08
-        took = int(rng.lognormvariate(1.2, 0.5) * MILLISECOND * (40 if trouble else 1))
+        disturbed = builder.disturbed(time) and rng.random() < 0.08
+        took = int(rng.lognormvariate(1.2, 0.5) * MILLISECOND * (40 if disturbed else 1))
         key, node = rng.choice(keys), NODES[process % len(NODES)]
         event = {"process": process, "key": key, "node": node}
         f = rng.choices(["read", "write", "cas"], [5, 3, 2])[0]
         outcome = (
-            rng.choices([EventType.FAIL, EventType.INFO], [2, 1])[0] if trouble and rng.random() < 0.5 else EventType.OK
+            rng.choices([EventType.FAIL, EventType.INFO], [2, 1])[0]
+            if disturbed and rng.random() < 0.5
+            else EventType.OK
         )
         took = min(took, max(step - MILLISECOND, MILLISECOND)) if outcome is EventType.OK else max(took, step // 2)
-        call, answer = _values(f, key, state, written, outcome)
+        call, response = _values(f, key, state, written, outcome)
         reason = {EventType.OK: {"log_index": log_index + 1}}.get(outcome, {"error": _error(outcome, node)})
-        story.add(time, type=EventType.INVOKE, f=f, **event, **call)
-        story.add(time + took, type=outcome, f=f, **event, **answer, **reason)
+        builder.add(time, type=EventType.INVOKE, f=f, **event, **call)
+        builder.add(time + took, type=outcome, f=f, **event, **response, **reason)
         heapq.heappush(
             turns,
             (
@@ -101,7 +103,7 @@ def _error(outcome: EventType, node: str) -> str:
 def _values(
     f: str, key: str, state: dict[str, int], written: dict[str, int], outcome: EventType
 ) -> tuple[dict[str, Any], dict[str, Any]]:
-    """The fields of invocation and completion."""
+    """Returns the fields of the invocation and of the completion."""
     if f == "read":
         return {"value": None, "read": "linearizable"}, {"value": state[key] if outcome is EventType.OK else None}
     written[key] += 1
@@ -119,18 +121,20 @@ def _values(
     }
 
 
-def faults(story: RunBuilder) -> None:
+def faults(builder: RunBuilder) -> None:
     for number, (kind, variant, targets, begin, end) in enumerate(FAULTS, 1):
         common = {"process": "nemesis", "f": kind, "fault": f"f{number}"}
         for action, at in (("begin", begin), ("end", end)):
-            time = int(at * story.length_ns)
+            time = int(at * builder.length_ns)
             value = {"action": action, "kind": kind, "variant": variant, "targets": targets}
-            story.add(time, type=EventType.INVOKE, value=value, **common)
-            story.add(time + 60 * MILLISECOND, type=EventType.OK, value=value, evidence=_evidence(action), **common)
+            builder.add(time, type=EventType.INVOKE, value=value, **common)
+            builder.add(time + 60 * MILLISECOND, type=EventType.OK, value=value, evidence=_evidence(action), **common)
     failed = {"process": "nemesis", "f": "kill", "fault": "f8"}
     value = {"action": "begin", "kind": "kill", "variant": "leader", "targets": []}
-    story.add(int(0.7 * story.length_ns), type=EventType.INVOKE, value=value, **failed)
-    story.add(int(0.7 * story.length_ns) + 1, type=EventType.FAIL, value=value, error="no-target: nobody led", **failed)
+    builder.add(int(0.7 * builder.length_ns), type=EventType.INVOKE, value=value, **failed)
+    builder.add(
+        int(0.7 * builder.length_ns) + 1, type=EventType.FAIL, value=value, error="no-target: nobody led", **failed
+    )
 
 
 def _evidence(action: str) -> dict[str, Any]:
@@ -142,19 +146,19 @@ def _evidence(action: str) -> dict[str, Any]:
     }
 
 
-def stale_read(story: RunBuilder) -> dict[str, list[int]]:
+def stale_read(builder: RunBuilder) -> dict[str, list[int]]:
     """Plants an acknowledged write, then a stale read from the isolated n1. Returns the invocation times."""
-    base = int(0.2 * story.length_ns)
+    base = int(0.2 * builder.length_ns)
     times = [base - int(0.9 * SECOND), base, base + int(0.3 * SECOND)]
     old = {"process": 900, "key": "r0", "node": "n3", "f": "write"}
     new = {"process": 901, "key": "r0", "node": "n2", "f": "write"}
     read = {"process": 902, "key": "r0", "node": "n1", "f": "read", "read": "linearizable"}
-    story.add(times[0], type=EventType.INVOKE, value=100041, **old)
-    story.add(times[0] + 4 * MILLISECOND, type=EventType.OK, value=100041, log_index=811, **old)
-    story.add(times[1], type=EventType.INVOKE, value=100052, **new)
-    story.add(times[1] + 7 * MILLISECOND, type=EventType.OK, value=100052, log_index=842, **new)
-    story.add(times[2], type=EventType.INVOKE, value=None, **read)
-    story.add(times[2] + 2 * MILLISECOND, type=EventType.OK, value=100041, log_index=811, **read)
+    builder.add(times[0], type=EventType.INVOKE, value=100041, **old)
+    builder.add(times[0] + 4 * MILLISECOND, type=EventType.OK, value=100041, log_index=811, **old)
+    builder.add(times[1], type=EventType.INVOKE, value=100052, **new)
+    builder.add(times[1] + 7 * MILLISECOND, type=EventType.OK, value=100052, log_index=842, **new)
+    builder.add(times[2], type=EventType.INVOKE, value=None, **read)
+    builder.add(times[2] + 2 * MILLISECOND, type=EventType.OK, value=100041, log_index=811, **read)
     return {"times": times}
 
 
@@ -165,18 +169,18 @@ def leader_at(time: int, length_ns: int) -> list[tuple[str, int]]:
     return [(node, term) for node, term, begin, end in held if begin <= share < end]
 
 
-def traces(story: RunBuilder) -> dict[str, list[dict[str, Any]]]:
+def traces(builder: RunBuilder) -> dict[str, list[dict[str, Any]]]:
     result: dict[str, list[dict[str, Any]]] = {node: [] for node in NODES}
     heard = dict.fromkeys(NODES, 3)
-    answers = sorted((time, fields["log_index"]) for time, _, fields in story.events if fields.get("log_index"))
-    commits = [*accumulate((index for _, index in answers), max, initial=0)]
-    for time in range(-SECOND, story.length_ns, 250 * MILLISECOND):
-        leaders = dict(leader_at(time, story.length_ns))
+    responses = sorted((time, fields["log_index"]) for time, _, fields in builder.events if fields.get("log_index"))
+    commits = [*accumulate((index for _, index in responses), max, initial=0)]
+    for time in range(-SECOND, builder.length_ns, 250 * MILLISECOND):
+        leaders = dict(leader_at(time, builder.length_ns))
         for node in NODES:
             term = heard[node] = leaders.get(node, max([heard[node], *leaders.values()]))
-            offset = 200 * MILLISECOND if node == "n2" and 0.22 < time / story.length_ns < 0.4 else 0
-            if node in ("n1", "n4") and 0.62 < time / story.length_ns < 0.75:
-                offset = story.rng.choice([-100, 100]) * MILLISECOND
+            offset = 200 * MILLISECOND if node == "n2" and 0.22 < time / builder.length_ns < 0.4 else 0
+            if node in ("n1", "n4") and 0.62 < time / builder.length_ns < 0.75:
+                offset = builder.rng.choice([-100, 100]) * MILLISECOND
             record = {
                 "mono": BASE_MONO + time,
                 "wall": 1_700_000_000 * SECOND + time + offset,
@@ -184,18 +188,18 @@ def traces(story: RunBuilder) -> dict[str, list[dict[str, Any]]]:
                 "event": "interval",
             }
             role = "leader" if node in leaders else "follower"
-            cut = node == "n1" and 0.16 < time / story.length_ns < 0.27
-            commit = commits[bisect_right(answers, (int(0.16 * story.length_ns) if cut else time, 1 << 62))]
+            cut = node == "n1" and 0.16 < time / builder.length_ns < 0.27
+            commit = commits[bisect_right(responses, (int(0.16 * builder.length_ns) if cut else time, 1 << 62))]
             result[node].append({**record, "term": term, "role": role, "commit": commit, "applied": commit})
     return result
 
 
-def statuses(story: RunBuilder) -> list[dict[str, Any]]:
+def statuses(builder: RunBuilder) -> list[dict[str, Any]]:
     rows = []
-    for time in range(0, story.length_ns, 500 * MILLISECOND):
-        leaders = dict(leader_at(time, story.length_ns))
+    for time in range(0, builder.length_ns, 500 * MILLISECOND):
+        leaders = dict(leader_at(time, builder.length_ns))
         for node in NODES:
-            down = node in ("n4", "n5") and 0.48 < time / story.length_ns < 0.58
+            down = node in ("n4", "n5") and 0.48 < time / builder.length_ns < 0.58
             if down:
                 rows.append({"time": time, "node": node, "error": "no answer in 0.5 s"})
                 continue
@@ -206,7 +210,7 @@ def statuses(story: RunBuilder) -> list[dict[str, Any]]:
 
 def graded() -> dict[str, Any]:
     """Returns a read mode's result in the format of the read-consistency checker."""
-    why = "process 2 wrote 5 to r0 at 1.000 s, and then process 2 read 4 from r0 at 1.200 s, the initial value"
+    explanation = "process 2 wrote 5 to r0 at 1.000 s, and then process 2 read 4 from r0 at 1.200 s, the initial value"
     levels = {"linearizable": "no", "sequential": "no", "monotonic reads": "yes", "eventual": "unknown"}
     worst = {"milliseconds": 310.5, "versions": 4, "operations": [3], "text": "process 7 read 41 from r0 on n3"}
     return {
@@ -217,7 +221,7 @@ def graded() -> dict[str, Any]:
         "more": False,
         "levels": [
             {"level": level, "holds": holds, "how": "zones"}
-            | ({"why": why, "operations": [3, 9]} if holds == "no" else {})
+            | ({"why": explanation, "operations": [3, 9]} if holds == "no" else {})
             for level, holds in levels.items()
         ],
         "staleness": {
@@ -273,8 +277,8 @@ def verdict(events: list[Event], seed: int, anomalies: list[dict[str, Any]]) -> 
     }
 
 
-def run_json(story: RunBuilder, name: str) -> dict[str, Any]:
-    length = story.length_ns
+def run_json(builder: RunBuilder, name: str) -> dict[str, Any]:
+    length = builder.length_ns
     edges = [
         ("quiet beginning", 0, 0.12),
         ("faults", 0.12, 0.82),
@@ -286,7 +290,7 @@ def run_json(story: RunBuilder, name: str) -> dict[str, Any]:
         "name": name,
         "version": "0.1.0",
         "created": "2026-03-14T02:00:11Z",
-        "seed": story.seed,
+        "seed": builder.seed,
         "command": "raftstorm run --bug unconfirmed-reads --time-limit 60 --name made-up",
         "options": {
             "workload": ["register"],
@@ -325,17 +329,17 @@ def make(
     path: Path, *, seed: int = 7, operations: int = 2000, seconds: int = 60, concurrency: int = 10, stale: bool = False
 ) -> Path:
     """Writes a complete run directory at `path`. With `stale`, its verdict reports a stale read."""
-    story = RunBuilder(seed, seconds * SECOND)
-    clients(story, operations, concurrency, [f"r{number}" for number in range(5)])
-    faults(story)
-    times = stale_read(story)["times"] if stale else []
-    events = story.numbered()
+    builder = RunBuilder(seed, seconds * SECOND)
+    clients(builder, operations, concurrency, [f"r{number}" for number in range(5)])
+    faults(builder)
+    times = stale_read(builder)["times"] if stale else []
+    events = builder.numbered()
     path.mkdir(parents=True, exist_ok=True)
     (path / "history.jsonl").write_bytes(b"".join(encode(event) for event in events))
-    write_json(path / "run.json", run_json(story, path.name))
+    write_json(path / "run.json", run_json(builder, path.name))
     write_json(path / "verdict.json", verdict(events, seed, [_stale_anomaly(events, times)] if stale else []))
-    write_lines(path / "status.jsonl", statuses(story))
-    for node, records in traces(story).items():
+    write_lines(path / "status.jsonl", statuses(builder))
+    for node, records in traces(builder).items():
         write_lines(path / "nodes" / node / "trace.jsonl", records)
         log = "".join(f"{time / 4:.3f} {node} INFO term 3: heartbeat {time}\n" for time in range(400))
         (path / "nodes" / node / "node.log").write_text(log)
@@ -361,20 +365,20 @@ HOSTILE = "</script><script>alert(1)</script><!--<img src=x onerror=alert(2)>\u2
 
 def write_hostile(path: Path) -> Path:
     """Writes a run in which every external string attempts markup injection."""
-    story = RunBuilder(3, 20 * SECOND)
-    clients(story, 300, 6, [HOSTILE, "k", "日本"])
-    faults(story)
-    for number, (_, _, fields) in enumerate(story.events):
+    builder = RunBuilder(3, 20 * SECOND)
+    clients(builder, 300, 6, [HOSTILE, "k", "日本"])
+    faults(builder)
+    for number, (_, _, fields) in enumerate(builder.events):
         _poison(number, fields)
-    events = story.numbered()
+    events = builder.numbered()
     path.mkdir(parents=True)
     (path / "history.jsonl").write_bytes(b"".join(encode(event) for event in events))
     anomaly = {"kind": HOSTILE, "text": HOSTILE, "operations": [0, 2, 5, 10**9, "x"], "key": HOSTILE}
     write_json(
         path / "verdict.json", verdict(events, 3, [{**anomaly, "details": {HOSTILE: HOSTILE, "deep": {"a": [1, {}]}}}])
     )
-    told = verdict_told(path)
-    for row in told["checkers"]:
+    stored = read_verdict(path)
+    for row in stored["checkers"]:
         for mode in row["details"].get("modes", ()):
             mode |= {"mode": HOSTILE, "reached": [HOSTILE, 7], "more": HOSTILE, "verdict": {}, "promised": HOSTILE}
             mode["levels"] += [{"level": HOSTILE, "holds": HOSTILE, "why": HOSTILE, "operations": [HOSTILE, 2**70]}, 5]
@@ -383,19 +387,19 @@ def write_hostile(path: Path) -> Path:
                 "histogram_ms": [[HOSTILE, 3], [5, -1], [7], 8, [None, 2]],
                 "worst": {"text": HOSTILE},
             }
-    write_json(path / "verdict.json", told)
-    run = run_json(story, HOSTILE)
+    write_json(path / "verdict.json", stored)
+    run = run_json(builder, HOSTILE)
     write_json(
         path / "run.json", {**run, "trouble": HOSTILE, "seed": 2**63, "options": {HOSTILE: HOSTILE, "bug": HOSTILE}}
     )
     poll = {"node": HOSTILE, "role": "leader", "term": 3, "offset_ns": 2**62}
     write_lines(path / "status.jsonl", [{"time": 1, **poll}, {"time": 10**9, **poll}, {"node": None}, {"time": "x"}])
-    talk = {"event": "send", "node": HOSTILE, "peer": "n1", "message": HOSTILE, "text": HOSTILE, "term": 2**70}
+    message = {"event": "send", "node": HOSTILE, "peer": "n1", "message": HOSTILE, "text": HOSTILE, "term": 2**70}
     write_lines(
         path / "messages.jsonl",
         [
-            {"time": 10**9, **talk},
-            {"time": 2 * 10**9, **talk, "event": "drop"},
+            {"time": 10**9, **message},
+            {"time": 2 * 10**9, **message, "event": "drop"},
             {"time": 2 * 10**9, "event": "role", "node": HOSTILE, "role": HOSTILE, "term": HOSTILE},
             {"time": 2 * 10**9, "event": "commit", "node": "n1", "commit": 2**70},
             {"time": 2 * 10**9, "event": "fault-begin", "fault": HOSTILE, "text": HOSTILE},
@@ -410,9 +414,9 @@ def write_hostile(path: Path) -> Path:
     return path
 
 
-def verdict_told(path: Path) -> dict[str, Any]:
-    told: dict[str, Any] = msgspec.json.decode((path / "verdict.json").read_bytes())
-    return told
+def read_verdict(path: Path) -> dict[str, Any]:
+    stored: dict[str, Any] = msgspec.json.decode((path / "verdict.json").read_bytes())
+    return stored
 
 
 def _poison(number: int, fields: dict[str, Any]) -> None:

@@ -78,8 +78,8 @@ def test_versioned_values(text: str, shown: str) -> None:
     answers = [("write", [None, 3], [1, 3]), ("cas", [None, [3, 4]], [2, [3, 4]])]
     steps = [
         (type_, f, value)
-        for f, asked, answered in answers
-        for type_, value in ((EventType.INVOKE, asked), (EventType.OK, answered))
+        for f, argument, returned in answers
+        for type_, value in ((EventType.INVOKE, argument), (EventType.OK, returned))
     ]
     events = [
         Event(index=at, time=at * 1_000_000, process=0, type=type_, f=f, value=value)

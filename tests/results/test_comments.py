@@ -59,9 +59,9 @@ def say_many(run: Path, who: int) -> None:
 def test_concurrent_writers_lose_nothing(tmp_path: Path) -> None:
     with multiprocessing.get_context("fork").Pool(4) as pool:
         pool.starmap(say_many, [(tmp_path, who) for who in range(4)], chunksize=1)
-    said = [(comment.by, int(comment.text.split()[0])) for comment in read_comments(tmp_path)]
-    assert sorted(said) == [(f"p{who}", number) for who in range(4) for number in range(50)]
-    assert [number for by, number in said if by == "p0"] == [*range(50)]
+    stored = [(comment.by, int(comment.text.split()[0])) for comment in read_comments(tmp_path)]
+    assert sorted(stored) == [(f"p{who}", number) for who in range(4) for number in range(50)]
+    assert [number for by, number in stored if by == "p0"] == [*range(50)]
 
 
 def test_comments_are_searchable(tmp_path: Path) -> None:

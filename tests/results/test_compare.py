@@ -46,7 +46,7 @@ def test_changes_are_spelled_out(values: tuple[float, float], text: str) -> None
 
 def test_faults_are_aligned_by_kind_and_order() -> None:
     def faults(kinds: str) -> list[Fault]:
-        return [Fault(f"{kind}{place}", kind) for place, kind in enumerate(kinds)]
+        return [Fault(f"{kind}{number}", kind) for number, kind in enumerate(kinds)]
 
     pairs = [(one and one.id, other and other.id) for one, other in align_faults(faults("kpkc"), faults("pkkcx"))]
     assert pairs == [("k0", None), ("p1", "p0"), ("k2", "k1"), (None, "k2"), ("c3", "c3"), (None, "x4")]
@@ -95,8 +95,8 @@ def test_malformed_runs_can_be_compared(tmp_path: Path, capsys: pytest.CaptureFi
     assert len(whole) == 7
     assert whole[2][1].startswith("7.0–8.9 s, n3")
     assert command("compare", "whole", "hostile", "--results", str(tmp_path)) == 0
-    said = capsys.readouterr().out
-    assert "\x1b" not in said
-    assert "\u202e" not in said
-    assert "kill leader" in said
+    output = capsys.readouterr().out
+    assert "\x1b" not in output
+    assert "\u202e" not in output
+    assert "kill leader" in output
     assert command("compare", "whole", "nobody", "--results", str(tmp_path)) == 3

@@ -30,15 +30,15 @@ def test_round_trip(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("content", "says"),
+    ("content", "message"),
     [
         (b"{", "is corrupt"),
         (b'{"format": 9, "version": "7.0"}', "written by raftstorm 7.0 in a format"),
     ],
 )
-def test_unreadable_files_are_reported(content: bytes, says: str, tmp_path: Path) -> None:
+def test_unreadable_files_are_reported(content: bytes, message: str, tmp_path: Path) -> None:
     (tmp_path / "pinpoint.json").write_bytes(content)
-    with pytest.raises(StoreError, match=says):
+    with pytest.raises(StoreError, match=message):
         read_curve(tmp_path)
 
 
@@ -59,9 +59,9 @@ def test_it_is_a_track_of_the_report(tmp_path: Path) -> None:
     run = make(tmp_path / "run", operations=50, seconds=5)
     assert '"curve":null' in render(run).read_text()
     save_curve(run, CURVE)
-    told = probability_track(CURVE)
-    assert told is not None
-    assert told["step"] == [3_804_000, 3_810_000]
+    track = probability_track(CURVE)
+    assert track is not None
+    assert track["step"] == [3_804_000, 3_810_000]
     assert '"points":[[500000,0,30],[3804000,30,60],[3810000,60,60]]' in render(run).read_text()
     (run / "pinpoint.json").write_text("{")
     assert "pinpoint.json is corrupt" in render(run).read_text()

@@ -19,7 +19,7 @@ def test_a_template_is_compiled_again_only_when_it_has_changed(tmp_path: Path, m
         compiled.append(source)
         return compile_one(self, source, name, *rest)  # type: ignore[call-overload]
 
-    def told(text: str) -> str:
+    def render_text(text: str) -> str:
         (tmp_path / "page.txt.j2").write_text(text)
         environment = Environment(loader=FileSystemLoader(tmp_path), bytecode_cache=TemplateCache())
         return environment.get_template("page.txt.j2").render(run="r1")
@@ -27,9 +27,14 @@ def test_a_template_is_compiled_again_only_when_it_has_changed(tmp_path: Path, m
     monkeypatch.setattr(Environment, "compile", counted)
     monkeypatch.setattr(sys, "dont_write_bytecode", False)
     monkeypatch.setattr(sys, "pycache_prefix", None)
-    assert [told(text) for text in ("{{ run }}", "{{ run }}", "{{ run }}!", "{{ run }}!")] == ["r1", "r1", "r1!", "r1!"]
+    assert [render_text(text) for text in ("{{ run }}", "{{ run }}", "{{ run }}!", "{{ run }}!")] == [
+        "r1",
+        "r1",
+        "r1!",
+        "r1!",
+    ]
     assert compiled == ["{{ run }}", "{{ run }}!"]
     (tmp_path / "__pycache__").chmod(0o500)
     (kept,) = (tmp_path / "__pycache__").iterdir()
     kept.write_bytes(b"cut")
-    assert told("{{ run }}?") == "r1?"
+    assert render_text("{{ run }}?") == "r1?"

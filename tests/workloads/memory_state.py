@@ -115,8 +115,8 @@ class Objects:
     def _publish(self, key: str, now: list[Any], message: Any, name: str | None) -> int:
         if name in self._named and self._bug != "forgets-names":
             return self._named[name]
-        place = len(now) - self._every(10, "pushes-in")
-        self.state[key] = [*now[:place], message, *now[place:]]
+        position = len(now) - self._every(10, "pushes-in")
+        self.state[key] = [*now[:position], message, *now[position:]]
         if name is not None:
             self._named[name] = self.commands
         return self.commands

@@ -27,13 +27,13 @@ PORT = 8000
 
 class NoControl:
     async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
-        raise AssertionError("nobody controls a node in memory")
+        raise AssertionError("an in-memory node cannot be controlled")
 
     async def read_file(self, path: str) -> bytes:
-        raise AssertionError("nobody reads a node's files in memory")
+        raise AssertionError("an in-memory node has no files to read")
 
     async def write_file(self, path: str, data: bytes, *, mode: int = 0o644) -> None:
-        raise AssertionError("nobody writes a node's files in memory")
+        raise AssertionError("an in-memory node has no files to write")
 
 
 def make_nodes(count: int) -> list[Node]:

@@ -32,7 +32,7 @@ TABLE: dict[str, tuple[list[Row], list[tuple[int, float]]]] = {
         [(3, 8.0)],
     ),
     "a write that is still going on does not count": ([(0, "w", "x", 1, 1, 9), (1, "r", "x", None, 5, 6)], []),
-    "but one that somebody has seen": (
+    "but one that was observed": (
         [(0, "w", "x", 1, 1, 9), (2, "r", "x", 1, 2, 3), (1, "r", "x", None, 5, 6)],
         [(1, 2.0)],
     ),
@@ -40,12 +40,12 @@ TABLE: dict[str, tuple[list[Row], list[tuple[int, float]]]] = {
         [(0, "w", "x", 1, 1, None), (2, "r", "x", 1, 2, 3), (1, "r", "x", None, 5, 6)],
         [(1, 2.0)],
     ),
-    "an unknown one that nobody saw does not": ([(0, "w", "x", 1, 1, None), (1, "r", "x", None, 5, 6)], []),
+    "an unobserved unknown one does not": ([(0, "w", "x", 1, 1, None), (1, "r", "x", None, 5, 6)], []),
     "concurrent writes may have come in either order": (
         [(0, "w", "x", 1, 1, 3), (2, "w", "x", 2, 2, 4), (1, "r", "x", 1, 6, 7)],
         [],
     ),
-    "unless log indexes tell": (
+    "unless log indexes order them": (
         [(0, "w", "x", 1, 1, 3, at(5)), (2, "w", "x", 2, 2, 4, at(6)), (1, "r", "x", 1, 6, 7, at(5))],
         [(1, 2.0)],
     ),

@@ -308,7 +308,7 @@ ENDS: dict[str, tuple[list[Row], list[Row], bool | None]] = {
         [(2, "r", "x", 1), (3, "r", "x", 2), (4, "r", "x", 1)],
         True,
     ),
-    "nobody read": ([(0, "w", "x", 1), (1, "r", "x", None)], [], None),
+    "never read": ([(0, "w", "x", 1), (1, "r", "x", None)], [], None),
 }
 
 

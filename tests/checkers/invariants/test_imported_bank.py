@@ -46,8 +46,8 @@ def test_initial_total_and_balances(bank: BankFromFile, steps: Any, found: list[
 
 
 def test_insufficient_reads_are_unknown() -> None:
-    nobody = check(BankFromFile(), history(transfer(0, "a", "b", 1)))
-    assert (nobody.verdict, nobody.reason) == (Verdict.UNKNOWN, "no bank was read")
+    unread = check(BankFromFile(), history(transfer(0, "a", "b", 1)))
+    assert (unread.verdict, unread.reason) == (Verdict.UNKNOWN, "no bank was read")
     once = check(BankFromFile(), history(read(0, 5, 5, 0)))
     assert once.verdict is Verdict.UNKNOWN
     assert "--initial" in (once.reason or "")

@@ -46,7 +46,7 @@ def pause(steps: int) -> Any:
         # The second one's response is late, but a third had the lock after it.
         ([acquire(0, 1), call(1, "acquire"), acquire(2, 3), pause(10), ok(1, 2)], EARLY),
         ([acquire(0, 1), call(1, "acquire"), pause(10), ok(1, 2)], []),
-        # Whoever asked in between and was not answered had it even earlier, if at all.
+        # A request in between that got no response acquired the lock even earlier, if at all.
         ([acquire(0, 1), lost(3, "acquire"), acquire(1, 3)], EARLY),
     ],
 )
@@ -63,7 +63,7 @@ def test_anomaly_text() -> None:
     )
 
 
-def test_a_history_without_times_says_nothing_about_them() -> None:
+def test_a_history_without_times_has_no_overlap() -> None:
     recorded = History(history(acquire(0, 1), acquire(1, 2)).events, timed=False)
     assert check(CHECKER, recorded).verdict is Verdict.VALID
 
@@ -86,25 +86,25 @@ def recorded(operations: list[Done]) -> History:
     for index, (time, _, kind, process) in enumerate(sorted(lines, key=lambda line: (line[0], line[1]))):
         op = operations[process]
         value = None if op.f == "acquire" and kind is not EventType.OK else op.token
-        place = {"index": index, "time": time * 1_000_000, "process": process, "key": "l"}
-        events.append(Event(**place, type=kind, f=op.f, value=value))
+        common = {"index": index, "time": time * 1_000_000, "process": process, "key": "l"}
+        events.append(Event(**common, type=kind, f=op.f, value=value))
     return History(events)
 
 
-def drawn(dice: Random) -> list[Done]:
+def random_operations(rng: Random) -> list[Done]:
     """Anything, possible or not."""
     operations = []
-    for _ in range(dice.randrange(2, 9)):
-        called = dice.randrange(3000)
-        outcome = dice.choice([EventType.OK, EventType.OK, EventType.FAIL, EventType.INFO])
-        f = dice.choice(["acquire", "acquire", "release"])
-        answered = called + dice.choice([1, 50, 2000])
-        operations.append(Done(f, dice.randrange(1, 6), outcome, called, answered))
+    for _ in range(rng.randrange(2, 9)):
+        called = rng.randrange(3000)
+        outcome = rng.choice([EventType.OK, EventType.OK, EventType.FAIL, EventType.INFO])
+        f = rng.choice(["acquire", "acquire", "release"])
+        answered = called + rng.choice([1, 50, 2000])
+        operations.append(Done(f, rng.randrange(1, 6), outcome, called, answered))
     return operations
 
 
 def ended_early(operations: list[Done]) -> bool:
-    """Whether somebody surely had the lock while somebody else's time surely was not over."""
+    """Returns True if one process certainly held the lock before another's lease could have expired."""
     holders = [op for op in operations if op.f == "acquire" and op.outcome is EventType.OK]
     releases = [op for op in operations if op.f == "release" and op.outcome is not EventType.FAIL]
     return any(
@@ -116,42 +116,42 @@ def ended_early(operations: list[Done]) -> bool:
     )
 
 
-def served(dice: Random, rate: float) -> list[Done]:
+def served(rng: Random, rate: float) -> list[Done]:
     """By a server whose clock counts so many seconds in a true one, and which ends leases of 1.1 s when it comes to
     it."""
     operations: list[Done] = []
     token, free_at = 0, 0.0
-    for now in sorted(dice.sample(range(1, 8000), dice.randrange(2, 30))):
-        called = now - dice.choice([0, 5, 400])
-        answered = now + dice.choice([1, 5, 400])
-        outcome = EventType.INFO if dice.random() < 0.2 else EventType.OK
+    for now in sorted(rng.sample(range(1, 8000), rng.randrange(2, 30))):
+        called = now - rng.choice([0, 5, 400])
+        answered = now + rng.choice([1, 5, 400])
+        outcome = EventType.INFO if rng.random() < 0.2 else EventType.OK
         known = [op for op in operations if op.f == "acquire" and op.token and op.answered < called]
-        if known and dice.random() < 0.4:
-            own = dice.choice(known[-2:]).token
+        if known and rng.random() < 0.4:
+            own = rng.choice(known[-2:]).token
             held = own == token and now < free_at
             free_at = now if held else free_at
             operations.append(Done("release", own, outcome if held else EventType.FAIL, called, answered))
         elif now >= free_at:
             token += 1
-            free_at = now + 1100 / rate + dice.choice([0, 0, 300])
+            free_at = now + 1100 / rate + rng.choice([0, 0, 300])
             operations.append(Done("acquire", token if outcome is EventType.OK else None, outcome, called, answered))
         else:
             operations.append(Done("acquire", None, EventType.FAIL, called, answered))
     return operations
 
 
-def against_all_pairs(dice: Random) -> None:
+def against_all_pairs(rng: Random) -> None:
     """A clock that keeps within the bound is never blamed, and of anything else exactly what is certain."""
-    assert check(CHECKER, recorded(served(dice, rate=dice.uniform(0.9, 1.1)))).verdict is Verdict.VALID
-    for operations in (drawn(dice), served(dice, rate=4.0)):
+    assert check(CHECKER, recorded(served(rng, rate=rng.uniform(0.9, 1.1)))).verdict is Verdict.VALID
+    for operations in (random_operations(rng), served(rng, rate=4.0)):
         found = check(CHECKER, recorded(operations)).verdict is Verdict.INVALID
         assert found == ended_early(operations)
 
 
 @settings(max_examples=100)
 @given(randoms)
-def test_against_all_pairs(dice: Random) -> None:
-    against_all_pairs(dice)
+def test_against_all_pairs(rng: Random) -> None:
+    against_all_pairs(rng)
 
 
 def test_a_clock_that_runs_too_fast_is_found() -> None:

@@ -31,7 +31,7 @@ def read(process: int, *messages: int) -> Any:
         ),
         ([lost(0, "send", 1), lost(1, "send", 2), read(2, 1), read(3, 2)], "invalid", ["orders-differ"]),
         ([send(0, 1), send(0, 2), read(1, 2, 1)], "invalid", ["reordered"]),
-        ([lost(0, "send", 1), send(1, 2), read(1, 2, 1)], "valid", []),  # it came late
+        ([lost(0, "send", 1), send(1, 2), read(1, 2, 1)], "valid", []),  # it took effect late
         ([lost(0, "send", 1), send(1, 2), send(2, 1), read(1, 1, 2)], "valid", []),  # the first send took effect
         ([send(0, 1), send(0, 2), send(0, 1), read(1, 2, 1)], "invalid", ["reordered"]),
         ([send(0, 1)], "unknown", []),

@@ -161,8 +161,8 @@ def without_one(recorded: History, rng: Random) -> History:
 def possible(operations: list[Operation]) -> bool:
     """Returns True if dequeues can be matched to enqueues, and indeterminate removals account for the rest."""
     enqueues = [op for op in operations if op.f == "enqueue" and op.outcome is not EventType.FAIL]
-    came = [(op, element) for op in operations for element in elements_of(op)]
-    return any(nothing_lost(operations, enqueues, left) for left in matchings(came, enqueues))
+    dequeued = [(op, element) for op in operations for element in elements_of(op)]
+    return any(nothing_lost(operations, enqueues, left) for left in matchings(dequeued, enqueues))
 
 
 def elements_of(op: Operation) -> list[Any]:
@@ -171,12 +171,12 @@ def elements_of(op: Operation) -> list[Any]:
     return op.value if op.f == "drain" else [] if op.value is None else [op.value]
 
 
-def matchings(came: list[tuple[Operation, Any]], enqueues: list[Operation]) -> Iterator[list[Operation]]:
+def matchings(dequeued: list[tuple[Operation, Any]], enqueues: list[Operation]) -> Iterator[list[Operation]]:
     """Yields the unmatched enqueues for every assignment of dequeues to enqueues."""
-    if not came:
+    if not dequeued:
         yield enqueues
         return
-    (taker, element), *others = came
+    (taker, element), *others = dequeued
     for number, enqueue in enumerate(enqueues):
         if enqueue.value == element and enqueue.invoked < taker.returned:
             yield from matchings(others, [*enqueues[:number], *enqueues[number + 1 :]])

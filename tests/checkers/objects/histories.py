@@ -68,7 +68,7 @@ class Simulation:
         self.state = _OBJECTS[shape.model](rng, shape)
         self.events: list[Event] = []
         self.pending: dict[int, list[Any]] = {}
-        """Process -> [f, asked, answer, whether it took effect]."""
+        """Process -> [f, argument, result, whether it took effect]."""
         self.late: list[tuple[int, list[Any]]] = []
         """Answered as unknown before they took effect."""
 

@@ -19,7 +19,7 @@ VALID: dict[str, tuple[str, list[Row]]] = {
         "fifo-queue",
         [(0, "enqueue", 1, 1, 0, 1), (0, "enqueue", 2, 2, 2, 3), (1, "dequeue", None, 1, 4, 5)],
     ),
-    "enqueues beside each other, in either order": (
+    "concurrent enqueues, in either order": (
         "fifo-queue",
         [
             (0, "enqueue", 1, 1, 0, 2),
@@ -38,7 +38,7 @@ VALID: dict[str, tuple[str, list[Row]]] = {
             (0, "dequeue", None, None, 8, 9),
         ],
     ),
-    "an unknown enqueue came late": (
+    "an unknown enqueue took effect late": (
         "fifo-queue",
         [(0, "enqueue", 1, 1, 0, 1, "info"), (1, "dequeue", None, None, 2, 3), (1, "dequeue", None, 1, 4, 5)],
     ),
@@ -163,7 +163,7 @@ VALID: dict[str, tuple[str, list[Row]]] = {
             (1, "acquire", None, 5, 8, 9),
         ],
     ),
-    "the first token is any number, also one that nobody saw": (
+    "the first token is any number, even an unobserved one": (
         "fenced-mutex",
         [
             (0, "acquire", None, None, 0, 1, "info"),

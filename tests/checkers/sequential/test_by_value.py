@@ -60,7 +60,7 @@ INVALID: dict[str, tuple[list[Row], int]] = {
         ],
         4,
     ),
-    "an unknown write that somebody has read": (
+    "an unknown write that was read": (
         [
             (1, "r", "x", 4, "ok", None),
             (0, "r", "x", 5, "ok", None),

@@ -179,7 +179,7 @@ def test_long_histories_are_proven(database: str, level: str) -> None:
     assert (result.verdict, result.details["proven"]) == (Verdict.VALID, True)
 
 
-def test_causal_without_room_for_the_closure(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_causal_without_memory_for_the_closure(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(decide, "MAX_CLOSURE_NODES", 1)
     results = [check_registers(parse(text), "causal") for text in (SKEW, "wx1 wy1; rx1 ry", NO_FORCED_ORDER)]
     outcomes = [(result.verdict, result.details["proven"]) for result in results]

@@ -31,7 +31,7 @@ needs_dask = pytest.mark.skipif(
 WORKERS = (("--no-nanny",), ())
 """The options of each worker. A test kills the first; the second has a nanny, as by default."""
 RUNS = 8
-NIGHT = """
+NIGHTLY_CONFIG = """
 [[cell]]
 name = "quick"
 cluster = "sim"
@@ -142,15 +142,15 @@ def journal() -> list[JournalEntry]:
 @needs_dask
 @pytest.mark.usefixtures("in_tmp_path")
 def test_killed_worker_neither_loses_nor_repeats_a_run(cluster: Cluster) -> None:
-    Path("night.toml").write_text(NIGHT.format(runs=RUNS))
+    Path("night.toml").write_text(NIGHTLY_CONFIG.format(runs=RUNS))
     Path("faults.toml").write_text(FAULTS)
     Path("our_node").symlink_to(shipped_source())
     arguments = [sys.executable, "-m", "raftstorm", "nightly", "night.toml", "--workers", cluster.address]
     with Path("output").open("wb") as output:
-        night = subprocess.Popen(arguments, stdout=output, stderr=output)
-    until(lambda: len(journal()) >= 3 or night.poll() is not None)
+        process = subprocess.Popen(arguments, stdout=output, stderr=output)
+    until(lambda: len(journal()) >= 3 or process.poll() is not None)
     kill(cluster.workers[0])
-    assert night.wait() == 1, Path("output").read_text()
+    assert process.wait() == 1, Path("output").read_text()
     ended = {run_id(one): one for one in journal()}
     assert len(ended) == len(journal())
     assert set(ended) == {("changed", 0), ("real", 0)} | {("quick", number) for number in range(RUNS)}

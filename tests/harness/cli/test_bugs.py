@@ -14,7 +14,7 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.systems.raft import SYSTEM
 
-OWN = """
+CUSTOM_BUGS = """
 from dataclasses import dataclass
 
 @dataclass
@@ -25,7 +25,7 @@ BUGS = {"own": Bug("a mistake of its own")}
 """
 
 
-def said(capsys: pytest.CaptureFixture[str], *arguments: str, code: int = 0) -> str:
+def bugs_output(capsys: pytest.CaptureFixture[str], *arguments: str, code: int = 0) -> str:
     with pytest.raises(SystemExit) as exit_:
         main(["bugs", *arguments])
     assert int(exit_.value.code or 0) == code
@@ -33,26 +33,26 @@ def said(capsys: pytest.CaptureFixture[str], *arguments: str, code: int = 0) -> 
     return err if code else out
 
 
-def told(capsys: pytest.CaptureFixture[str], *arguments: str) -> Any:
-    return json.loads(said(capsys, *arguments, "--json").splitlines()[-1])
+def bugs_json(capsys: pytest.CaptureFixture[str], *arguments: str) -> Any:
+    return json.loads(bugs_output(capsys, *arguments, "--json").splitlines()[-1])
 
 
 def test_all_bugs_are_listed_by_group(capsys: pytest.CaptureFixture[str]) -> None:
-    listed = said(capsys)
+    listed = bugs_output(capsys)
     places = [listed.index(f"\n{name} ") for name in SYSTEM.bugs({})]
     assert places == sorted(places)
     assert f"{len(places)} bugs" in listed
-    assert [bug["name"] for bug in told(capsys)] == list(SYSTEM.bugs({}))
-    assert {bug["group"] for bug in told(capsys, "--group", "reads")} == {"reads"}
+    assert [bug["name"] for bug in bugs_json(capsys)] == list(SYSTEM.bugs({}))
+    assert {bug["group"] for bug in bugs_json(capsys, "--group", "reads")} == {"reads"}
 
 
 def test_a_bug_is_shown_with_a_command_that_finds_it(capsys: pytest.CaptureFixture[str]) -> None:
-    text = said(capsys, "wall-clock-lease")
+    text = bugs_output(capsys, "wall-clock-lease")
     assert "raftstorm run --bug wall-clock-lease --nemesis clock,partition --read-mode lease" in text
     assert "dissertation, section 6.4.1" in text
-    assert said(capsys, "show", "wall-clock-lease") == text
-    assert told(capsys, "wall-clock-lease")["group"] == "reads"
-    assert "raftstorm run --cluster sim --bug cut-at-every-append" in said(capsys, "cut-at-every-append")
+    assert bugs_output(capsys, "show", "wall-clock-lease") == text
+    assert bugs_json(capsys, "wall-clock-lease")["group"] == "reads"
+    assert "raftstorm run --cluster sim --bug cut-at-every-append" in bugs_output(capsys, "cut-at-every-append")
 
 
 @pytest.mark.parametrize(
@@ -65,20 +65,20 @@ def test_a_bug_is_shown_with_a_command_that_finds_it(capsys: pytest.CaptureFixtu
     ],
 )
 def test_bad_input(arguments: list[str], sentence: str, capsys: pytest.CaptureFixture[str]) -> None:
-    assert sentence in said(capsys, *arguments, code=3)
+    assert sentence in bugs_output(capsys, *arguments, code=3)
 
 
 def test_the_bugs_of_a_changed_node(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "runtime").mkdir()
     (tmp_path / "runtime" / "__main__.py").touch()
-    (tmp_path / "bugs.py").write_text(OWN)
-    assert "a mistake of its own" in said(capsys, "--node-source", str(tmp_path))
-    assert "raftstorm run --bug own" in said(capsys, "--node-source", str(tmp_path), "own")
+    (tmp_path / "bugs.py").write_text(CUSTOM_BUGS)
+    assert "a mistake of its own" in bugs_output(capsys, "--node-source", str(tmp_path))
+    assert "raftstorm run --bug own" in bugs_output(capsys, "--node-source", str(tmp_path), "own")
 
 
 def test_each_suggested_command_is_valid() -> None:
     for bug in SYSTEM.bugs({}).values():
         words = [word for name, value in bug.found_by.items() for word in (f"--{name}", value)]
-        given = run.make_context("run", words).params
-        options = {name: given[name.replace("-", "_")] for name in bug.found_by}
+        params = run.make_context("run", words).params
+        options = {name: params[name.replace("-", "_")] for name in bug.found_by}
         assert isinstance(build_experiment({}, {**options, "bug": bug.name}), Experiment)

@@ -91,9 +91,9 @@ def several_modes(mode_of_last: str) -> str:
         argument = {} if mode is None else {"read": mode}
         seen = {"log_index": log_index, "node": "n1"} | ({"min_index": 0} if mode == "sequential" else {})
         for type_ in ("invoke", "ok"):
-            place = {"index": len(events), "time": len(events), "process": process, "type": type_}
+            common = {"index": len(events), "time": len(events), "process": process, "type": type_}
             known = {"value": value, **seen} if type_ == "ok" else {"value": None if f == "read" else value}
-            events.append({**place, "f": f, "key": "r1", **known, **argument})
+            events.append({**common, "f": f, "key": "r1", **known, **argument})
 
     for number in range(10):
         done(0, "write", 10 * number, 2 * number + 1)

@@ -46,10 +46,10 @@ pytestmark = pytest.mark.usefixtures("in_tmp_path")
 )
 def test_bad_input(arguments: list[str], sentence: str, capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     assert command(*arguments) == 3
-    said = capsys.readouterr().err.strip()
-    assert re.search(sentence, said)
-    assert "Traceback" not in said
-    assert len(said.splitlines()) == 1
+    message = capsys.readouterr().err.strip()
+    assert re.search(sentence, message)
+    assert "Traceback" not in message
+    assert len(message.splitlines()) == 1
     assert not list(tmp_path.glob("results/runs/*/history.jsonl"))
 
 
@@ -66,13 +66,13 @@ def test_an_unusable_results_directory(capsys: pytest.CaptureFixture[str], tmp_p
 
 
 def test_no_engine(tmp_path: Path) -> None:
-    """In a process of its own: docker-py leaves a socket behind when nobody answers."""
+    """Runs in a subprocess, because docker-py leaks a socket when no engine responds."""
     program = [sys.executable, "-c", "from raftstorm.harness.cli import main; main()", "run", "--cluster", "docker"]
     environment = {**os.environ, "DOCKER_HOST": "unix:///nowhere/docker.sock", "PYTHONPATH": str(ROOT)}
-    ended = subprocess.run(program, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
-    assert ended.returncode == 3
-    assert "raftstorm: No Docker engine answers at unix:///nowhere/docker.sock" in ended.stderr
-    assert "Traceback" not in ended.stderr
+    process = subprocess.run(program, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+    assert process.returncode == 3
+    assert "raftstorm: No Docker engine answers at unix:///nowhere/docker.sock" in process.stderr
+    assert "Traceback" not in process.stderr
     assert not list(tmp_path.glob("results/runs/*"))
 
 
@@ -82,17 +82,17 @@ def test_numpy_starts_no_blas_threads(tmp_path: Path) -> None:
     program = "import os\nfrom raftstorm.harness.cli import main\ntry: main()\nfinally:\n    import numpy\n"
     program += "    print(len(os.listdir('/proc/self/task')))"
     environment = {name: value for name, value in os.environ.items() if name != "OPENBLAS_NUM_THREADS"}
-    ended = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-c", program, "--version"], cwd=tmp_path, env=environment, capture_output=True, text=True
     )
-    assert ended.stdout.splitlines()[-1] == "1", ended.stderr
+    assert process.stdout.splitlines()[-1] == "1", process.stderr
 
 
 INTERRUPTED: Final = "interrupted"
 
 
 @pytest.mark.parametrize(
-    ("comes", "code", "made"),
+    ("outcomes", "code", "finished"),
     [
         (["valid", "valid", "valid"], 0, 3),
         (["valid", INTERRUPTED], 2, 2),
@@ -101,32 +101,44 @@ INTERRUPTED: Final = "interrupted"
         (["invalid", KeyboardInterrupt], 1, 1),
     ],
 )
-def test_a_series_that_is_cut_short(
-    comes: Sequence[Any], code: int, made: int, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+def test_an_interrupted_series(
+    outcomes: Sequence[Any],
+    code: int,
+    finished: int,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """It says how much was done, and fewer runs than were asked for are no proof."""
+    """The output reports how many runs finished, and an incomplete series is never valid."""
     seeds: list[int | None] = []
 
-    def record_and_judge(plan: Plan, *_: object) -> tuple[dict[str, object], bool]:
-        come = comes[len(seeds)]
+    def fake_execute(plan: Plan, *_: object) -> tuple[dict[str, object], bool]:
+        outcome = outcomes[len(seeds)]
         seeds.append(plan.experiment.seed)
-        if come is KeyboardInterrupt:
+        if outcome is KeyboardInterrupt:
             raise KeyboardInterrupt
-        word = "valid" if come == INTERRUPTED else come
-        early = {"seconds": 1, "of": 30} if come == INTERRUPTED else None
-        told = {"verdict": word, "run": "r", "seed": plan.experiment.seed, "seconds": 1, "operations": {"total": 1}}
-        return told | {"interrupted": early}, early is not None
+        verdict = "valid" if outcome == INTERRUPTED else outcome
+        interruption = {"seconds": 1, "of": 30} if outcome == INTERRUPTED else None
+        summary = {
+            "verdict": verdict,
+            "run": "r",
+            "seed": plan.experiment.seed,
+            "seconds": 1,
+            "operations": {"total": 1},
+        }
+        return summary | {"interrupted": interruption}, interruption is not None
 
-    monkeypatch.setattr("raftstorm.harness.execution.dispatch.execute", record_and_judge)
+    monkeypatch.setattr("raftstorm.harness.execution.dispatch.execute", fake_execute)
     assert command("run", "--runs", "3", "--seed", "7", "--name", "some", "--json") == code
     out, err = capsys.readouterr()
-    said = json.loads(out.strip().splitlines()[-1])
-    assert seeds == [7, 8, 9][: len(comes)]
-    assert (len(said["runs"]), said["runs_asked"]) == (made, 3)
-    assert said["verdict"] == {0: "valid", 1: "invalid"}.get(code, "unknown")
-    assert (f"stopped early: {made} of 3 runs finished" in err) == (made < 3)
-    assert err.count("valid, interrupted after 1 s of 30 s ") == (comes[-1] == INTERRUPTED)
-    assert [run["interrupted"] is None for run in said["runs"]] == [come != INTERRUPTED for come in comes[:made]]
+    output = json.loads(out.strip().splitlines()[-1])
+    assert seeds == [7, 8, 9][: len(outcomes)]
+    assert (len(output["runs"]), output["runs_asked"]) == (finished, 3)
+    assert output["verdict"] == {0: "valid", 1: "invalid"}.get(code, "unknown")
+    assert (f"stopped early: {finished} of 3 runs finished" in err) == (finished < 3)
+    assert err.count("valid, interrupted after 1 s of 30 s ") == (outcomes[-1] == INTERRUPTED)
+    assert [run["interrupted"] is None for run in output["runs"]] == [
+        outcome != INTERRUPTED for outcome in outcomes[:finished]
+    ]
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
@@ -135,24 +147,24 @@ def test_an_interrupted_simulation_reports_its_progress(
 ) -> None:
     from raftstorm.harness.simulation import simulate
 
-    usual = simulate.Monitor
+    original = simulate.Monitor
 
-    class Interrupting(usual):  # type: ignore[misc, valid-type]
-        """Somebody interrupts it in the fifth second."""
+    class Interrupting(original):  # type: ignore[misc, valid-type]
+        """Sends the signal after five simulated seconds."""
 
         async def _poll(self, node: Any) -> None:
-            if self._world.now() > 5_000_000_000 and not said:
-                said.append(os.kill(os.getpid(), number))
+            if self._world.now() > 5_000_000_000 and not sent:
+                sent.append(os.kill(os.getpid(), number))
             await super()._poll(node)
 
-    said: list[None] = []
+    sent: list[None] = []
     monkeypatch.setattr(simulate, "Monitor", Interrupting)
     options = ("--cluster", "sim", "--seed", "1", "--time-limit", "20", "--rate", "50")
     assert command("run", *options, "--name", "cut", "--json") == 2
-    told = json.loads(capsys.readouterr().out.splitlines()[-1])
-    assert 3 < told["interrupted"]["seconds"] < 6  # which begin when somebody leads
-    assert told["interrupted"]["of"] == 20
-    assert [result["reason"] for result in told["checkers"] if result["checker"] == "run"]
+    summary = json.loads(capsys.readouterr().out.splitlines()[-1])
+    assert 3 < summary["interrupted"]["seconds"] < 6  # counted from the first election
+    assert summary["interrupted"]["of"] == 20
+    assert [result["reason"] for result in summary["checkers"] if result["checker"] == "run"]
     assert command("check", "cut") == 2
     assert "UNKNOWN, interrupted after" in capsys.readouterr().out
     assert command("runs") == 0
@@ -163,20 +175,20 @@ def test_an_interrupted_simulation_reports_its_progress(
 def test_a_history_file_is_checked(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     (tmp_path / "history.jsonl").write_text(INVOKE + OK)
     assert command("check", "history.jsonl", "--json") == 2
-    said = json.loads(capsys.readouterr().out.strip().splitlines()[-1])
-    assert said["verdict"] == "unknown"
-    assert said["operations"]["total"] == 1
-    assert {"anomalies", "checkers", "faults", "seconds", "source", "seed"} <= set(said)
+    output = json.loads(capsys.readouterr().out.strip().splitlines()[-1])
+    assert output["verdict"] == "unknown"
+    assert output["operations"]["total"] == 1
+    assert {"anomalies", "checkers", "faults", "seconds", "source", "seed"} <= set(output)
 
 
 @pytest.mark.parametrize(("mode", "code", "checker"), [("stale", 2, "no-invented-values"), (None, 1, "linearizable")])
 def test_a_history_file_is_checked_by_its_read_modes(
     mode: str | None, code: int, checker: str, capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
-    (tmp_path / "history.jsonl").write_text(INVOKE + OK + read_of_nothing(2, mode))
+    (tmp_path / "history.jsonl").write_text(INVOKE + OK + empty_read(2, mode))
     assert command("check", "history.jsonl", "--json") == code
-    said = json.loads(capsys.readouterr().out.strip().splitlines()[-1])
-    assert f"register: {checker}" in [result["checker"] for result in said["checkers"]]
+    output = json.loads(capsys.readouterr().out.strip().splitlines()[-1])
+    assert f"register: {checker}" in [result["checker"] for result in output["checkers"]]
 
 
 def test_final_reads_of_a_history_file_are_checked_after_healing(
@@ -184,21 +196,21 @@ def test_final_reads_of_a_history_file_are_checked_after_healing(
 ) -> None:
     common = {"time": 15, "process": "nemesis", "f": "heal", "value": {"action": "heal"}}
     heal = "".join(json.dumps({"index": i, "type": t, **common}) + "\n" for i, t in ((2, "invoke"), (3, "ok")))
-    (tmp_path / "history.jsonl").write_text(INVOKE + OK + heal + read_of_nothing(4, "stale"))
+    (tmp_path / "history.jsonl").write_text(INVOKE + OK + heal + empty_read(4, "stale"))
     assert command("check", "history.jsonl", "--json") == 1
-    said = json.loads(capsys.readouterr().out.strip().splitlines()[-1])
-    assert [anomaly["kind"] for anomaly in said["anomalies"]] == ["not-converged"]
+    output = json.loads(capsys.readouterr().out.strip().splitlines()[-1])
+    assert [anomaly["kind"] for anomaly in output["anomalies"]] == ["not-converged"]
 
 
 def test_mixed_read_modes(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
-    reads = read_of_nothing(2, "stale") + read_of_nothing(4, "lease")
+    reads = empty_read(2, "stale") + empty_read(4, "lease")
     (tmp_path / "history.jsonl").write_text(INVOKE + OK + reads)
-    assert command("check", "history.jsonl", "--json") == 1  # a lease read of nothing, after a write
-    said = json.loads(capsys.readouterr().out.splitlines()[-1])
-    assert {anomaly["checker"].rpartition("(")[2] for anomaly in said["anomalies"]} == {"lease reads)"}
+    assert command("check", "history.jsonl", "--json") == 1  # an empty lease read after a write
+    output = json.loads(capsys.readouterr().out.splitlines()[-1])
+    assert {anomaly["checker"].rpartition("(")[2] for anomaly in output["anomalies"]} == {"lease reads)"}
 
 
-def read_of_nothing(index: int, mode: str | None) -> str:
+def empty_read(index: int, mode: str | None) -> str:
     common = {"time": 20, "process": 0, "f": "read", "key": "r0", "value": None} | ({"read": mode} if mode else {})
     events = ({"index": index, "type": "invoke", **common}, {"index": index + 1, "type": "ok", **common})
     return "".join(json.dumps(event) + "\n" for event in events)
@@ -207,14 +219,14 @@ def read_of_nothing(index: int, mode: str | None) -> str:
 def test_a_broken_pipe_does_not_exit_as_valid(tmp_path: Path) -> None:
     (tmp_path / "history.jsonl").write_text(INVOKE + OK)
     program = [sys.executable, "-c", "from raftstorm.harness.cli import main; main()", "check", "history.jsonl"]
-    reading, writing = os.pipe()
-    os.close(reading)
+    read_end, write_end = os.pipe()
+    os.close(read_end)
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}
-    ended = subprocess.run(
-        program, cwd=tmp_path, env=environment, stdout=writing, stderr=subprocess.PIPE, text=True, check=False
+    process = subprocess.run(
+        program, cwd=tmp_path, env=environment, stdout=write_end, stderr=subprocess.PIPE, text=True, check=False
     )
-    os.close(writing)
-    assert (ended.returncode, ended.stderr) == (141, "")
+    os.close(write_end)
+    assert (process.returncode, process.stderr) == (141, "")
 
 
 def test_no_command_prints_help(capsys: pytest.CaptureFixture[str]) -> None:

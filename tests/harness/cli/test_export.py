@@ -27,22 +27,22 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def with_stale_read(history: bytes, mode: str) -> bytes:
     """Plants a read of a key's first value, long after it was overwritten."""
     events = [json.loads(line) for line in history.splitlines()]
-    at = next(place for place, event in enumerate(events) if event["f"] == "heal")
+    at = next(position for position, event in enumerate(events) if event["f"] == "heal")
     written = [event for event in events[:at] if (event["f"], event["type"], event.get("key")) == ("write", "ok", "r0")]
     assert len(written) > 2
-    asked = {"process": 10**6, "f": "read", "key": "r0", "read": mode, "time": events[at]["time"]}
+    request = {"process": 10**6, "f": "read", "key": "r0", "read": mode, "time": events[at]["time"]}
     events[at:at] = [
-        {"type": type_, "value": value, **asked} for type_, value in (("invoke", None), ("ok", written[0]["value"]))
+        {"type": type_, "value": value, **request} for type_, value in (("invoke", None), ("ok", written[0]["value"]))
     ]
     return b"".join(json.dumps(event | {"index": index}).encode() + b"\n" for index, event in enumerate(events))
 
 
-def checked(path: str, capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
+def check_file(path: str, capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
     capsys.readouterr()
     code = command("check", path, "--model", "cas-register", "--json")
-    said: dict[str, Any] = json.loads(capsys.readouterr().out.splitlines()[-1])
-    assert CODES[Verdict(said["verdict"])] == code
-    return said
+    output: dict[str, Any] = json.loads(capsys.readouterr().out.splitlines()[-1])
+    assert CODES[Verdict(output["verdict"])] == code
+    return output
 
 
 @pytest.fixture(params=["history.jsonl", "exported.edn"])
@@ -51,23 +51,23 @@ def path(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
-def put(history: bytes, path: str) -> None:
+def write_history(history: bytes, path: str) -> None:
     Path("history.jsonl").write_bytes(history)
     if path != "history.jsonl":
         assert command("export", "history.jsonl", "--out", path) == 0
 
 
-def test_a_valid_run_is_valid_by_a_model_too(run: Path, path: str, capsys: pytest.CaptureFixture[str]) -> None:
-    put((run / "history.jsonl").read_bytes(), path)
-    said = checked(path, capsys)
-    assert said["verdict"] == "valid"
-    assert [result["checker"] for result in said["checkers"]] == ["linearizable", "read-consistency"]
-    assert said["checkers"][1]["operations"] > 100
+def test_a_valid_run_is_also_valid_against_a_model(run: Path, path: str, capsys: pytest.CaptureFixture[str]) -> None:
+    write_history((run / "history.jsonl").read_bytes(), path)
+    output = check_file(path, capsys)
+    assert output["verdict"] == "valid"
+    assert [result["checker"] for result in output["checkers"]] == ["linearizable", "read-consistency"]
+    assert output["checkers"][1]["operations"] > 100
 
 
 @pytest.mark.parametrize(("mode", "verdict"), [("linearizable", "invalid"), ("lease", "invalid"), ("stale", "valid")])
 def test_a_stale_read_violates_a_stronger_guarantee(
     run: Path, mode: str, verdict: str, path: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    put(with_stale_read((run / "history.jsonl").read_bytes(), mode), path)
-    assert checked(path, capsys)["verdict"] == verdict
+    write_history(with_stale_read((run / "history.jsonl").read_bytes(), mode), path)
+    assert check_file(path, capsys)["verdict"] == verdict

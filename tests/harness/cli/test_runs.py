@@ -20,7 +20,7 @@ def root(tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize(
-    ("asked", "found"),
+    ("filters", "found"),
     [
         ((), "abc"),
         (("stale", "read"), "b"),
@@ -32,8 +32,8 @@ def root(tmp_path: Path) -> Path:
         (("--commit", "03aa", "--workload", "register"), "c"),
     ],
 )
-def test_filters(root: Path, asked: tuple[str, ...], found: str, capsys: pytest.CaptureFixture[str]) -> None:
-    assert command("runs", *asked, "--results", str(root), "--json") == 0
+def test_filters(root: Path, filters: tuple[str, ...], found: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert command("runs", *filters, "--results", str(root), "--json") == 0
     assert "".join(row["run"] for row in json.loads(capsys.readouterr().out)) == found
 
 

@@ -25,13 +25,13 @@ def test_another_process_is_alive_until_it_is_gone() -> None:
         assert alive(other)
         process.kill()
         os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
-        assert not alive(other), "a zombie, until somebody waits for it"
+        assert not alive(other), "a zombie, until it is reaped"
     assert not alive(other)
 
 
 def test_reused_pid_is_not_the_owner() -> None:
-    place, pid, start = owner().split("/")
-    assert not alive(f"{place}/{pid}/{int(start) + 1}")
+    scope, pid, start = owner().split("/")
+    assert not alive(f"{scope}/{pid}/{int(start) + 1}")
 
 
 @pytest.mark.parametrize("written", ["", "garbage", "another-machine/1/2", "another-machine/999999999/2"])

@@ -39,9 +39,9 @@ def test_run_on_a_full_disk(
     fill(monkeypatch, file)
     assert command(*SMALL, "--seed", "1", *bug, "--json") == code
     out, err = capsys.readouterr()
-    said = json.loads(out.splitlines()[-1])
-    assert said["verdict"] == ["valid", "invalid"][code]
-    assert "No space left on device" in said["not_kept"]
+    output = json.loads(out.splitlines()[-1])
+    assert output["verdict"] == ["valid", "invalid"][code]
+    assert "No space left on device" in output["not_kept"]
     assert "This result was not stored: " in err
     assert not [*Path("results").rglob("*.part")]
 

@@ -115,7 +115,7 @@ def test_p_value_matches_fishers_exact_test() -> None:
     ],
 )
 def test_curve_without_a_step_is_described(shares: Sequence[int], message: str) -> None:
-    points = [Point(at_s, came, 30) for at_s, came in enumerate(shares)]
+    points = [Point(at_s, failures, 30) for at_s, failures in enumerate(shares)]
     assert describe_curve(points, None, 2.05).startswith("No decisive moment: ")
     assert message in describe_curve(points, None, 2.05)
 

@@ -14,7 +14,7 @@ Fails = Callable[[Sequence[int]], bool]
 
 
 def first(fails: Fails) -> Callable[[Sequence[Sequence[int]]], int | None]:
-    return lambda candidates: next((place for place, items in enumerate(candidates) if fails(items)), None)
+    return lambda candidates: next((position for position, items in enumerate(candidates) if fails(items)), None)
 
 
 @pytest.mark.parametrize("needed", [set(), {0}, {99}, {3, 4}, {0, 50, 99}, {7, 8, 9, 60, 61}])

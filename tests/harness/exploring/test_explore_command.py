@@ -67,9 +67,9 @@ def test_clean_search_can_be_resumed(capsys: pytest.CaptureFixture[str]) -> None
     assert output["verdict"] == "valid"
 
 
-@pytest.mark.parametrize(("asked", "output"), [("--blind", False), ("--learn", True)])
-def test_learn_option_has_no_effect(asked: str, output: bool, capsys: pytest.CaptureFixture[str]) -> None:
-    assert explore(*SMALL, asked, "--runs", "2", "--seed", "5", "--name", "kept") == 0
+@pytest.mark.parametrize(("option", "output"), [("--blind", False), ("--learn", True)])
+def test_learn_option_has_no_effect(option: str, output: bool, capsys: pytest.CaptureFixture[str]) -> None:
+    assert explore(*SMALL, option, "--runs", "2", "--seed", "5", "--name", "kept") == 0
     assert ("--learn has no effect" in capsys.readouterr().err) is output
     outcomes = open_search(Path("results/explore/kept")).journal.read()
     assert [(outcome.seed, outcome.fork) for outcome in outcomes] == [(5, ()), (6, ())]

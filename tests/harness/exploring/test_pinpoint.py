@@ -45,8 +45,8 @@ def pinpointed(capsys: pytest.CaptureFixture[str], run: Path, *options: str) -> 
 def test_forking_mid_run_equals_the_fork_option(at_s: float) -> None:
     """This covers active faults, future faults, and faults that end simultaneously."""
     options = {"time_limit": 4.0, "nemesis": "kill,partition,clock,packets,restart", "nemesis_interval": 1.0}
-    asked = experiment(seed=1, workload="register", swarm=False, nodes=3, rate=20.0, **options)
-    known = simulate(create_plan(msgspec.structs.replace(asked, fork=(f"{at_s}:7",))))
+    requested = experiment(seed=1, workload="register", swarm=False, nodes=3, rate=20.0, **options)
+    known = simulate(create_plan(msgspec.structs.replace(requested, fork=(f"{at_s}:7",))))
     turned: list[int] = []
 
     def before(due_ns: int) -> None:
@@ -54,8 +54,8 @@ def test_forking_mid_run_equals_the_fork_option(at_s: float) -> None:
             turned.append(due_ns)
             again.apply_fork(Fork(at_s, 7))
 
-    again = ForkableSimulation(create_plan(asked), before)
-    assert again.run().digest == known.digest != simulate(create_plan(asked)).digest
+    again = ForkableSimulation(create_plan(requested), before)
+    assert again.run().digest == known.digest != simulate(create_plan(requested)).digest
 
 
 @pytest.fixture(scope="module")
@@ -108,8 +108,8 @@ main()
 def test_interrupt_keeps_partial_results(restarted: Path, tmp_path: Path) -> None:
     run = tmp_path / "it"
     shutil.copytree(restarted, run, ignore=shutil.ignore_patterns("pinpoint.json"))
-    asked = [sys.executable, "-c", TALKATIVE, "pinpoint", str(run), "--tries", "1000", "--jobs", "1"]
-    with subprocess.Popen(asked, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+    arguments = [sys.executable, "-c", TALKATIVE, "pinpoint", str(run), "--tries", "1000", "--jobs", "1"]
+    with subprocess.Popen(arguments, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         assert process.stderr is not None
         for line in process.stderr:
             if "forks" in line and "| 0 of" not in line:

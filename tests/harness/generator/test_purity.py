@@ -58,11 +58,11 @@ class CalledTwice:
 @pytest.mark.parametrize("seed", range(3))
 def test_next_has_no_side_effects(seed: int) -> None:
     outcome = uneven(0.05, info=0.05)
-    asked_once = simulate(everything(), concurrency=6, outcome=outcome, seed=seed, most_events=5000)
+    called_once = simulate(everything(), concurrency=6, outcome=outcome, seed=seed, most_events=5000)
     assert (
-        simulate(CalledTwice(everything()), concurrency=6, outcome=outcome, seed=seed, most_events=5000) == asked_once
+        simulate(CalledTwice(everything()), concurrency=6, outcome=outcome, seed=seed, most_events=5000) == called_once
     )
-    assert len(asked_once) > 100
+    assert len(called_once) > 100
 
 
 def test_one_seed_one_history() -> None:

@@ -31,8 +31,8 @@ def folder(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def server(folder: Path) -> Iterator[ControlServer]:
-    with ControlServer(folder) as open_door:
-        yield open_door
+    with ControlServer(folder) as control_server:
+        yield control_server
 
 
 def exchange(folder: Path, *lines: bytes) -> list[Any]:

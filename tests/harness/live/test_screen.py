@@ -34,8 +34,8 @@ WORDS = {
 
 
 def fault(name: str, text: str, **more: Any) -> dict[str, Any]:
-    usual = {"kind": "kill", "targets": [], "links": [], "since_s": 1.0, "until_s": 40.0}
-    return {"fault": name, "text": text, **usual, **more}
+    defaults = {"kind": "kill", "targets": [], "links": [], "since_s": 1.0, "until_s": 40.0}
+    return {"fault": name, "text": text, **defaults, **more}
 
 
 def status(**more: Any) -> dict[str, Any]:
@@ -46,19 +46,19 @@ def status(**more: Any) -> dict[str, Any]:
         | ({} if 30 < at < 34 else {"p50_ms": 12.4, "p99_ms": 900.0 if at == 34 else 61.0})
         for at in range(60)
     ]
-    usual = {"at_s": 61.0, "nodes": nodes, "faults": [], "drawn": True, "load": 200.0, "seconds": seconds}
-    return {**usual, "ok": 10_000, "not_ok": 27, "waiting": 3, **more}
+    defaults = {"at_s": 61.0, "nodes": nodes, "faults": [], "drawn": True, "load": 200.0, "seconds": seconds}
+    return {**defaults, "ok": 10_000, "not_ok": 27, "waiting": 3, **more}
 
 
 class ScreenDriver:
     """Publishes events to a screen, reads its text and records the commands that it sends."""
 
-    def __init__(self, door: ControlServer, app: LiveScreen, pilot: Any) -> None:
-        self.door, self.app, self.pilot = door, app, pilot
+    def __init__(self, server: ControlServer, app: LiveScreen, pilot: Any) -> None:
+        self.server, self.app, self.pilot = server, app, pilot
         self.commands: list[str] = []
 
     def emit(self, event: str, text: str = "", **more: Any) -> None:
-        self.door.publish({"event": event, "text": text, **more})
+        self.server.publish({"event": event, "text": text, **more})
 
     def text(self) -> str:
         lines: dict[int, str] = {}
@@ -67,18 +67,18 @@ class ScreenDriver:
             lines[int(line)] = before + html.unescape(part).replace("\xa0", " ")
         return "\n".join(line for _, line in sorted(lines.items()))
 
-    async def until(self, wanted: str, *, wrapped: bool = False) -> str:
+    async def until(self, expected: str, *, wrapped: bool = False) -> str:
         """Waits until the text is visible and returns the whole screen."""
         for _ in range(250):
             await self.pilot.pause(0.02)
             text = self.text()
-            if wanted in text or (wrapped and LAYOUT.sub("", wanted) in LAYOUT.sub("", text)):
+            if expected in text or (wrapped and LAYOUT.sub("", expected) in LAYOUT.sub("", text)):
                 return text
-        raise AssertionError(f"{wanted!r} is never shown:\n{text}")
+        raise AssertionError(f"{expected!r} is never shown:\n{text}")
 
-    async def until_sent(self, *wanted: str) -> None:
+    async def until_sent(self, *expected: str) -> None:
         for _ in range(250):
-            if self.commands == list(wanted):
+            if self.commands == list(expected):
                 return
             await self.pilot.pause(0.02)
         raise AssertionError(f"sent: {self.commands}")
@@ -95,10 +95,10 @@ def run_screen(
     folder.mkdir()
 
     async def run() -> LiveScreen:
-        with ControlServer(folder) as door:
+        with ControlServer(folder) as server:
             app = LiveScreen(folder)
             async with app.run_test(size=size) as pilot:
-                screen = ScreenDriver(door, app, pilot)
+                screen = ScreenDriver(server, app, pilot)
 
                 async def handle(words: Sequence[str]) -> dict[str, Any]:
                     if list(words) == ["words"]:
@@ -110,8 +110,8 @@ def run_screen(
                         raise BadInput("Unknown command 'kil': did you mean 'kill'?")
                     return {"text": f"done: {' '.join(words)}"}
 
-                door.enter_phase("main")
-                door.set_handler(handle)
+                server.enter_phase("main")
+                server.set_handler(handle)
                 await screen.until("main, ")  # status events are lost until the screen subscribes
                 await body(screen)
                 return app
@@ -119,7 +119,7 @@ def run_screen(
     return asyncio.run(run())
 
 
-def test_everything_is_there_at_a_glance(tmp_path):
+def test_the_screen_shows_all_panels(tmp_path):
     async def body(screen: ScreenDriver) -> None:
         faults = [
             fault("h1", "n3 killed, pid 412", targets=["n3"]),
@@ -184,7 +184,7 @@ def test_a_slow_fault_shows_progress(tmp_path):
             await applied.wait()
             return {"text": "n2 killed", "status": None}
 
-        screen.door.set_handler(slow)
+        screen.server.set_handler(slow)
         await screen.pilot.press("f2")
         await screen.until("in progress: kill leader (")
         applied.set()
@@ -246,15 +246,15 @@ def test_an_anomaly_stays_visible(tmp_path):
 
 def test_joining_shows_past_events(tmp_path):
     async def body(screen: ScreenDriver) -> None:
-        await screen.until("before anybody came")
+        await screen.until("before any client")
 
     async def run() -> None:
-        with ControlServer(tmp_path) as door:
-            door.enter_phase("main")
-            door.publish({"event": "note", "text": "note: before anybody came", "at_s": 3.0})
+        with ControlServer(tmp_path) as server:
+            server.enter_phase("main")
+            server.publish({"event": "note", "text": "note: before any client", "at_s": 3.0})
             app = LiveScreen(tmp_path)
             async with app.run_test(size=(80, 24)) as pilot:
-                await body(ScreenDriver(door, app, pilot))
+                await body(ScreenDriver(server, app, pilot))
 
     asyncio.run(run())
 
@@ -323,7 +323,7 @@ def test_missing_fields_are_blank(tmp_path):
 
 
 @pytest.mark.parametrize("size", [(40, 12), (200, 60)])
-def test_other_sizes_do_no_harm(tmp_path, size):
+def test_other_terminal_sizes(tmp_path, size):
     async def body(screen: ScreenDriver) -> None:
         screen.emit("status", status=status(faults=[fault(f"h{number}", "x" * 300) for number in range(12)]))
         await screen.until("leads")

@@ -47,7 +47,7 @@ class Terminal:
         """Consumes output up to and including the text."""
         ends_s = time.monotonic() + DEADLINE_S
         while wanted.encode() not in self._seen:
-            assert time.monotonic() < ends_s, f"{wanted!r} never came: {self._seen[-2000:]!r}"
+            assert time.monotonic() < ends_s, f"{wanted!r} never appeared: {self._seen[-2000:]!r}"
             if select([self._ours], [], [], 1)[0]:
                 self._seen += os.read(self._ours, 1 << 16)
         self._seen = self._seen.partition(wanted.encode())[2]

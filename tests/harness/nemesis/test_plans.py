@@ -127,7 +127,7 @@ def test_groups_of_partitions_of_five(variant: str, sizes: set[tuple[int, ...]])
     assert all(plan.links for plan in plans)
 
 
-def test_isolating_the_leader_cuts_the_leader_and_nobody_else() -> None:
+def test_isolating_the_leader_cuts_only_the_leader() -> None:
     plan = PARTITION.plan("isolate-leader", ClusterView(FIVE, "n2"), Random(1))
     assert isinstance(plan, Cut)
     assert plan.groups == (("n2",), ("n1", "n3", "n4", "n5"))

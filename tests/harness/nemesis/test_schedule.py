@@ -35,7 +35,7 @@ from raftstorm.harness.simulation.swarm import VariantSubset, choose_kinds
 ALL: dict[str, FaultKind] = {kind.name: kind for kind in (PARTITION, KILL, PAUSE, CLOCK)}
 SEEDS = range(40)
 
-kinds_asked = st.sets(st.sampled_from(sorted(ALL))).map(lambda names: {name: ALL[name] for name in names})
+requested_kinds = st.sets(st.sampled_from(sorted(ALL))).map(lambda names: {name: ALL[name] for name in names})
 
 
 def begins(schedule: list[ScheduledCommand]) -> dict[str, tuple[float, Begin]]:
@@ -47,7 +47,7 @@ def ends(schedule: list[ScheduledCommand]) -> dict[str, float]:
     return {timed.command.fault: timed.at_s for timed in schedule if isinstance(timed.command, End)}
 
 
-@given(st.integers(), kinds_asked, st.floats(1, 400), st.floats(0.5, 60))
+@given(st.integers(), requested_kinds, st.floats(1, 400), st.floats(0.5, 60))
 def test_every_schedule(seed: int, kinds: dict[str, FaultKind], limit_s: float, interval_s: float) -> None:
     schedule = generate_schedule(Random(seed), kinds, time_limit_s=limit_s, interval_s=interval_s)
     begun, ended, open_s = begins(schedule), ends(schedule), fault_window(limit_s)
@@ -194,7 +194,7 @@ def test_unknown_kind_suggests_the_closest_name() -> None:
         load_kinds(["partition", "clok"])
 
 
-@given(st.integers(), kinds_asked, st.floats(1, 400), st.floats(0.5, 60))
+@given(st.integers(), requested_kinds, st.floats(1, 400), st.floats(0.5, 60))
 def test_every_swizzled_schedule(seed: int, kinds: dict[str, FaultKind], limit_s: float, interval_s: float) -> None:
     schedule = generate_schedule(Random(seed), kinds, time_limit_s=limit_s, interval_s=interval_s, shape=SWIZZLED)
     begun, ended, open_s = begins(schedule), ends(schedule), fault_window(limit_s)

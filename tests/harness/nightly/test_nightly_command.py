@@ -85,16 +85,16 @@ def test_failure_is_stored_once_and_replays_from_the_artifact(capsys: pytest.Cap
     summary = capsys.readouterr().out
     failed = [entry for entry in journal() if entry.outcome is Outcome.INVALID]
     (kept,) = [entry.run for entry in failed if entry.run]
-    (night,) = Path("results/nights").glob("2*")
-    assert json.loads((night / kept / "verdict.json").read_bytes())["verdict"] == "invalid"
+    (nightly_folder,) = Path("results/nights").glob("2*")
+    assert json.loads((nightly_folder / kept / "verdict.json").read_bytes())["verdict"] == "invalid"
     assert {seen.failure.rule for entry in failed for seen in entry.failures} == {"votes-are-kept"}
     replay = summary.splitlines()[-1]
     assert re.match(
         r"  replay \([01] faults?, \d+ operations?, 3 nodes, [\d.]+ s\): raftstorm replay results/nights/\S+/failures/",
         replay,
     )
-    shutil.copytree(night / "failures", "download" / night / "failures")  # what the CI recipes upload
-    shutil.rmtree(night)
+    shutil.copytree(nightly_folder / "failures", "download" / nightly_folder / "failures")  # what the CI recipes upload
+    shutil.rmtree(nightly_folder)
     with chdir("download"):
         assert command(*shlex.split(replay.partition(": raftstorm ")[2]), "--json") == 1
     assert json.loads(capsys.readouterr().out.splitlines()[-1])["cause"]["rule"] == "votes-are-kept"
@@ -105,11 +105,11 @@ def test_failure_is_stored_once_and_replays_from_the_artifact(capsys: pytest.Cap
 
 def test_resume_after_kill_executes_every_run_once() -> None:
     Path("night.toml").write_text(SIMULATED.format(name="quick", runs=8), "utf-8")
-    night = subprocess.Popen([sys.executable, "-m", "raftstorm", "nightly", "night.toml"], stderr=subprocess.DEVNULL)
-    while night.poll() is None and not (_lines() >= 2):
+    process = subprocess.Popen([sys.executable, "-m", "raftstorm", "nightly", "night.toml"], stderr=subprocess.DEVNULL)
+    while process.poll() is None and not (_lines() >= 2):
         time.sleep(0.02)
-    night.kill()
-    assert night.wait() == -9
+    process.kill()
+    assert process.wait() == -9
     before = journal()
     assert command("nightly", "night.toml", "--resume") == 0
     entries = journal()

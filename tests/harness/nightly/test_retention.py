@@ -16,14 +16,14 @@ from tests.results.nightly.fake_results import encode_entry
 NOW = datetime(2026, 12, 20, tzinfo=UTC)
 
 
-def entry(number: int, day: int, came: Outcome = Outcome.INVALID) -> JournalEntry:
+def entry(number: int, day: int, outcome: Outcome = Outcome.INVALID) -> JournalEntry:
     at = f"2026-12-{day:02}T00:00:00Z"
     return JournalEntry(
         cell="a",
         number=number,
         seed=1,
         backend="sim",
-        outcome=came,
+        outcome=outcome,
         tested=Revision(),
         ended=at,
         run=f"runs/a-{number}",
@@ -31,7 +31,7 @@ def entry(number: int, day: int, came: Outcome = Outcome.INVALID) -> JournalEntr
 
 
 @pytest.fixture
-def night(tmp_path: Path) -> Path:
+def nightly_folder(tmp_path: Path) -> Path:
     """A result with three journaled runs and one unfinished run directory."""
     journal = [entry(0, 1), entry(1, 19), entry(2, 1, Outcome.VALID)]
     (tmp_path / JOURNAL).write_bytes(b"".join(map(encode_entry, journal)))
@@ -41,8 +41,8 @@ def night(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def remaining(night: Path) -> list[str]:
-    return sorted(path.name for path in (night / "runs").iterdir())
+def remaining(nightly_folder: Path) -> list[str]:
+    return sorted(path.name for path in (nightly_folder / "runs").iterdir())
 
 
 @pytest.mark.parametrize(
@@ -54,16 +54,16 @@ def remaining(night: Path) -> list[str]:
         (Retention(failing="numbers"), ["a-3"]),
     ],
 )
-def test_expired_runs_are_removed(night: Path, keep: Retention, runs: list[str]) -> None:
-    remove_expired([night, night / "none"], keep, NOW)
-    assert remaining(night) == runs
-    assert (night / "failures" / "a-0").exists() is ("a-0" in runs)
+def test_expired_runs_are_removed(nightly_folder: Path, keep: Retention, runs: list[str]) -> None:
+    remove_expired([nightly_folder, nightly_folder / "none"], keep, NOW)
+    assert remaining(nightly_folder) == runs
+    assert (nightly_folder / "failures" / "a-0").exists() is ("a-0" in runs)
 
 
-def test_runs_missing_from_the_journal_are_removed(night: Path) -> None:
-    latest = night / "runs" / "latest"
+def test_runs_missing_from_the_journal_are_removed(nightly_folder: Path) -> None:
+    latest = nightly_folder / "runs" / "latest"
     latest.unlink(missing_ok=True)
     latest.symlink_to("gone")
-    remove_unfinished(night, [entry(0, 1), entry(1, 19), entry(2, 1)])
-    assert remaining(night) == ["a-0", "a-1", "a-2"]
+    remove_unfinished(nightly_folder, [entry(0, 1), entry(1, 19), entry(2, 1)])
+    assert remaining(nightly_folder) == ["a-0", "a-1", "a-2"]
     assert not latest.is_symlink()

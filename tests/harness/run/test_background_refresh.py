@@ -16,12 +16,12 @@ class Shown(PlainDisplay):
 
     def __init__(self, progress: Progress) -> None:
         super().__init__(progress, Console(file=io.StringIO()))
-        self.told = progress
+        self.shown_progress = progress
         self.lines: list[str] = []
         self.twice = threading.Event()
 
     def refresh(self) -> None:
-        self.lines.append(self.told.line())
+        self.lines.append(self.shown_progress.line())
         if len(self.lines) > 1:
             self.twice.set()
 

@@ -25,7 +25,7 @@ READS, WRITES = gen.repeat({"f": "read", "key": "k"}), gen.repeat({"f": "write",
 
 
 class Scripted:
-    """A client that behaves as it is told, and notes when it is opened and closed."""
+    """A scripted client that records when it is opened and closed."""
 
     def __init__(self, world: World, behaviour: Behaviour, name: int | str, notes: list[str]) -> None:
         self._world, self._behaviour, self._name, self._notes = world, behaviour, name, notes
@@ -258,10 +258,10 @@ def test_one_seed_one_history(tmp_path: Path) -> None:
         return [OK, OK, FAIL, INFO][invocation.time // 1000 % 4]
 
     def history(seed: int) -> list[Event]:
-        place = tmp_path / f"{seed}-{len(list(tmp_path.iterdir()))}"
-        place.mkdir()
+        directory = tmp_path / f"{seed}-{len(list(tmp_path.iterdir()))}"
+        directory.mkdir()
         mixed = gen.mix([READS, WRITES])
-        return Lab(place, uneven, concurrency=5, seed=seed).run(gen.time_limit(5, gen.rate(50, mixed)))
+        return Lab(directory, uneven, concurrency=5, seed=seed).run(gen.time_limit(5, gen.rate(50, mixed)))
 
     assert history(1) == history(1)
     assert history(1) != history(2)

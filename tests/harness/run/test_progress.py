@@ -43,25 +43,25 @@ def progress(clock: Clock) -> Progress:
     return progress
 
 
-def test_plain_lines_come_with_phases_and_every_few_seconds(progress: Progress, clock: Clock) -> None:
-    said = StringIO()
-    display = PlainDisplay(progress, Console(file=said))
+def test_plain_lines_are_printed_per_phase_and_periodically(progress: Progress, clock: Clock) -> None:
+    output = StringIO()
+    display = PlainDisplay(progress, Console(file=output))
     for tenth in range(101):
         clock.now = tenth / 10
         progress.observe(event())
         display.refresh()
-    lines = said.getvalue().splitlines()
+    lines = output.getvalue().splitlines()
     assert len(lines) == 3
     assert lines[1] == "main 5 s, 25 s to go | 10 ops/s | ok 51 fail 0 info 0 | leader n2 in term 3 | faults: none"
 
 
 def test_a_broken_pipe_does_not_end_the_run(progress: Progress) -> None:
-    reading, writing = os.pipe()
+    read_end, write_end = os.pipe()
     survived = False
-    with suppress(BrokenPipeError), os.fdopen(writing, "w") as pipe:  # closing it writes what it still holds
+    with suppress(BrokenPipeError), os.fdopen(write_end, "w") as pipe:  # closing flushes the buffer
         display = PlainDisplay(progress, RunConsole(file=pipe))
         display.echo("somebody reads this")
-        os.close(reading)
+        os.close(read_end)
         display.echo("nobody reads this")
         display.refresh()
         progress.begin("healing")
@@ -84,28 +84,28 @@ def test_only_the_phase_is_shown_before_the_first_operation(progress: Progress) 
     assert progress.line() == "node image 0 s | Step 3/9"
 
 
-def test_the_panel_shows_the_same(progress: Progress) -> None:
-    said = StringIO()
+def test_the_panel_shows_the_same_progress(progress: Progress) -> None:
+    output = StringIO()
     progress.observe(event(type=EventType.INFO))
-    with LiveDisplay(progress, Console(file=said, force_terminal=True, width=100)) as display:
+    with LiveDisplay(progress, Console(file=output, force_terminal=True, width=100)) as display:
         display.refresh()
-    shown = said.getvalue()
+    shown = output.getvalue()
     assert all(word in shown for word in ("main", "30 s to go", "info 1", "n2 in term 3"))
 
 
 def test_rate_and_leader_are_hidden_outside_client_phases(progress: Progress) -> None:
     progress.observe(event())
     progress.begin("checking")
-    said = StringIO()
-    with LiveDisplay(progress, Console(file=said, force_terminal=True, width=100)) as display:
+    output = StringIO()
+    with LiveDisplay(progress, Console(file=output, force_terminal=True, width=100)) as display:
         display.refresh()
     assert progress.line() == "checking 0 s | ok 1 fail 0 info 0"
-    assert "ok 1" in said.getvalue()
-    assert not any(word in said.getvalue() for word in ("/s", "leader", "faults"))
+    assert "ok 1" in output.getvalue()
+    assert not any(word in output.getvalue() for word in ("/s", "leader", "faults"))
 
 
-def test_the_bar_has_a_line_of_its_own(progress: Progress, clock: Clock) -> None:
-    said = StringIO()
+def test_the_bar_is_on_a_separate_line(progress: Progress, clock: Clock) -> None:
+    output = StringIO()
     clock.now = 15.0
-    Console(file=said, width=100).print(progress.view())
-    assert [line.split()[0][0] for line in said.getvalue().splitlines()] == ["m", "━", "o", "l", "f"]
+    Console(file=output, width=100).print(progress.view())
+    assert [line.split()[0][0] for line in output.getvalue().splitlines()] == ["m", "━", "o", "l", "f"]

@@ -21,7 +21,7 @@ def held(applied: int, revision: int) -> dict[str, ReplicaSummary]:
 
 
 @pytest.mark.parametrize(
-    ("states", "verdict", "says"),
+    ("states", "verdict", "expected"),
     [
         ([held(9, 5), held(9, 5), held(9, 5)], Verdict.VALID, ""),
         (
@@ -38,16 +38,16 @@ def held(applied: int, revision: int) -> dict[str, ReplicaSummary]:
     ids=["equal", "different", "behind", "different, and one behind", "silent", "different, and one silent", "without"],
 )
 def test_only_the_same_index_can_be_compared(
-    states: list[Mapping[str, ReplicaSummary] | None], verdict: Verdict, says: str
+    states: list[Mapping[str, ReplicaSummary] | None], verdict: Verdict, expected: str
 ) -> None:
     result = compare_states({node.name: state for node, state in zip(NODES, states, strict=True)})
     assert result.verdict is verdict
-    assert says in " ".join([result.reason or "", *(anomaly.text for anomaly in result.anomalies)])
+    assert expected in " ".join([result.reason or "", *(anomaly.text for anomaly in result.anomalies)])
 
 
 def test_equal_fields_are_not_reported() -> None:
-    told = [{"the log": ReplicaSummary(9, {"values": "5f", "objects": objects})} for objects in ("08", "77", "08")]
-    [anomaly] = compare_states({node.name: state for node, state in zip(NODES, told, strict=True)}).anomalies
+    summaries = [{"the log": ReplicaSummary(9, {"values": "5f", "objects": objects})} for objects in ("08", "77", "08")]
+    [anomaly] = compare_states({node.name: state for node, state in zip(NODES, summaries, strict=True)}).anomalies
     assert anomaly.text.endswith("held different things: n1, n3 have objects 08; n2 has objects 77")
 
 

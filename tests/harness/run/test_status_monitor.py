@@ -17,7 +17,7 @@ HEALED_NS = 1_000_000_000
 
 
 class Statuses:
-    """A system of which only statuses are asked: (commit, applied) of each node, None for one that is silent."""
+    """A system that only reports statuses: (commit, applied) for each node, or None if it does not respond."""
 
     def __init__(self, *known: tuple[int, int] | None) -> None:
         self._known = {node.name: status for node, status in zip(NODES, known, strict=True)}
@@ -48,8 +48,8 @@ def test_clock_readings_are_optional(clock: int | None) -> None:
         monitor.stop()
 
     world.run(watch())
-    told = {"time": 0, "node": "n1", "term": 3, "role": "leader", "leader": None, "commit": 9, "applied": 8}
-    assert lines == [told if clock is None else {**told, "offset_ns": 0, "mono": clock}]
+    expected = {"time": 0, "node": "n1", "term": 3, "role": "leader", "leader": None, "commit": 9, "applied": 8}
+    assert lines == [expected if clock is None else {**expected, "offset_ns": 0, "mono": clock}]
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_all_nodes_have_applied_what_any_has_committed(known: list[tuple[int, in
     async def watch() -> None:
         monitor.start()
         await world.sleep(2)
-        assert not monitor.caught_up(world.now() + 1), "what was said before does not count"
+        assert not monitor.caught_up(world.now() + 1), "earlier statuses do not count"
         monitor.stop()
 
     world.run(watch())

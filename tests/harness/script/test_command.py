@@ -68,9 +68,9 @@ def test_an_invalid_schedule_is_rejected(
     Path("e.toml").write_text('schedule = "s.toml"\n')
     for arguments in (["--schedule", "s.toml"], ["e.toml"]):
         assert command("run", *arguments, *options) == 3
-        said = capsys.readouterr().err.strip()
-        assert sentence in said
-        assert len(said.splitlines()) == 1
+        message = capsys.readouterr().err.strip()
+        assert sentence in message
+        assert len(message.splitlines()) == 1
     assert not Path("results").exists()
 
 
@@ -93,7 +93,7 @@ def test_an_exported_schedule_is_valid() -> None:
     assert [operation.time for operation in script.operations] == [SECOND // 2, 4 * SECOND]
 
 
-def test_operations_are_written_only_when_asked_for(capsys: pytest.CaptureFixture[str]) -> None:
+def test_operations_are_written_only_on_request(capsys: pytest.CaptureFixture[str]) -> None:
     record(RUN, EVENTS)
     assert command("schedule", "made") == 0
     written = capsys.readouterr().out
@@ -107,7 +107,7 @@ def test_a_run_that_was_killed_began_with_its_first_operation(capsys: pytest.Cap
     assert "at = 0.75\nuntil = 2.5\n" in capsys.readouterr().out
 
 
-def test_a_run_without_faults_says_so(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_run_without_faults_is_reported(capsys: pytest.CaptureFixture[str]) -> None:
     record(RUN, EVENTS[:2])
     assert command("schedule", "made") == 3
     assert "No fault took effect in made, so there is nothing to write" in capsys.readouterr().err

@@ -163,11 +163,11 @@ GOOD = fault('kind = "kill"\nnodes = ["n1"]')
 def test_invalid_schedules(text: str, sentence: str, tmp_path: Path) -> None:
     with pytest.raises(BadInput) as caught:
         read(tmp_path, text)
-    said = str(caught.value)
-    assert sentence in said
-    assert "s.toml" in said
-    assert said[-1] in ".?"
-    assert "\n" not in said
+    message = str(caught.value)
+    assert sentence in message
+    assert "s.toml" in message
+    assert message[-1] in ".?"
+    assert "\n" not in message
 
 
 def test_consecutive_faults_on_one_node_are_allowed(tmp_path: Path) -> None:

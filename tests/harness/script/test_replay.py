@@ -149,8 +149,8 @@ HELD = {"nodes": ["n2"]}
 
 
 def test_a_fault_lasts_from_verification_to_its_end() -> None:
-    asked, ended = nemesis(0, EventType.INVOKE, "begin", 2.0), nemesis(2, EventType.INVOKE, "end", 4.0)
-    assert replay(asked, BEGUN, ended) == [(1.5, 3.0, "kill", HELD)]
+    invoked, ended = nemesis(0, EventType.INVOKE, "begin", 2.0), nemesis(2, EventType.INVOKE, "end", 4.0)
+    assert replay(invoked, BEGUN, ended) == [(1.5, 3.0, "kill", HELD)]
 
 
 def test_a_fault_that_never_ends_ends_with_the_main_phase() -> None:

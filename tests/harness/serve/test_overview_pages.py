@@ -16,7 +16,7 @@ from raftstorm.harness.live.control_server import ControlServer
 from raftstorm.results.comments import read_comments
 from raftstorm.results.nightly.outputs import write_outputs
 from tests.harness.serve.serving import Served, served
-from tests.results.nightly.fake_results import CELLS, STALE, VOTE, night
+from tests.results.nightly.fake_results import CELLS, STALE, VOTE, write_nightly
 from tests.results.test_index import TWICE, write
 
 FAILURE = "failures/one?system=raft&workload=register&checker=linearizable&kind=stale-read"
@@ -25,7 +25,9 @@ FAILURE = "failures/one?system=raft&workload=register&checker=linearizable&kind=
 @pytest.fixture(scope="module")
 def with_nights(runs: Path) -> Iterator[Served]:
     nights = runs.parent / "nights"
-    folders = [night(nights, day, {STALE: 0.1, VOTE: 0.05} if day > 2 else {}, sources=day) for day in range(1, 5)]
+    folders = [
+        write_nightly(nights, day, {STALE: 0.1, VOTE: 0.05} if day > 2 else {}, sources=day) for day in range(1, 5)
+    ]
     write_outputs(folders[-1], folders, [])
     (nights / "latest").symlink_to(folders[-1].name)
     with served(runs) as it:

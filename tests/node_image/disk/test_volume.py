@@ -143,8 +143,8 @@ class VolumeFuzzer(RuleBasedStateMachine):
             left, states = content(self.disk, inode), self.since[inode]
             if len(states) == 1:
                 assert left == states[0], "synced data was lost"
-            for place, byte in enumerate(left):
-                assert byte in {0} | {state[place] for state in states if place < len(state)}
+            for position, byte in enumerate(left):
+                assert byte in {0} | {state[position] for state in states if position < len(state)}
             self.contents[inode], self.since[inode] = left, [left]
         self.tree, self.trees = tree, [dict(tree)]
 

@@ -74,7 +74,7 @@ def test_corrupt_log_or_snapshot(tmp_path: Path, stored: str, ends: bool) -> Non
         node = alone.leader()
         for value in range(80):
             assert node.send("write", key="k", value=value)["ok"]
-        until(lambda: not (node.data / FIRST_SEGMENT).exists(), "a snapshot has taken the oldest segment's place")
+        until(lambda: not (node.data / FIRST_SEGMENT).exists(), "a snapshot has replaced the oldest segment")
         node.stop(signal.SIGKILL)
         damaged = min(node.data.glob(f"{stored}*"))
         content = damaged.read_bytes()

@@ -17,11 +17,11 @@ BASE = 5_000 * MS
 
 def done(begin: int, end: int, f: str, value: Any, *, node: str = "n1", index: int | None, **more: Any) -> list[Event]:
     """An operation that was answered; times in milliseconds."""
-    asked = None if f == "read" else value
+    argument = None if f == "read" else value
     shared = {"process": more.pop("process", 0), "f": f, "key": more.pop("key", "r1"), "node": node}
     if f == "read":
         shared["read"] = more.pop("read", "linearizable")
-    call = Event(index=0, time=begin * MS, type=EventType.INVOKE, value=asked, **shared)
+    call = Event(index=0, time=begin * MS, type=EventType.INVOKE, value=argument, **shared)
     return [call, Event(index=0, time=end * MS, type=EventType.OK, value=value, log_index=index, **shared, **more)]
 
 

@@ -35,7 +35,7 @@ def test_last_warning_before_the_response_is_quoted(line: str) -> None:
     log = "\n".join([line.replace(":21", ":19"), line, fine.replace("ERROR", "INFO").replace("slow", "fine"), later])
     assert why(log).endswith(". n1 logged at that time: disk is slow")
     assert "logged" not in why(later), "after the answer"
-    assert "logged" not in why(log, fault("clock", 100, 300)), "nobody knows when it was written"
+    assert "logged" not in why(log, fault("clock", 100, 300)), "its time is unknown"
     assert "logged" not in why(log, cluster="ssh")
 
 

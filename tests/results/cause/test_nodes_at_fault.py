@@ -46,8 +46,8 @@ READ = done(1000, 1010, "read", 50, node="n2", index=8, key="r8")
     ids=["with a write", "by itself", "others", "nothing", "its disk was damaged", "its disk was replaced"],
 )
 def test_restart_without_durable_entries(last: int, faults: list[str], text: str | None) -> None:
-    harm = [fault(kind, 400, 850, f"f{number}", targets=["n2"]) for number, kind in enumerate(faults)]
-    evidence = story([WRITE, READ, *harm], {"n2": [*LEADS, back(last)]})
+    injected = [fault(kind, 400, 850, f"f{number}", targets=["n2"]) for number, kind in enumerate(faults)]
+    evidence = story([WRITE, READ, *injected], {"n2": [*LEADS, back(last)]})
     assert reported(evidence) == (None if text is None else ("entries-are-kept", text))
 
 
@@ -61,9 +61,9 @@ def voted(time: int, term: int, vote: str | None, last: int, last_term: int, **m
 
 
 def elected(node: str, time: int, term: int, last: int, last_term: int, **more: Any) -> list[dict[str, Any]]:
-    asked = was(time - 20, "candidate", term, 0, last, vote=node, last_term=last_term, voters=NODES, **more)
+    campaigned = was(time - 20, "candidate", term, 0, last, vote=node, last_term=last_term, voters=NODES, **more)
     won = was(time, "leader", term, 0, last + 1, vote=node, last_term=term, voters=NODES, **more)
-    return [asked, won, won | {"mono": won["mono"] + 10**9}]
+    return [campaigned, won, won | {"mono": won["mono"] + 10**9}]
 
 
 QUIET = {name: [voted(0, 1, None, 3, 1), voted(2000, 1, None, 3, 1)] for name in NODES}

@@ -20,7 +20,7 @@ NEW = [was(0, "follower", 4, 9, leader="n1"), was(80, "leader", 5, 11), was(300,
 def output(rule: Any, evidence: Evidence) -> tuple[str, str] | None:
     found = [rule(operation, evidence) for operation in evidence.all_operations]
     reported = [cause for cause in found if cause is not None]
-    assert len(reported) < 2, "only the read can be told of"
+    assert len(reported) < 2, "only the read can be reported"
     return (reported[0].rule, reported[0].text) if reported else None
 
 
@@ -38,8 +38,8 @@ def test_healed_partition_is_not_mentioned() -> None:
 
 
 def test_follower_read_is_attributed_to_its_leader() -> None:
-    asked = done(200, 210, "read", 6, node="n3", index=9, process=2)
-    evidence = story([WRITE, asked], {"n1": OLD, "n2": NEW, "n3": [was(0, "follower", 4, 9, leader="n1")]})
+    follower_read = done(200, 210, "read", 6, node="n3", index=9, process=2)
+    evidence = story([WRITE, follower_read], {"n1": OLD, "n2": NEW, "n3": [was(0, "follower", 4, 9, leader="n1")]})
     text = "n1 still let n3 answer a read as the leader of term 4 while n2 led term 5"
     assert output(deposed_leader, evidence) == ("reads-are-confirmed", text)
 

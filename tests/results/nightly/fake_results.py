@@ -48,7 +48,7 @@ def valid_entry(
     )
 
 
-def night(
+def write_nightly(
     root: Path,
     day: int,
     rates: Mapping[Failure, float] | None = None,

@@ -13,7 +13,16 @@ from raftstorm.results.nightly.comparison import Comparison, compare_results
 from raftstorm.results.nightly.fix_detection import clean_runs_needed
 from raftstorm.results.nightly.reader import PAIRS, read_result, read_results
 from raftstorm.results.nightly.regressions import is_slower
-from tests.results.nightly.fake_results import LOST, STALE, TWICE, VOTE, commit, encode_entry, night, valid_entry
+from tests.results.nightly.fake_results import (
+    LOST,
+    STALE,
+    TWICE,
+    VOTE,
+    commit,
+    encode_entry,
+    valid_entry,
+    write_nightly,
+)
 
 
 def compare_last(folders: Sequence[Path], expected: Sequence[str] = ()) -> Comparison:
@@ -30,8 +39,8 @@ def labels(comparison: Comparison) -> list[str]:
 
 
 def test_one_bug_added_and_one_fixed(tmp_path: Path) -> None:
-    first = night(tmp_path, 1, {LOST: 0.05, VOTE: 0.3})
-    second = night(tmp_path, 2, {STALE: 0.1, VOTE: 0.3}, sources=2)
+    first = write_nightly(tmp_path, 1, {LOST: 0.05, VOTE: 0.3})
+    second = write_nightly(tmp_path, 2, {STALE: 0.1, VOTE: 0.3}, sources=2)
     comparison = compare_last([first, second])
     assert labels(comparison) == ["NEW stale-read", "KNOWN safety", "GONE? lost-write"]
     stale, lost = comparison.failures[0], comparison.absent[0]
@@ -44,17 +53,17 @@ def test_one_bug_added_and_one_fixed(tmp_path: Path) -> None:
 def test_unchanged_version_reports_nothing_new(tmp_path: Path) -> None:
     """The failures are so rare that each night sees different ones."""
     rates = {LOST: 0.01, STALE: 0.03, VOTE: 0.003}
-    nights = [night(tmp_path, day, rates) for day in range(1, 22)]
+    nights = [write_nightly(tmp_path, day, rates) for day in range(1, 22)]
     for last in range(2, 22):
         assert {word.split()[0] for word in labels(compare_last(nights[:last]))} <= {"RARE", "KNOWN"}
 
 
 def test_fixed_failure_returns(tmp_path: Path) -> None:
-    nights = [night(tmp_path, 1, {STALE: 0.2})]
-    nights += [night(tmp_path, day, sources=2) for day in (2, 3)]
+    nights = [write_nightly(tmp_path, 1, {STALE: 0.2})]
+    nights += [write_nightly(tmp_path, day, sources=2) for day in (2, 3)]
     assert labels(compare_last(nights[:2])) == ["GONE stale-read"]
     assert labels(compare_last(nights)) == [], "reported only once"
-    back = compare_last([*nights, night(tmp_path, 4, {STALE: 0.2}, sources=3)])
+    back = compare_last([*nights, write_nightly(tmp_path, 4, {STALE: 0.2}, sources=3)])
     assert labels(back) == ["BACK stale-read"]
     assert back.failures[0].since.commit == commit(3)
 
@@ -69,17 +78,20 @@ def test_fixed_failure_returns(tmp_path: Path) -> None:
     ],
 )
 def test_first_occurrence(tmp_path: Path, earlier: dict[str, object], word: str) -> None:
-    nights = [night(tmp_path, 1, **earlier), night(tmp_path, 2, {STALE: 1})]  # type: ignore[arg-type]
+    nights = [write_nightly(tmp_path, 1, **earlier), write_nightly(tmp_path, 2, {STALE: 1})]  # type: ignore[arg-type]
     assert labels(compare_last(nights)) == [f"{word} stale-read"]
 
 
 def test_failure_of_a_removed_cell_is_not_gone(tmp_path: Path) -> None:
-    nights = [night(tmp_path, 1, {STALE: 0.5}, cells=["old"]), night(tmp_path, 2, sources=2, cells=["new"])]
+    nights = [
+        write_nightly(tmp_path, 1, {STALE: 0.5}, cells=["old"]),
+        write_nightly(tmp_path, 2, sources=2, cells=["new"]),
+    ]
     assert labels(compare_last(nights)) == []
 
 
 def test_expected_failures_come_last(tmp_path: Path) -> None:
-    comparison = compare_last([night(tmp_path, 1, {TWICE: 1, STALE: 0.1})], ["etcd: held twice"]).failures
+    comparison = compare_last([write_nightly(tmp_path, 1, {TWICE: 1, STALE: 0.1})], ["etcd: held twice"]).failures
     assert [(one.failure, one.expected) for one in comparison] == [(STALE, False), (TWICE, True)]
 
 
@@ -106,7 +118,7 @@ def test_paired_test_has_few_false_alarms_and_detects_doubling() -> None:
 
 @pytest.mark.parametrize(("times", "slower"), [(1.0, []), (3.0, ["p99 ms", "first write after kill"])])
 def test_regression_requires_confirming_pairs(tmp_path: Path, times: float, slower: list[str]) -> None:
-    nights = [night(tmp_path, 1), night(tmp_path, 2, sources=2, slow=3)]
+    nights = [write_nightly(tmp_path, 1), write_nightly(tmp_path, 2, sources=2, slow=3)]
     assert compare_last(nights).regressions == [], "a suspicion alone is not reported"
     rng = random.Random(5)
     made = []

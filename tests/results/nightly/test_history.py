@@ -6,12 +6,12 @@ from pathlib import Path
 
 from raftstorm.results.nightly.history import cell_histories, failure_histories
 from raftstorm.results.nightly.reader import read_results
-from tests.results.nightly.fake_results import LOST, STALE, night
+from tests.results.nightly.fake_results import LOST, STALE, write_nightly
 
 
 def test_cell_histories(tmp_path: Path) -> None:
-    night(tmp_path, 1, {STALE: 1.0}, cells=["old", "reads/clock"], runs=3)
-    night(tmp_path, 2, cells=["reads/clock", "deep"], runs=4)
+    write_nightly(tmp_path, 1, {STALE: 1.0}, cells=["old", "reads/clock"], runs=3)
+    write_nightly(tmp_path, 2, cells=["reads/clock", "deep"], runs=4)
     first, second, third = cell_histories(read_results(tmp_path.iterdir()))
     assert (first.cell, second.cell, third.cell) == ("reads/clock", "deep", "old")
     assert [result and (result.verdict, result.invalid, result.conclusive) for result in first.results] == [
@@ -22,9 +22,9 @@ def test_cell_histories(tmp_path: Path) -> None:
 
 
 def test_failure_histories(tmp_path: Path) -> None:
-    night(tmp_path, 1, {STALE: 1.0}, cells=["reads"], runs=3)
-    night(tmp_path, 2, {LOST: 1.0}, cells=["deep"], runs=2)
-    night(tmp_path, 3, cells=["reads"], runs=5, sources=2)
+    write_nightly(tmp_path, 1, {STALE: 1.0}, cells=["reads"], runs=3)
+    write_nightly(tmp_path, 2, {LOST: 1.0}, cells=["deep"], runs=2)
+    write_nightly(tmp_path, 3, cells=["reads"], runs=5, sources=2)
     lost, stale = failure_histories(read_results(tmp_path.iterdir()))
     assert (lost.failure, stale.failure) == (LOST, STALE)
     assert (stale.seen, stale.of, stale.cells, stale.versions) == (3, 8, ("reads",), ("0000001",))

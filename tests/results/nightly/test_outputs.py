@@ -20,7 +20,7 @@ from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import JOURNAL, read_entries
 from raftstorm.results.nightly.regressions import Regression
 from tests.paths import manual_page
-from tests.results.nightly.fake_results import LOST, STALE, TWICE, VOTE, encode_entry, night
+from tests.results.nightly.fake_results import LOST, STALE, TWICE, VOTE, encode_entry, write_nightly
 
 HOSTILE = "</script><script>alert(1)</script> ``` \x1b[31m ]]>\n&"
 
@@ -47,8 +47,8 @@ def keep_runs(folder: Path, report_bytes: int = 100) -> None:
 def nights(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Path, Path]:
     """Two results; the second adds one bug and fixes another."""
     monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
-    first = night(tmp_path, 1, {LOST: 0.05, TWICE: 0.1})
-    second = night(tmp_path, 2, {STALE: 0.1, TWICE: 0.1}, sources=2)
+    first = write_nightly(tmp_path, 1, {LOST: 0.05, TWICE: 0.1})
+    second = write_nightly(tmp_path, 2, {STALE: 0.1, TWICE: 0.1}, sources=2)
     keep_runs(second)
     change(second, 0, outcome=Outcome.STARVED, reason="processes woke 250 ms late", failures=(), run=None)
     return first, second
@@ -75,12 +75,12 @@ def test_summaries(nights: tuple[Path, Path]) -> None:
 
 
 def test_result_without_failures(tmp_path: Path) -> None:
-    assert write_outputs(night(tmp_path, 1, runs=2), [], []) == "No failures. 6 runs: 6 valid."
+    assert write_outputs(write_nightly(tmp_path, 1, runs=2), [], []) == "No failures. 6 runs: 6 valid."
     assert (
-        write_outputs(night(tmp_path, 2, runs=0), [], [])
+        write_outputs(write_nightly(tmp_path, 2, runs=0), [], [])
         == "Inconclusive. 0 runs.\nNot fully checked: no runs were executed."
     )
-    folder = night(tmp_path, 3, runs=2)
+    folder = write_nightly(tmp_path, 3, runs=2)
     change(folder, 0, canary=True)
     assert write_outputs(folder, [], []).startswith(
         "Inconclusive. 5 runs: 5 valid.\nNot fully checked: the canary was not found."
@@ -90,7 +90,7 @@ def test_result_without_failures(tmp_path: Path) -> None:
 
 
 def test_many_failures_fit_on_one_screen(tmp_path: Path) -> None:
-    folder = night(tmp_path, 1, runs=20)
+    folder = write_nightly(tmp_path, 1, runs=20)
     for index in range(20):
         found = ObservedFailure(msgspec.structs.replace(STALE, kind=f"kind-{index}"), "details")
         change(folder, index, outcome=Outcome.INVALID, failures=(found,))
@@ -106,7 +106,7 @@ def test_commit_range_is_counted(tmp_path: Path) -> None:
 
     git("init", "-q")
     commits = [git("commit", "-q", "--allow-empty", "-m", "x") or git("rev-parse", "HEAD") for _ in range(5)]
-    nights = [night(tmp_path, day, {STALE: 1} if day == 2 else {}, runs=1, cells=["a"]) for day in (1, 2)]
+    nights = [write_nightly(tmp_path, day, {STALE: 1} if day == 2 else {}, runs=1, cells=["a"]) for day in (1, 2)]
     for folder, commit in zip(nights, (commits[0], commits[-1]), strict=True):
         (tested,) = (run.tested for run in read_entries(folder / JOURNAL, JournalEntry))
         change(folder, 0, tested=msgspec.structs.replace(tested, commit=commit))
@@ -138,7 +138,7 @@ def test_junit_names_are_stable(nights: tuple[Path, Path]) -> None:
 
 
 def test_inconclusive_cell_is_a_junit_error(tmp_path: Path) -> None:
-    folder = night(tmp_path, 1, runs=1)
+    folder = write_nightly(tmp_path, 1, runs=1)
     change(folder, 0, outcome=Outcome.HARNESS, reason=HOSTILE)
     write_outputs(folder, [], [])
     assert [*cases(folder).values()] == ["error", "passed", "passed"]
@@ -204,7 +204,7 @@ def _with_all_failures(runs: list[JournalEntry]) -> list[JournalEntry]:
 
 
 def test_untrusted_text_is_escaped(tmp_path: Path) -> None:
-    folder = night(tmp_path, 1, {STALE: 1}, runs=1)
+    folder = write_nightly(tmp_path, 1, {STALE: 1}, runs=1)
     hostile = ObservedFailure(msgspec.structs.replace(STALE, kind=HOSTILE), HOSTILE)
     change(folder, 0, failures=(hostile,), command=f"raftstorm {HOSTILE}", run="../../etc", cell="<b>/``")
     text = write_outputs(folder, [], [])
@@ -221,7 +221,7 @@ def test_untrusted_text_is_escaped(tmp_path: Path) -> None:
 def test_unreadable_journal(tmp_path: Path) -> None:
     with pytest.raises(StoreError, match=r"journal.jsonl cannot be read: No such file"):
         write_outputs(tmp_path, [], [])
-    good, bad = night(tmp_path, 1, runs=1), night(tmp_path, 2, runs=1)
+    good, bad = write_nightly(tmp_path, 1, runs=1), write_nightly(tmp_path, 2, runs=1)
     (bad / JOURNAL).write_text("[]\n")
     assert write_outputs(good, [bad, tmp_path / "none"], []) == "No failures. 3 runs: 3 valid."
     with pytest.raises(StoreError, match="is corrupt"):
@@ -229,7 +229,7 @@ def test_unreadable_journal(tmp_path: Path) -> None:
 
 
 def test_last_attempt_counts(tmp_path: Path) -> None:
-    folder = night(tmp_path, 1, {VOTE: 1}, runs=1)
+    folder = write_nightly(tmp_path, 1, {VOTE: 1}, runs=1)
     again: JournalEntry = read_entries(folder / JOURNAL, JournalEntry)[0]
     with (folder / JOURNAL).open("ab") as file:
         file.write(

@@ -182,7 +182,7 @@ def test_messages_and_timeline_move_together(report: str, page: Page) -> None:
     page.press("#message-diagram", "ArrowRight")
     assert shown_s(page) == page.evaluate(view) == pytest.approx([6.23, 6.43])
     page.press("#timeline canvas", "Home")
-    assert page.evaluate(view) == pytest.approx([6.23, 6.43]), "of a whole run, nobody could tell messages apart"
+    assert page.evaluate(view) == pytest.approx([6.23, 6.43]), "a whole run has too many messages to show"
 
 
 def test_hostile_values_stay_text(tmp_path: Path, page: Page) -> None:

@@ -132,13 +132,13 @@ def test_the_columns_are_the_history(stale: Path, page: Page) -> None:
     columns = [name for name, column in data.items() if isinstance(column, list) and name not in OTHER_LISTS]
     assert {len(data[name]) for name in columns} == {len(operations)} == {data["count"]}
     call = index = 0
-    for place, operation in enumerate(operations):
-        call, index = call + data["call"][place], index + data["index"][place]
+    for position, operation in enumerate(operations):
+        call, index = call + data["call"][position], index + data["index"][position]
         assert (index, call) == (operation.invoked, operation.invoke.time // 1000)
-        assert data["words"]["key"][data["key"][place]] == operation.key
+        assert data["words"]["key"][data["key"][position]] == operation.key
         if operation.completion is not None:
-            assert index + data["completed"][place] == operation.completion.index
-            assert call + data["took"][place] == operation.completion.time // 1000
+            assert index + data["completed"][position] == operation.completion.index
+            assert call + data["took"][position] == operation.completion.time // 1000
 
 
 def test_level_counterexamples_link_to_the_timeline(page: Page) -> None:
@@ -168,11 +168,11 @@ def test_synchronized_clocks_have_no_track(tmp_path: Path) -> None:
 
 def test_a_fault_is_certain_between_confirmation_and_healing(page: Page) -> None:
     fault = page.json("history-data")["faults"][0]
-    asked, begun, ending, ended = (30_000_000 * share // 100 for share in (16, 16, 27, 27))
-    assert (fault["from"], fault["sure"], fault["to"]) == (asked, [begun + 60_000, ending], ended + 60_000)
+    requested, begun, ending, ended = (30_000_000 * share // 100 for share in (16, 16, 27, 27))
+    assert (fault["from"], fault["sure"], fault["to"]) == (requested, [begun + 60_000, ending], ended + 60_000)
 
 
-def test_a_valid_run_says_so(tmp_path: Path) -> None:
+def test_a_valid_run_is_shown_as_valid(tmp_path: Path) -> None:
     page = Page(render(make(tmp_path / "good", operations=200, seconds=20)))
     assert "8 checkers passed, over 200 operations and 7 faults." in page.text
     assert "anomalies" not in page.ids

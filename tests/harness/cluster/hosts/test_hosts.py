@@ -258,10 +258,10 @@ def test_setup_errors_are_reported_and_cleaned_up(
 def test_hosts_that_do_not_reach_each_other(machines: Hosts, name: str) -> None:
     path = Path(machines.inventory(name="apart.toml"))
     network, _, _ = machines.machines[1].address.rpartition(".")
-    nobody = f"{network}.250"
-    path.write_text(path.read_text().replace(machines.machines[1].address, nobody))
+    unreachable = f"{network}.250"
+    path.write_text(path.read_text().replace(machines.machines[1].address, unreachable))
     before = machines.states()
-    message = rf"Host h1 cannot reach h2 at {re.escape(nobody)}:7000 \(\w+\): open that port between"
+    message = rf"Host h1 cannot reach h2 at {re.escape(unreachable)}:7000 \(\w+\): open that port between"
     with pytest.raises(CannotRun, match=message):
         asyncio.run(HostsCluster(name, read_inventory(str(path))).up())
     assert machines.changes(before) == []
@@ -273,7 +273,7 @@ def test_cancelled_during_startup(machines: Hosts, name: str) -> None:
     async def main() -> None:
         cluster = HostsCluster(name, read_inventory(machines.inventory()))
         task = asyncio.ensure_future(cluster.up())
-        while not any(place.claim for place in cluster._states):
+        while not any(state.claim for state in cluster._states):
             await asyncio.wait([task], timeout=0.001)
         task.cancel()
         with pytest.raises(asyncio.CancelledError):

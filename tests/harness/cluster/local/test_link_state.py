@@ -60,8 +60,8 @@ def test_a_path_is_open_when_nothing_closes_it(path: Path) -> None:
 
 
 def test_packet_level_impairments_are_rejected() -> None:
-    nobody: Any = None  # the relay is never contacted
-    packets = LocalPackets(RealWorld(1), [], nobody, {})
+    no_relay: Any = None  # the relay is never contacted
+    packets = LocalPackets(RealWorld(1), [], no_relay, {})
     evidence = asyncio.run(packets.impair("f1", [Link("n1", "n2")], Impairment(loss=0.1, corrupt=0.2, delay_s=1.0)))
     assert not evidence.effective
     assert "do not support loss and corrupt" in str(evidence.reason)

@@ -19,7 +19,7 @@ def test_port_stays_reserved_across_restarts() -> None:
             socket.create_server((HOST, port))
     assert ports._bind(port) is None, "another run picks another one"
     with socket.socket() as dial:
-        assert dial.connect_ex((HOST, port)) != 0, "nobody listens there between two servers"
+        assert dial.connect_ex((HOST, port)) != 0, "the port is closed between two servers"
     mine.close()
     with socket.create_server((HOST, port)):
         pass

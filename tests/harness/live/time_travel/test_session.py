@@ -136,7 +136,7 @@ def test_ctrl_c_stops_gracefully(tmp_path: Path) -> None:
         process.send_signal(signal.SIGINT)
         assert "> stop\n" in process.stdout
         assert "Report: " in process.stdout.read()
-    assert process.returncode == 2  # too little was done to judge
+    assert process.returncode == 2  # too few operations for a verdict
 
 
 def test_ctrl_c_interrupts_a_long_advance(tmp_path: Path) -> None:
@@ -216,15 +216,15 @@ def test_a_run_is_stopped_if_connecting_fails(
 def test_a_test_sleeps_as_long_as_it_wants_on_a_busy_machine() -> None:
     cluster = object.__new__(Cluster)
     cluster.is_virtual = True
-    now_s, asked = 3.5, []
+    now_s, durations = 3.5, []
 
     def do(*words: str) -> dict[str, float]:
         nonlocal now_s
         if words[0] == "run":
-            asked.append(words[1])
+            durations.append(words[1])
             now_s += min(400.0, float(words[1].removesuffix("s")))
         return {"at_s": now_s}
 
     cluster.do = do  # type: ignore[method-assign]
     cluster.sleep(700.1)
-    assert (round(now_s, 6), asked) == (703.6, ["600.000000s", "300.100000s"])
+    assert (round(now_s, 6), durations) == (703.6, ["600.000000s", "300.100000s"])

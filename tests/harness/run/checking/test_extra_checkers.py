@@ -42,7 +42,7 @@ def quick_reads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any
         sys.modules.pop(name)
 
 
-def judged(capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
+def checker_results(capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
     """Returns the results by checker name."""
     verdict = json.loads(capsys.readouterr().out.splitlines()[-1])
     return {result["checker"]: result for result in verdict["checkers"]}
@@ -50,20 +50,20 @@ def judged(capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
 
 def test_a_run_keeps_its_checker(quick_reads: Any, capsys: pytest.CaptureFixture[str]) -> None:
     assert command(*RUN, "--json", "--checker", "quick-reads") == 0
-    found = judged(capsys)
+    found = checker_results(capsys)
     assert found["quick-reads"]["verdict"] == found["register: linearizable"]["verdict"] == "valid"
     assert found["quick-reads"]["operations"] > 0
     quick_reads.LIMIT_S = 0.0
     assert command("check", "latest", "--json") == 1
-    assert len(judged(capsys)["quick-reads"]["anomalies"]) == found["quick-reads"]["operations"]
+    assert len(checker_results(capsys)["quick-reads"]["anomalies"]) == found["quick-reads"]["operations"]
 
 
 def test_a_checker_can_be_added_to_a_stored_run(quick_reads: Any, capsys: pytest.CaptureFixture[str]) -> None:
     assert command(*RUN, "--json") == 0
-    assert "quick-reads" not in judged(capsys)
+    assert "quick-reads" not in checker_results(capsys)
     quick_reads.LIMIT_S = 0.0
     assert command("check", "latest", "--json", "--checker", "quick-reads,quick-reads") == 1
-    assert judged(capsys)["quick-reads"]["verdict"] == "invalid"
+    assert checker_results(capsys)["quick-reads"]["verdict"] == "invalid"
 
 
 @pytest.mark.usefixtures("quick_reads")

@@ -91,7 +91,7 @@ def test_a_system_without_traces_is_complete(whole: Path, tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize(
-    ("file", "harm", "named"),
+    ("file", "damage", "named"),
     [
         (TRACE, remove, "nodes/n2/trace.jsonl is missing"),
         (TRACE, lambda path: path.write_bytes(b""), "nodes/n2/trace.jsonl"),
@@ -104,8 +104,8 @@ def test_a_system_without_traces_is_complete(whole: Path, tmp_path: Path) -> Non
         ("history.jsonl", lambda path: lose_lines(path, 9), "history.jsonl is damaged: line 10: "),
     ],
 )
-def test_missing_files_are_named(folder: RunFolder, file: str, harm: Callable[[Path], object], named: str) -> None:
-    harm(folder.path / file)
+def test_missing_files_are_named(folder: RunFolder, file: str, damage: Callable[[Path], object], named: str) -> None:
+    damage(folder.path / file)
     verdict = check_run(folder)
     (reason,) = [result["reason"] for result in verdict["checkers"] if result["checker"] == "evidence"]
     assert verdict["verdict"] == "unknown"
@@ -137,11 +137,11 @@ def test_anomalies_are_reported_despite_missing_evidence(folder: RunFolder) -> N
     assert "two-leaders" in {anomaly["kind"] for anomaly in verdict["anomalies"]}
 
 
-@pytest.mark.parametrize("harm", [remove, lambda path: lose_lines(path, 9)], ids=["lost", "damaged"])
+@pytest.mark.parametrize("damage", [remove, lambda path: lose_lines(path, 9)], ids=["lost", "damaged"])
 def test_check_reports_on_the_remaining_evidence(
-    harm: Callable[[Path], object], folder: RunFolder, capsys: pytest.CaptureFixture[str]
+    damage: Callable[[Path], object], folder: RunFolder, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    harm(folder.history_path)
+    damage(folder.history_path)
     assert command("check", str(folder.path), "--explain", "--out", str(folder.path / "page.html")) == 2
     assert "history.jsonl is" in capsys.readouterr().out
 

@@ -55,8 +55,8 @@ passed = last[1] - first[1]
 rates = passed / (last[2] - first[0]), passed / (last[0] - first[2])
 print(json.dumps({"rates": rates, "back_s": back / 1e9, "ahead_s": ahead / 1e9, "shown_s": shown / 1e9}), flush=True)
 """
-"""Tells how fast its monotonic clock has run, at least and at most, and by how much it has gone back or ahead (of twice
-the true one) between two looks, while threads wait for a disk."""
+"""Reports the minimum and maximum rate of its monotonic clock, and how far it jumped back or ahead (of twice the true
+rate) between two readings, while threads wait for a disk."""
 
 
 LOOKS = """

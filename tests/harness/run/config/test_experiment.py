@@ -28,7 +28,7 @@ EVERY_KIND = {
     "power",
     "restart",
 }
-"""What Docker can do, but for what has to be asked for by name."""
+"""Docker supports every default fault; the others must be requested by name."""
 
 
 def test_defaults(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -86,9 +86,9 @@ def test_all_workloads_are_those_that_the_system_can_run() -> None:
     assert not {"queue", "counter", "sessions", "mutex"} & set(of_etcd)
 
 
-@pytest.mark.parametrize(("asked", "kinds"), [("none", ()), ("kill,pause,kill", ("kill", "pause"))])
-def test_nemesis(asked: str, kinds: tuple[str, ...]) -> None:
-    assert build_experiment({"nemesis": asked}).nemesis == kinds
+@pytest.mark.parametrize(("option", "kinds"), [("none", ()), ("kill,pause,kill", ("kill", "pause"))])
+def test_nemesis(option: str, kinds: tuple[str, ...]) -> None:
+    assert build_experiment({"nemesis": option}).nemesis == kinds
 
 
 @pytest.mark.parametrize(

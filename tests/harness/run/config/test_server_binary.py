@@ -31,9 +31,9 @@ needs_etcd = pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is no
 def test_invalid_use_is_rejected(options: dict[str, str], sentence: str, tmp_path: Path) -> None:
     archive = tmp_path / "etcd.tar.gz"
     archive.write_bytes(b"\x1f\x8b")
-    with pytest.raises(BadInput) as told:
+    with pytest.raises(BadInput) as error:
         read_plan({"server": str(archive), **options})
-    assert str(told.value).endswith(sentence)
+    assert str(error.value).endswith(sentence)
 
 
 def test_a_supplied_server_is_not_a_prerequisite() -> None:

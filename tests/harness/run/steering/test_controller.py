@@ -32,7 +32,7 @@ class FakeMonitor(Monitor):
 
     @property
     def samples(self) -> Any:
-        raise AssertionError("the status is not asked for here")
+        raise AssertionError("unexpected status request")
 
     def poll_faster(self, seconds: float) -> None:
         self.looked_s.append(seconds)
@@ -208,7 +208,7 @@ def test_invalid_commands(words: str, message: str) -> None:
 
 def test_pending_commands_fail_when_the_main_phase_ends() -> None:
     async def body(steering: Controller, cluster: FakeCluster) -> None:
-        request = cluster.world.spawn(steering.execute(["kill", "n1"]), name="asked")
+        request = cluster.world.spawn(steering.execute(["kill", "n1"]), name="request")
         await cluster.world.sleep(0.001)
         steering.over()
         with pytest.raises(BadInput, match="the main phase has ended"):

@@ -47,7 +47,7 @@ class Members:
         self.runs = dict(self.ids)
         """The member id under which each node's server runs."""
         self.joined: list[tuple[str, list[str]]] = []
-        self.asked: list[str] = []
+        self.requested_paths: list[str] = []
         self.failures: dict[str, list[Any]] = {}
         self.starts_s = 0.0
         self._new_ids = count(100)
@@ -62,7 +62,7 @@ class Members:
 
     def respond(self, request: Request) -> Any:
         result, path = request.body, request.path
-        self.asked += [path] if path not in (DELETE, MEMBERS) else []
+        self.requested_paths += [path] if path not in (DELETE, MEMBERS) else []
         if self.failures.get(path):
             return self.failures[path].pop(0)
         named = {member: name for name, member in self.ids.items()}
@@ -82,7 +82,7 @@ class Members:
 
     def _remove(self, name: str) -> None:
         voters = set(self.ids) - {self.learner}
-        assert voters > {name} or name == self.learner, "somebody has to vote"
+        assert voters > {name} or name == self.learner, "at least one voter must remain"
         assert len(voters) > 2 or name != self.leader, "whoever stays may not know that it is alone"
         del self.ids[name]
         self.learner = None if name == self.learner else self.learner
@@ -138,7 +138,7 @@ def test_one_by_one_until_one_is_left() -> None:
     """The leader goes last, after transferring leadership to the remaining member."""
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n1", "n2"])))
-    assert cluster.asked == [REMOVE, TRANSFER, REMOVE]
+    assert cluster.requested_paths == [REMOVE, TRANSFER, REMOVE]
     assert (cluster.leader, list(cluster.ids)) == ("n3", ["n3"])
     effective(cluster.run(cluster.membership.restore("f1")))
     assert cluster.joined == [("n1", ["n1", "n3"]), ("n2", list(NAMES))]

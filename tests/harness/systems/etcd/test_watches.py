@@ -35,7 +35,7 @@ class FakeStreams:
     """
 
     def __init__(self, world: VirtualWorld, scripts: list[list[Any]], newest: Any = None) -> None:
-        self.asked: list[Any] = []
+        self.create_requests: list[Any] = []
         self._world = world
         self._scripts = iter(scripts)
         self._newest = newest
@@ -49,7 +49,7 @@ class FakeStreams:
                 if path != "/v3/watch":
                     self._respond(http, connection, VERSION if path == "/version" else self._newest)
                     continue
-                self.asked.append(json.loads(body)["create_request"])
+                self.create_requests.append(json.loads(body)["create_request"])
                 await self._stream(http, connection, next(self._scripts))
                 return
 
@@ -104,21 +104,21 @@ def test_events_arrive_in_order() -> None:
     world = VirtualWorld()
     streams = FakeStreams(world, [[CREATED, put((3, "w/0", 7)), 0.01, put((4, "w/1", 8), (5, "w/0", 9))]])
     assert watch(world, 2) == [[[3, "w/0", 7], [4, "w/1", 8], [5, "w/0", 9]]]
-    assert streams.asked == [{"key": text("w/"), "range_end": text("w0"), "start_revision": "3"}]
+    assert streams.create_requests == [{"key": text("w/"), "range_end": text("w0"), "start_revision": "3"}]
 
 
 def test_a_stream_is_reused_between_calls() -> None:
     world = VirtualWorld()
     streams = FakeStreams(world, [[CREATED, put((3, "w/0", 7)), 2, put((4, "w/1", 8))]])
     assert watch(world, 0, 3, 3, 3, 3, 4) == [[[3, "w/0", 7]], [], [], [], [[4, "w/1", 8]], []]
-    assert len(streams.asked) == 1
+    assert len(streams.create_requests) == 1
 
 
 def test_another_revision_is_another_stream() -> None:
     world = VirtualWorld()
     streams = FakeStreams(world, [[CREATED, put((3, "w/0", 7))], [CREATED, put((2, "w/0", 6), (3, "w/0", 7))]])
     assert watch(world, 2, 1) == [[[3, "w/0", 7]], [[2, "w/0", 6], [3, "w/0", 7]]]
-    assert [requested["start_revision"] for requested in streams.asked] == ["3", "2"]
+    assert [requested["start_revision"] for requested in streams.create_requests] == ["3", "2"]
 
 
 def test_events_before_a_disconnect_are_returned() -> None:
@@ -128,7 +128,7 @@ def test_events_before_a_disconnect_are_returned() -> None:
     assert first == [[3, "w/0", 7]]
     assert second[0] is Definite
     assert third == [[4, "w/1", 8]]
-    assert len(streams.asked) == 3
+    assert len(streams.create_requests) == 3
 
 
 @pytest.mark.parametrize(

@@ -121,7 +121,7 @@ CAS: Call = lambda session: session.cas("k", 1, 2)  # noqa: E731
         ([SILENCE], (Definite, "no-hello")),
         ([stored(4, 1), SILENCE], (Indefinite, "timeout")),
     ],
-    ids=["matches", "does not", "somebody was quicker", "not even read", "unknown"],
+    ids=["matches", "does not", "lost a race", "not even read", "unknown"],
 )
 def test_a_compare_and_set_depends_on_what_was_read(responses: list[Any], outcome: Any) -> None:
     world = VirtualWorld()

@@ -18,8 +18,8 @@ pytest.importorskip("pamqp")
 
 CONTROL: Any = None
 NODES = [
-    Node(name=f"n{place}", host="127.0.0.1", port=1, peer_address=f"10.0.0.{place}:7000", control=CONTROL)
-    for place in (1, 2)
+    Node(name=f"n{number}", host="127.0.0.1", port=1, peer_address=f"10.0.0.{number}:7000", control=CONTROL)
+    for number in (1, 2)
 ]
 
 
@@ -34,12 +34,12 @@ def test_node_names_use_peer_addresses() -> None:
 
 
 @pytest.mark.parametrize(
-    ("system", "judged_by"),
+    ("system", "checker_names"),
     [("raft", ["linearizable", "total-queue", "statistics"]), ("rabbitmq", ["total-queue", "statistics"])],
 )
-def test_queues_are_checked_as_at_least_once(system: str, judged_by: list[str]) -> None:
+def test_queues_are_checked_as_at_least_once(system: str, checker_names: list[str]) -> None:
     checkers = WORKLOAD.checkers(Experiment(system=system).workload_options)
-    assert [checker.name for checker in checkers] == judged_by
+    assert [checker.name for checker in checkers] == checker_names
     assert [getattr(checker, "at_least_once", None) for checker in checkers][-2] == (system == "rabbitmq")
 
 

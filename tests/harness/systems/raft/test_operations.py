@@ -48,10 +48,10 @@ EXCHANGES: list[tuple[Call, dict[str, Any], dict[str, Any], Any]] = [
 ]
 
 
-@pytest.mark.parametrize(("call", "requested", "says", "value"), EXCHANGES)
-def test_exchanges(call: Call, requested: dict[str, Any], says: dict[str, Any], value: Any) -> None:
+@pytest.mark.parametrize(("call", "requested", "response", "value"), EXCHANGES)
+def test_exchanges(call: Call, requested: dict[str, Any], response: dict[str, Any], value: Any) -> None:
     world = VirtualWorld()
-    fake = FakeNode(world, [{"ok": True, "index": 12, **says}])
+    fake = FakeNode(world, [{"ok": True, "index": 12, **response}])
     assert run_calls(world, call) == [Response(value=value, log_index=12)]
     [request] = fake.requests
     in_session = {} if requested["op"] == "read" else {"session": "c-1", "seq": 1, "opened": HELLO["applied"]}

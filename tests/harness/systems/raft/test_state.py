@@ -24,7 +24,7 @@ DIGESTS = {"values": "5f", "objects": "08"}
         (SILENCE, None),
         (CLOSE, None),
     ],
-    ids=["told", "a node that does not know the request", "starting", "malformed", "silent", "gone"],
+    ids=["reported", "a node that does not know the request", "starting", "malformed", "silent", "gone"],
 )
 def test_state(response: Any, result: Any) -> None:
     world = VirtualWorld()

@@ -80,7 +80,7 @@ def test_install_brings_a_configuration_to_every_node() -> None:
     }
 
 
-def test_everything_is_where_the_layout_says() -> None:
+def test_paths_follow_the_layout() -> None:
     control = FakeControl(CommandResult(0, "17\n", ""))
     layout = under("/tmp/a b/n1", listen="127.0.0.1", client_port=8101, peer_port=7101, python="/opt/python")
     apart = node("n1", control, layout)
