@@ -1,5 +1,6 @@
-"""Appends the --help of every command to reference/cli.md when the site is built."""
+"""Prepares pages for the site: removes test annotations, and appends every command's --help to reference/cli.md."""
 
+import re
 from collections.abc import Iterator
 
 import click
@@ -7,8 +8,12 @@ from mkdocs.structure.pages import Page
 
 from raftstorm.harness.cli.app import cli
 
+ANNOTATED_FENCE = re.compile(r"^(```\w+) (?:file|exit|quiet)=\S+$", re.MULTILINE)
+"""The start of a code block that tests run. The Markdown parser does not recognise it with its annotation."""
+
 
 def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
+    markdown = ANNOTATED_FENCE.sub(r"\1", markdown)
     if page.file.src_uri != "reference/cli.md":
         return markdown
     root = click.Context(cli, info_name="raftstorm", terminal_width=90, **cli.context_settings)
