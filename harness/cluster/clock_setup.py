@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftstorm.harness.cluster.faketime import packaged_library
 from raftstorm.harness.cluster.uncancellable_tasks import gather_all
@@ -38,13 +38,13 @@ class ClockSetup:
 
         Raises CannotRun or ControlError."""
         method = self.method
-        if method is not None:
-            try:
-                await gather_all(
-                    [(_install_launcher if method == "vdso" else _install_faketime)(node) for node in nodes]
-                )
-            except FaultError as error:
-                method = self.unavailable(str(error)).method
+        try:
+            if method == "vdso":
+                await _install_launchers(nodes)
+            elif method == "libfaketime":
+                await gather_all([_install_faketime(node) for node in nodes])
+        except FaultError as error:
+            method = self.unavailable(str(error)).method
         return tuple(replace(node, layout=replace(node.layout, clock_skew=method)) for node in nodes)
 
     def unavailable(self, reason: str) -> ClockSetup:
@@ -81,38 +81,59 @@ def compile_stub(machine: str) -> bytes:
     return bytes(target.create_target_machine(reloc="pic", codemodel="small").emit_object(module))
 
 
-async def _install_launcher(node: Node) -> None:
+async def _install_launchers(nodes: Sequence[Node]) -> None:
+    """Installs the launcher on every node, and tests it once on each kernel."""
+    kernels = dict(zip(await gather_all([_install_launcher(node) for node in nodes]), nodes, strict=True))
+    await gather_all(
+        [run(node, shlex.join(node.layout.clock_command("test")), timeout_s=TIMEOUT_S) for node in kernels.values()]
+    )
+
+
+async def _install_launcher(node: Node) -> str:
+    """Installs the launcher, and returns an id of the node's running kernel."""
     layout, directory = node.layout, node.layout.clock_directory
-    machine = (await run(node, f"mkdir -p {shlex.quote(directory)} && uname -m")).strip()
-    if machine not in MACHINES:
-        raise FaultError(f"{node.name} is a {machine} machine, and only {' and '.join(MACHINES)} are supported")
-    await node.control.write_file(layout.clock_launcher, archive("clock"))
-    await node.control.write_file(f"{directory}/{vdso.STUB}", compile_stub(machine))
-    if machine == "x86_64":  # on ARM, libfaketime makes every wait on the monotonic clock return at once
-        await _copy_faketime(node, "waits", f"{directory}/{timed_waits.LIBRARY}")
-    init = shlex.join(layout.clock_command("init"))
-    await run(node, f"chmod -R a+rX {shlex.quote(directory)} && {init}", timeout_s=TIMEOUT_S)
+    facts = await _examine(node, directory)
+    if facts.machine not in MACHINES:
+        raise FaultError(f"{node.name} is a {facts.machine} machine, and only {' and '.join(MACHINES)} are supported")
+    files = {layout.clock_launcher: archive("clock"), f"{directory}/{vdso.STUB}": compile_stub(facts.machine)}
+    await gather_all([node.control.write_file(path, content) for path, content in files.items()])
+    commands = [shlex.join(layout.clock_command("init")), f"chmod -R a+rX {shlex.quote(directory)}"]
+    if facts.machine == "x86_64":  # on ARM, libfaketime makes every wait on the monotonic clock return at once
+        commands.insert(0, await _trim_command(node, facts, "waits", f"{directory}/{timed_waits.LIBRARY}"))
+    await run(node, " && ".join(commands), timeout_s=TIMEOUT_S)
+    return facts.boot_id or node.name
 
 
 async def _install_faketime(node: Node) -> None:
-    library = shlex.quote(node.layout.faketime)
-    if (await node.control.run(f"test -e {library}")).exit_code == 0:
+    facts, library = await _examine(node, node.layout.code), shlex.quote(node.layout.faketime)
+    if facts.has_faketime:
         return  # the node image has a copy, which its build has tested
-    await _copy_faketime(node, "clocks", node.layout.faketime)
-    output = await run(node, f"date +%s && LD_PRELOAD={library} FAKETIME=+{_TEST_OFFSET_S} date +%s")
-    true_s, skewed_s = map(int, output.split())
+    trim = await _trim_command(node, facts, "clocks", node.layout.faketime)
+    test = f"date +%s && LD_PRELOAD={library} FAKETIME=+{_TEST_OFFSET_S} date +%s"
+    true_s, skewed_s = map(int, (await run(node, f"{trim} && {test}", timeout_s=TIMEOUT_S)).split())
     if abs(skewed_s - true_s - _TEST_OFFSET_S) > TIMEOUT_S:
         raise FaultError(f"{node.name}: libfaketime has no effect")
 
 
-async def _copy_faketime(node: Node, purpose: str, target: str) -> None:
-    """Copies a trimmed libfaketime to a node, taken from the node image, the Python package or the node's
-    distribution."""
+class _NodeFacts(NamedTuple):
+    machine: str
+    boot_id: str
+    has_faketime: bool
+
+
+async def _examine(node: Node, directory: str) -> _NodeFacts:
+    """Creates a directory on a node and reads the node's properties, in one round trip."""
+    library = f"$(ls {shlex.quote(node.layout.faketime)} 2>/dev/null)"
+    report = f'echo "$(uname -m),$(cat /proc/sys/kernel/random/boot_id),{library}"'
+    machine, boot_id, found = (await run(node, f"mkdir -p {shlex.quote(directory)} && {report}")).strip().split(",", 2)
+    return _NodeFacts(machine, boot_id, bool(found))
+
+
+async def _trim_command(node: Node, facts: _NodeFacts, purpose: str, target: str) -> str:
+    """Returns the command that copies libfaketime from the node image, the Python package or the distribution."""
     layout = node.layout
-    output = await run(node, f"uname -m && ls {shlex.quote(layout.faketime)} 2>/dev/null; true")
-    machine, *source = output.splitlines()
-    if not source and (library := packaged_library(machine)):
+    source = [layout.faketime] if facts.has_faketime else []
+    if not source and (library := packaged_library(facts.machine)):
         await node.control.write_file(target, library.read_bytes())
         source = [target]
-    trim = [layout.python, "-S", "-E", f"{layout.tools}/trim-faketime", purpose, target, *source]
-    await run(node, shlex.join(trim), timeout_s=TIMEOUT_S)
+    return shlex.join([layout.python, "-S", "-E", f"{layout.tools}/trim-faketime", purpose, target, *source])

@@ -1,6 +1,7 @@
 """The launcher's commands. Errors are one line on stderr, with exit code 1.
 
-init DIRECTORY                              creates the control files and tests the launcher
+init DIRECTORY                              creates the control files
+test DIRECTORY                              checks that a launched program sees an offset
 launch DIRECTORY COMMAND...                 runs a command with the skewed clock
 adopt DIRECTORY PID PLACEHOLDER COMMAND...  the same, in a process of another container
 set DIRECTORY OFFSET_NS                     changes the offset
@@ -18,6 +19,10 @@ from raftstorm.harness.on_nodes.clock.offset_files import PAGE, Control
 
 
 def main(action: str, directory: str, arguments: Sequence[str]) -> None:
+    if action == "init":
+        Control.create(directory)
+        os.chmod(f"{directory}/{PAGE}", 0o666)  # servers may run as any user
+        return
     if action == "set":
         Control(directory).set_offset(int(arguments[0]))
         return
@@ -32,9 +37,7 @@ def main(action: str, directory: str, arguments: Sequence[str]) -> None:
     from raftstorm.harness.on_nodes.clock import launch
 
     directory = os.path.realpath(directory)
-    if action == "init":
-        Control.create(directory)
-        os.chmod(f"{directory}/{PAGE}", 0o666)  # servers may run as any user
+    if action == "test":
         launch.self_test(directory)
     elif action == "adopt":
         launch.adopt(directory, int(arguments[0]), arguments[1], arguments[2:])

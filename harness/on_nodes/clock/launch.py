@@ -5,10 +5,8 @@ from __future__ import annotations
 import os
 import signal
 import socket
-import subprocess
 import sys
 import time
-import traceback
 from collections.abc import Callable, Sequence
 from typing import NoReturn
 
@@ -52,6 +50,8 @@ def adopt(directory: str, pid: int, placeholder: str, command: Sequence[str]) ->
 
 def self_test(directory: str) -> None:
     """Raises OSError unless a launched program sees the offset on its wall clock."""
+    import subprocess  # a fifth of the start-up time, which every restart of a server would pay
+
     control = Control(directory)
     control.set_offset(_TEST_OFFSET_S * 10**9)
     command = [sys.executable, "-S", "-E", sys.argv[0], "launch", directory, "date", "+%s"]
@@ -82,8 +82,8 @@ def _start_daemon(directory: str, attach: Callable[[], Tracer]) -> None:
             for descriptor in range(3):
                 os.dup2(log, descriptor)
             _trace(attach, theirs)
-    except Exception:
-        traceback.print_exc()
+    except Exception as error:
+        sys.excepthook(type(error), error, error.__traceback__)
     finally:
         os._exit(0)
 
