@@ -254,6 +254,8 @@ def _explain(
     if others := [operations[a.invoked] for a in core if a.invoked != rejected.invoked][-MAX_DESCRIBED:]:
         omitted = size - 1 - len(others)
         text += f", given {f'{omitted:,} earlier operations; ' * (omitted > 0)}{'; '.join(map(_describe, others))}"
+    if minimal and len(core) < len(before) + len(concurrent):
+        text += " (whether or not the other operations took effect)"
     with suppress(OutOfTime):
         text += f"; a possible state at that point is {_state_before(model, actions, rejected, budget)!r:.200}"
     return Anomaly(

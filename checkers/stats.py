@@ -32,7 +32,7 @@ class Statistics:
         operations = recording.history.operations
         counts = count(operations)
         shortfalls = [
-            f"{counts.get(f, {}).get('ok', 0)} {f} operations succeeded where at least {least} are needed"
+            f"too few successful {f} operations ({counts.get(f, {}).get('ok', 0)} of the {least} needed)"
             for f, least in self.minimum.items()
             if counts.get(f, {}).get("ok", 0) < least
         ]

@@ -24,6 +24,7 @@ from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.run.config.loading import read_schedule
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.script import write_script
+from raftstorm.results.failure_signature import failure_title
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.plural import plural
 from raftstorm.results.replay_command import replay_command
@@ -107,9 +108,12 @@ def _store(scenario: Scenario, source: RunFolder, folder: RunFolder) -> dict[str
         scenario.experiment, schedule=str(portable_path(folder.path / "schedule.toml"))
     )
     command = run_command(experiment, ("nemesis", "swarm"))  # the schedule replaces these options
-    text = write_script(
-        scenario.script, head=[f"Run {source.name}, shrunk to {scenario.size}. To reproduce it:", command]
-    )
+    head = [
+        f"Run {source.name}, shrunk to {scenario.size}. To reproduce it, pass this directory to `raftstorm replay`.",
+        "To run an edited copy, give its path in:",
+        command,
+    ]
+    text = write_script(scenario.script, head=head)
     folder.save_schedule(text)
     record(create_plan(experiment, read_schedule(experiment)), folder, command=command)
     folder.save_schedule(text)  # recording has rewritten it without the comment
@@ -137,7 +141,7 @@ def _report(
         f"{original.scenario.size}",
         f"  -> {scenario.size}, in {plural(shrinker.totals.runs, 'run')}",
         *([f"  may not be minimal: {shrinker.caveat}"] if shrinker.caveat else []),
-        f"{finding.checker}: {finding.kind}: {finding.text}",
+        f"{failure_title(finding.failure)}: {finding.text}",
         f"  {replay_command(folder.path)}",
     ]
     echo("\n".join(lines), err=as_json)

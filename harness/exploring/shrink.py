@@ -165,6 +165,10 @@ class Shrinker:
 
     def shrink(self, scenario: Scenario, failed_after_s: float | None = None) -> Scenario:
         """Minimizes a failing scenario. If the search is stopped, the smallest one so far is returned."""
+        if scenario.experiment.final_restart is None and scenario.experiment.simulator_version > 1:
+            # The final checks send their own requests, which could expose the bug in place of the script's.
+            experiment = msgspec.structs.replace(scenario.experiment, final_restart=False)
+            scenario = self._first_of("removing the final checks", scenario, [replace(scenario, experiment=experiment)])
         if failed_after_s is not None:
             scenario = self._first_of("reducing time", scenario, [truncate(scenario, failed_after_s + MARGIN_S)])
         for _ in range(ROUNDS):

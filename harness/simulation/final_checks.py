@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sized
 from functools import partial
+from typing import Final
 
 from raftstorm.checkers.raft_invariants import describe_violation
 from raftstorm.harness.simulation.bundled.protocol_probe import ProbeFailed, ProtocolProbe
@@ -17,6 +18,17 @@ from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.disk_corruption_check import check_damaged_copies
 from raftstorm.harness.simulation.interface import Problem, Report
 from raftstorm.harness.simulation.quiescence import wait_for_rest
+
+FINAL_INVARIANTS: Final = (
+    "data-survives-a-restart",
+    "deadlines-expire",
+    "idle-clusters-are-quiet",
+    "requests-are-served",
+    "resources-are-released",
+    "responses-follow-the-protocol",
+    "work-is-finished",
+)
+"""The invariants that only these checks cover."""
 
 Check = Callable[[], Awaitable[Problem | None]]
 

@@ -32,7 +32,7 @@ from raftstorm.harness.run.driver.coordinator import (
     Interrupted,
     wait_leader,
 )
-from raftstorm.harness.run.driver.final_restart import RestartFailed
+from raftstorm.harness.run.driver.final_restart import RestartFailed, wants_final_restart
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.run.driver.replica_comparison import States
 from raftstorm.harness.run.driver.status_monitor import Monitor
@@ -41,7 +41,7 @@ from raftstorm.harness.simulation import legacy_swarm, swarm
 from raftstorm.harness.simulation.bundled.implementation import describe_node_error
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.fault_injection import capabilities
-from raftstorm.harness.simulation.final_checks import FinalChecks
+from raftstorm.harness.simulation.final_checks import FINAL_INVARIANTS, FinalChecks
 from raftstorm.harness.simulation.implementation_selection import open_implementation, restrict_faults, supported_kinds
 from raftstorm.harness.simulation.interface import (
     Implementation,
@@ -149,6 +149,8 @@ class Simulation:
             machine.speed = machine.normal_speed = speed
         self.outcome = Simulated(experiment, plan.script, drawn=_displayed_settings(configs[names[0]], speed))
         skipped = self.cluster.safety.not_applicable
+        if not wants_final_restart(plan):
+            skipped = dict.fromkeys(FINAL_INVARIANTS, "requires the final checks (--final-restart)") | skipped
         self.outcome.implementation = self._implementation.name
         self.outcome.invariants = {
             "checked": {rule: invariant.text for rule, invariant in INVARIANTS.items() if rule not in skipped},
@@ -209,11 +211,11 @@ class Simulation:
         self.coordinator = coordinator = Coordinator(
             self._plan, environment, monitor, self.recorder, self._phase, manual_kinds
         )
-        if self._plan.experiment.simulator_version == 1:
+        if wants_final_restart(self._plan):
+            await self._run_with_final_checks(coordinator)
+        else:
             await coordinator.run()
             await self._check_recovery(coordinator)
-        else:
-            await self._run_with_final_checks(coordinator)
         liveness_task.cancel()
         monitor.stop()
 

@@ -7,6 +7,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.verdict import Verdict
@@ -135,7 +136,8 @@ def value_text(operation: Operation, limit: int = 60) -> str:
         return f"→ {show(operation.value, limit)}" if operation.outcome is EventType.OK else ""
     value = _last_value(operation)
     argument = operation.invoke.value
-    if argument not in (None, operation.value) and operation.f not in ("txn", "contains", "watch"):
+    differs = argument is not None and canonical(argument) != canonical(operation.value)  # 1 differs from true
+    if differs and operation.f not in ("txn", "contains", "watch"):
         return f"{show(argument, limit)} → {show(value, limit)}"  # the response does not repeat the argument
     return _steps(value, limit) if operation.f == "txn" and _is_transaction(value) else show(value, limit)
 

@@ -65,7 +65,7 @@ def assert_reproduces(command: str, project: Path, uploaded: str, archive_format
     shutil.rmtree(project)
     output = output_of_failure(command, downloads)
     assert "\nReproduced: " in output
-    assert "Not reproduced" not in output
+    assert "Did not recur" not in output
     assert "New failure" not in output
     assert "The simulation is identical to the recording." in output
 

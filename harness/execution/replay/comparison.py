@@ -44,7 +44,7 @@ class Comparison(msgspec.Struct, kw_only=True):
         yield from (f"Warning: {warning}" for warning in self.warnings)
         for each in self.failures:
             absent = (
-                "Did not recur, but the replay is inconclusive" if self.inconclusive == self.runs else "Not reproduced"
+                "Did not recur, but the replay is inconclusive" if self.inconclusive == self.runs else "Did not recur"
             )
             yield f"{'Reproduced' if each.runs else absent}{self._frequency(each)}: {each.failure}"
         if not self.failures:

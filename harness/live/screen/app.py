@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import textwrap
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -74,6 +75,8 @@ class LiveScreen(App[None]):
         self._interrupt = interrupt or self.exit
         self._client: Connection | None = None
         self._phase, self._phase_s = "starting", time.monotonic()
+        self._started = asyncio.Event()
+        """Set once the run accepts commands. Commands that are typed earlier wait for it."""
         self._status: Mapping[str, Any] | None = None
         self._vocabulary: Mapping[str, Any] = {}
         self._resume_load: float | None = None
@@ -176,6 +179,7 @@ class LiveScreen(App[None]):
                 self._finish(event)
                 return
             case "still":
+                self._started.set()
                 self.run_worker(self._fetch_vocabulary())
             case "fault" | "leader":
                 self.run_worker(self._fetch_status())
@@ -212,6 +216,7 @@ class LiveScreen(App[None]):
         if not self._vocabulary:
             self.run_worker(self._fetch_vocabulary())
         self._status = status
+        self._started.set()
         if status.get("load") != 0:
             self._resume_load = status.get("load")
         width = self.size.width - 2
@@ -234,6 +239,7 @@ class LiveScreen(App[None]):
 
     def _finish(self, event: Mapping[str, Any]) -> None:
         self.end = event
+        self._started.set()
         self.add_class("log-only", "finished")
         self._panels["alarm"].display = False
         summary = event.get("summary") or event["text"]
@@ -257,6 +263,8 @@ class LiveScreen(App[None]):
     async def _execute(self, command: PendingCommand) -> None:
         self._pending.append(command)
         self.set_timer(SLOW_S, self._tick)
+        if self._phase == "starting" and command.line != "stop":
+            await self._started.wait()
         try:
             if self._client is None:
                 raise CannotRun("The screen is not connected to the run yet.")
