@@ -82,6 +82,9 @@ class Scenario:
     def with_settings(self, settings: Iterable[str]) -> Scenario:
         return replace(self, experiment=msgspec.structs.replace(self.experiment, node_settings=tuple(settings)))
 
+    def without_final_checks(self) -> Scenario:
+        return replace(self, experiment=msgspec.structs.replace(self.experiment, final_restart=False))
+
     def with_fork(self, fork: str) -> Scenario:
         experiment = msgspec.structs.replace(self.experiment, fork=(*self.experiment.fork, fork))
         return replace(self, experiment=experiment)
@@ -165,12 +168,10 @@ class Shrinker:
 
     def shrink(self, scenario: Scenario, failed_after_s: float | None = None) -> Scenario:
         """Minimizes a failing scenario. If the search is stopped, the smallest one so far is returned."""
-        if scenario.experiment.final_restart is None and scenario.experiment.simulator_version > 1:
-            # The final checks send their own requests, which could expose the bug in place of the script's.
-            experiment = msgspec.structs.replace(scenario.experiment, final_restart=False)
-            scenario = self._first_of("removing the final checks", scenario, [replace(scenario, experiment=experiment)])
-        if failed_after_s is not None:
-            scenario = self._first_of("reducing time", scenario, [truncate(scenario, failed_after_s + MARGIN_S)])
+        short = scenario if failed_after_s is None else truncate(scenario, failed_after_s + MARGIN_S)
+        # The final checks send their own requests, which could expose the bug in place of the script's.
+        candidates = [short.without_final_checks(), *([] if short is scenario else [short])]
+        scenario = self._first_of("reducing time", scenario, candidates)
         for _ in range(ROUNDS):
             before = scenario.size
             scenario = self._shrink_once(scenario)

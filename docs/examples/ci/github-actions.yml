@@ -42,4 +42,5 @@ jobs:
             night.toml
             results/nights/2*/index.html
             results/nights/2*/junit.xml
+            results/nights/2*/summary.md
             results/nights/2*/failures

@@ -94,6 +94,18 @@ def test_time_after_the_failure_is_removed_first() -> None:
     assert small.experiment.time_limit <= 4.5
 
 
+def test_final_checks_do_not_stand_in_for_the_operations() -> None:
+    def fails(trial: Trial, script: Script) -> bool:
+        return trial.experiment.final_restart is not False or {"k3", "k10"} <= keys(script)
+
+    assert keys(shrinker(fails).shrink(scenario()).script) == {"k3", "k10"}
+
+
+def test_final_checks_remain_if_only_they_fail() -> None:
+    small = shrinker(lambda trial, script: trial.experiment.final_restart is not False).shrink(scenario())
+    assert small.experiment.final_restart is None
+
+
 def test_different_failure_does_not_count() -> None:
     other = Finding("register: linearizable", "stale-read", "text")
     assert not shrinker(lambda trial, script: True).is_original(other)
@@ -123,9 +135,9 @@ def test_other_timings_are_tried() -> None:
 
 def test_interruption_keeps_the_smallest_so_far() -> None:
     search = shrinker(lambda trial, script: True)
-    search.progress.interrupted = lambda: search.totals.runs >= 1
+    search.progress.interrupted = lambda: search.totals.runs >= 2
     small = search.shrink(scenario())
-    assert search.totals.runs == 1
+    assert search.totals.runs == 2
     assert "interrupted" in search.caveat
     assert len(small.script.operations) < 40
 
