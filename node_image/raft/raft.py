@@ -221,6 +221,7 @@ class Raft:
         state = self._state
         state.now, state.wall = now, wall
         if self._leadership is not None:
+            self._forwarded.fail_abandoned()
             if not self._leadership.tick():
                 self._become_follower(state.term)
         elif now >= state.election_due and state.may_campaign:

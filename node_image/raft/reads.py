@@ -11,11 +11,15 @@ A follower batches its reads into one request to the leader, and serves them onc
 from __future__ import annotations
 
 from collections import deque
+from typing import Final
 
 from .messages import ReadIndexRequest, ReadIndexResponse
 from .ready import ConfirmedBy, ReadState
 from .state import State
 from .types import NodeId
+
+ABANDONED_AFTER_S: Final = 10.0
+"""Twice the default read timeout."""
 
 
 class LeaderReads:
@@ -73,12 +77,13 @@ class ForwardedReads:
     """A follower's reads, either queued or sent to the leader. Request numbers start at a random value, so that a
     response to a request from before a restart matches nothing."""
 
-    __slots__ = ("_inflight", "_next_request", "_queued", "_state")
+    __slots__ = ("_inflight", "_last_added", "_next_request", "_queued", "_state")
 
     def __init__(self, state: State) -> None:
         self._state = state
         self._queued: list[int] = []
         self._inflight: dict[int, tuple[float, list[int]]] = {}
+        self._last_added = 0.0
         self._next_request = state.rng.getrandbits(60)
 
     @property
@@ -87,6 +92,7 @@ class ForwardedReads:
 
     def add(self, context: int) -> None:
         self._queued.append(context)
+        self._last_added = self._state.now
 
     def flush(self) -> None:
         """Sends the queued reads unless a recent request is still in flight.
@@ -114,6 +120,11 @@ class ForwardedReads:
         for _, contexts in inflight.values():
             self._resolve(contexts, None)
         self._resolve(queued, None)
+
+    def fail_abandoned(self) -> None:
+        """Releases the reads of a follower that a transfer made leader. Their responses may still arrive at first."""
+        if self.backlog and self._state.now > self._last_added + ABANDONED_AFTER_S:
+            self.fail()
 
     def _expire(self) -> None:
         oldest = self._state.now - 2 * self._state.config.election_timeout_s

@@ -20,7 +20,7 @@ from raftstorm.node_image.driver import wire
 from raftstorm.node_image.driver.node import Node
 from raftstorm.node_image.raft import Raft
 from raftstorm.node_image.raft.leader import Leadership
-from raftstorm.node_image.raft.messages import AppendEntries
+from raftstorm.node_image.raft.messages import AppendEntries, TimeoutNow
 from raftstorm.node_image.raft.progress import Progress
 from raftstorm.node_image.replica import Replica, command_handlers
 from raftstorm.node_image.replica.command import Operation
@@ -29,6 +29,7 @@ from raftstorm.node_image.replica.expiry import Timers
 from raftstorm.node_image.replica.session import Sessions
 from raftstorm.node_image.storage import Storage, snapshot_file
 from tests.harness.exploring.helpers import experiment
+from tests.harness.simulation import clusters
 
 Patch = pytest.MonkeyPatch
 SMALL_LOG = {"snapshot_every_entries": 10, "trailing_entries": 5, "segment_bytes": 500, "session_ttl_entries": 10_000}
@@ -214,3 +215,17 @@ def test_exception_in_the_message_codec_is_a_finding(monkeypatch: Patch) -> None
     [finding] = run().findings
     assert finding.rule == "nodes-keep-running"
     assert "at driver/wire.py:" in finding.text
+
+
+def test_new_leader_releases_the_reads_that_it_had_forwarded() -> None:
+    cluster = clusters.started()
+    clusters.pass_time(cluster, 0.5)
+    old, new = clusters.lead(cluster), clusters.follower(cluster)
+    old.pause()
+    new.submit(lambda node, clocks: node.client_line(1, {"id": 1, "op": "read", "key": "k"}, clocks))
+    new.receive(old.name, TimeoutNow(old.node.raft.term))
+    old.kill()
+    clusters.until(cluster, lambda: cluster.leader is new)
+    assert new.node.backlog()["forwarded reads"] == 1
+    clusters.pass_time(cluster, 11)
+    assert new.node.backlog()["forwarded reads"] == 0
