@@ -124,9 +124,12 @@ class Tracer:
 def _listens(pid: int) -> bool:
     files = set()
     for descriptor in os.listdir(f"/proc/{pid}/fd"):
-        with suppress(FileNotFoundError):  # it has been closed meanwhile
-            files.add(os.readlink(f"/proc/{pid}/fd/{descriptor}"))
-    if not any(file.startswith("socket:") for file in files):
+        path = f"/proc/{pid}/fd/{descriptor}"
+        with suppress(OSError):  # it has been closed meanwhile
+            file = os.readlink(path)
+            if file.startswith("socket:") and b"TCP" in os.getxattr(path, "system.sockprotoname"):
+                files.add(file)
+    if not files:
         return False  # this avoids the tables below, which take the kernel milliseconds to list
     for table in ("tcp", "tcp6"):
         with suppress(FileNotFoundError), open(f"/proc/{pid}/net/{table}") as lines:

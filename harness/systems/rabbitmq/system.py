@@ -26,7 +26,6 @@ class RabbitSystem(BaseSystem):
     at_least_once: Final = True
     starts_within_s: Final = 90.0
     """A server needs about six CPU-seconds to start."""
-    lacks: Mapping[str, str] = {"clocks": "they have not been tested with RabbitMQ's Erlang runtime"}
 
     def __init__(self) -> None:
         self._members = 1

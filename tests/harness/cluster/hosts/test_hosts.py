@@ -230,7 +230,7 @@ def test_rejected_login(machines: Hosts, name: str) -> None:
         (
             "true",
             "true",
-            {"demands": {"python3-lacking": "test $(hostname) = h1"}},
+            {"prerequisites": {"python3-lacking": "test $(hostname) = h1"}},
             "Host h2 (127.0.0.1) cannot run a node: it lacks python3-lacking.",
         ),
         (
