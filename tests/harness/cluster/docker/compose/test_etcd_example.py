@@ -19,14 +19,14 @@ pytestmark = [pytest.mark.docker, pytest.mark.usefixtures("compose_installed")]
 needs_fuse = pytest.mark.skipif(fuse_check.is_missing(), reason=fuse_check.MISSING)
 
 FAULTS = {
-    "partition": "isolate-one",
-    "kill": "one",
-    "pause": "one",
-    "clock": "jump-back-one",
     "packets": "slow-node",
+    "clock": "jump-back-one",
+    "pause": "one",
+    "kill": "one",
+    "partition": "isolate-one",
     "power": "one",
 }
-"""The variant to inject for each kind."""
+"""The variant to inject for each kind. Packets come first, because verifying them takes longest on a busy machine."""
 
 
 @pytest.fixture
