@@ -7,7 +7,7 @@ concurrently, so each request has exactly one correct outcome. The requests are 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from itertools import chain, count
+from itertools import chain, count, product
 from typing import Any, Final
 
 import msgspec
@@ -135,8 +135,8 @@ class ProtocolProbe:
         for key in [key for key, ttl_ms in self._model.ttls.items() if ttl_ms == SHORT_TTL_MS]:
             self._model.expire(key)
         self._stable_term = self._term()
-        read = {"op": "read", "keys": ALL_KEYS}
-        for name in self._members():
+        for name, mode in product(self._members(), ("stale", "linearizable")):  # at rest, no node is stale
+            read = {"op": "read", "keys": ALL_KEYS, "mode": mode}
             await self._expect(read, self._model.execute(read, 0), DURABLE if restarted else CONFORMS, name)
         if self._last_in_session is not None:
             await self._expect(*self._last_in_session, ONCE)
