@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.raft_invariants import APPLICATION
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.variant_subset import VariantSubset
 from raftstorm.harness.run.config.clock_drift import clock_rates
@@ -38,6 +39,7 @@ INTERVAL_FACTORS: Final = (0.1, 0.2, 0.4)
 CONCURRENCIES: Final = ("2n", "6n")
 """The choices when `--concurrency` is not given. Many clients give an isolated leader a long divergent log."""
 MAX_WORKLOADS: Final = 3
+READING_WORKLOAD: Final = "register"
 SHORT_SHARE: Final = 0.7
 READ_MODES: Final = (None, None, "lease")
 """The choices when `--read-mode` is not given."""
@@ -62,6 +64,8 @@ def choose_plan(world: World, plan: Plan, config: NodeSettings, features: Set[st
     rng, requested = world.random("swarm-faults"), plan.experiment
     kinds = choose_kinds(rng, plan.kinds)
     workloads = choose_workloads(rng, plan.workloads)
+    if APPLICATION not in features:
+        workloads = _with_reads(workloads, plan.workloads)
     read_mode = rng.choice(READ_MODES) if "leases" in features else None
     concurrency, interval_factor = rng.choice(CONCURRENCIES), rng.choice(INTERVAL_FACTORS)
     settings = choose_extremes(world.random("swarm-settings"), config)
@@ -82,6 +86,17 @@ def choose_plan(world: World, plan: Plan, config: NodeSettings, features: Set[st
         node_settings=(*requested.node_settings, *added),
     )
     return replace(plan, experiment=experiment, kinds=kinds, workloads=workloads)
+
+
+def _with_reads(chosen: list[Workload], available: Sequence[Workload]) -> list[Workload]:
+    """A library sees every command as an opaque proposal, so only linearizable reads take another path through it.
+
+    Most workloads make few of those. The one that does gets at least half of the load.
+    """
+    reading = [workload for workload in available if workload.name == READING_WORKLOAD]
+    if not reading or len(available) < MAX_WORKLOADS:
+        return chosen
+    return reading + [workload for workload in chosen if workload.name != READING_WORKLOAD][:1]
 
 
 def _theme_settings(theme: Theme) -> tuple[str, ...]:
