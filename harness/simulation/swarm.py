@@ -71,7 +71,7 @@ def choose_plan(world: World, plan: Plan, config: NodeSettings, features: Set[st
     settings = choose_extremes(world.random("swarm-settings"), config)
     if (theme := choose_theme(world.random("swarm-theme"), plan.kinds)) is not None:
         kinds = {name: VariantSubset(plan.kinds[name], variants) for name, variants in sorted(theme.variants.items())}
-        concurrency, interval_factor, settings = CONCURRENCIES[-1], max(INTERVAL_FACTORS), _theme_settings(theme)
+        concurrency, interval_factor, settings = CONCURRENCIES[-1], theme.interval_factor, _theme_settings(theme)
     fixed = {*requested.node_config, *(setting.partition("=")[0] for setting in requested.node_settings)}
     if fixed & set(TIMEOUT_SETTINGS):  # these settings must be consistent with each other
         fixed |= set(TIMEOUT_SETTINGS)

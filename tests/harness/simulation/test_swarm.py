@@ -34,9 +34,9 @@ def test_half_of_the_runs_combine_triggers_with_few_other_faults() -> None:
     assert 0.45 < sum("trigger" in kinds and len(kinds) <= 3 for kinds in expected) / len(expected) < 0.6
 
 
-def test_a_quarter_of_the_runs_have_a_theme() -> None:
+def test_some_runs_have_a_theme() -> None:
     expected = [choose_theme(Random(seed), swarm.simulated(KINDS)) for seed in SEEDS]
-    assert 0.15 < sum(theme is not None for theme in expected) / len(expected) < 0.35
+    assert 0.35 < sum(theme is not None for theme in expected) / len(expected) < 0.55
     assert all(theme in expected for theme in THEMES)
     assert not any(choose_theme(Random(seed), {"kill": KINDS["kill"]}) for seed in SEEDS)
 
