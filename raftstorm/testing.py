@@ -17,6 +17,8 @@ from functools import partialmethod
 from pathlib import Path
 from typing import Any, Final
 
+from raftstorm.socket_address import socket_path
+
 POLL_S: Final = 0.05
 RESPONSE_TIMEOUT_S: Final = 120.0
 WARM_UP_OPERATIONS: Final = 300
@@ -192,8 +194,6 @@ class Cluster:
         return self._verdict
 
     def _connect(self) -> socket.socket:
-        from raftstorm.harness.live.control_socket import socket_path
-
         connection = socket.socket(socket.AF_UNIX)
         try:
             with socket_path(self.folder) as path:

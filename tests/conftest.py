@@ -30,6 +30,28 @@ pytest_plugins = ["tests.browser"]
 settings.register_profile("raftstorm", deadline=None, derandomize=True)
 settings.load_profile("raftstorm")
 
+QUICK = (
+    "tests/checkers/",
+    "tests/harness/generator/",
+    "tests/harness/run/checking/",
+    "tests/harness/run/steering/",
+    "tests/harness/script/",
+    "tests/harness/simulation/test_rules.py",
+    "tests/harness/simulation/test_safety.py",
+    "tests/harness/world/",
+    "tests/node_image/driver/",
+    "tests/node_image/raft/",
+    "tests/node_image/replica/",
+    "tests/node_image/storage/",
+    "tests/results/",
+    "tests/test_docs_",
+    "tests/test_import_graph.py",
+    "tests/test_old_names.py",
+    "tests/test_sans_io.py",
+    "tests/workloads/",
+)
+"""The paths of the unit tests that `pytest -m quick` runs."""
+
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Scheduling | None:
     return TwoEndedScheduling(config, log) if config.getvalue("dist") == "loadfile" else None
@@ -54,6 +76,12 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.freeze()
         gc.enable()
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    needs_more = any(map(item.get_closest_marker, ("docker", "slow"))) or "browser" in getattr(item, "fixturenames", ())
+    if item.nodeid.startswith(QUICK) and not needs_more:
+        item.add_marker("quick")
 
 
 @pytest.hookimpl(trylast=True)

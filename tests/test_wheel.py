@@ -102,7 +102,7 @@ def test_failover(raftstorm_cluster):
     raftstorm_cluster.kill("leader", seconds=0.5)
     assert (harness.OWNER, results.OWNER) == ("user of harness", "user of results")
     ours = {name for name in sys.modules if name.startswith("raftstorm")}
-    assert ours == {"raftstorm", "raftstorm.pytest_plugin", "raftstorm.testing"}
+    assert ours == {"raftstorm", "raftstorm.pytest_plugin", "raftstorm.socket_address", "raftstorm.testing"}
 """
 
 

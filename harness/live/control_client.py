@@ -13,8 +13,9 @@ from typing import Any, Final, Self
 import msgspec
 
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.live.control_socket import SOCKET_NAME, encode_request, socket_path
+from raftstorm.harness.live.control_socket import encode_request
 from raftstorm.results.store import list_runs
+from raftstorm.socket_address import SOCKET_NAME, socket_path
 
 RESPONSE_TIMEOUT_S: Final = 60.0
 """Exceeds the timeout of `heal`, the slowest command."""

@@ -21,7 +21,8 @@ from typing import Any, Final, Self
 import msgspec
 
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.live.control_socket import MAX_REQUEST_BYTES, SOCKET_NAME, socket_path
+from raftstorm.harness.live.control_socket import MAX_REQUEST_BYTES
+from raftstorm.socket_address import SOCKET_NAME, socket_path
 
 CLOSE_TIMEOUT_S: Final = 1.0
 MAX_UNREAD_BYTES: Final = 8 * 1024 * 1024

@@ -16,12 +16,12 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.live.control_socket import SOCKET_NAME
 from raftstorm.harness.live.screen.connection import Connection
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_page import finished_run, requested_run
 from raftstorm.results.index.entry import read_entry
 from raftstorm.results.store import RunFolder
+from raftstorm.socket_address import SOCKET_NAME
 
 WRITE_TIMEOUT_S: Final = 15.0
 """A run in progress writes every second, so it is considered dead after this long."""

@@ -10,7 +10,8 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.live.control_socket import encode_request, socket_path
+from raftstorm.harness.live.control_socket import encode_request
+from raftstorm.socket_address import socket_path
 
 MAX_MESSAGE_BYTES: Final = 64 * 1024 * 1024
 """The response to `watch` includes past events and can be large."""

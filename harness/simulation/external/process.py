@@ -69,7 +69,8 @@ class AdapterProcess:
         self._timeout_s = _timeout_s()
         self._journals: dict[int, list[tuple[bytes, int]]] = {}
         """Each node's requests since its last start, with the hashes of the responses."""
-        self._request = self._response = self._stderr = b""
+        self._request = self._stderr = b""
+        self._response = bytearray()
         self._failure: Exception | None = None
         self._cpus = allowed_cpus()
         self.hello = self._launch()
@@ -169,7 +170,7 @@ class AdapterProcess:
                 self.reject("is not deterministic: it responded differently when its requests were replayed")
 
     def _exchange(self, line: bytes) -> bytes:
-        self._request, self._response = line, b""
+        self._request, self._response = line, bytearray()
         if unsent := self._write(line):
             self._poll.register(self._stdin, select.POLLOUT)
         waited_s, last = 0.0, time.monotonic()
@@ -180,7 +181,7 @@ class AdapterProcess:
             for descriptor, _ in events:
                 if descriptor == self._stdout:
                     if self._read_response():
-                        return self._response
+                        return bytes(self._response)
                 elif descriptor == self._errors:
                     if not self._read_stderr():
                         self._poll.unregister(descriptor)

@@ -17,13 +17,13 @@ from raftstorm.checkers.linearizability.shrink_budget import CheckCounter, Shrin
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.linearizability.validate_counterexample import core_flaw
 
-REPEATING = ("5 values", "2 values", "5 values, mostly compare-and-sets", "100 values, 10 unknown", "texts")
+REPEATING = ("5 values", "2 values", "5 values, mostly compare-and-sets", "100 values, 10 unknown", "string appends")
 
 
 @pytest.mark.parametrize("kind", REPEATING)
 def test_counterexamples_are_minimal(kind: str) -> None:
     shown = [check_counterexample(kind, operations=200, seed=seed) for seed in range(12)]
-    assert any(shown), "some wrong answer has to make a contradiction"
+    assert any(shown), "at least one corrupted read must cause a violation"
     assert max(map(len, shown)) <= 12
 
 
@@ -36,7 +36,7 @@ def test_counterexamples_are_minimal_on_many_seeds(kind: str) -> None:
 
 def check_counterexample(kind: str, operations: int, seed: int) -> Sequence[int]:
     history = corrupt_read(KINDS[kind](operations, seed), random.Random(seed))
-    initial = "" if kind == "texts" else None
+    initial = "" if kind == "string appends" else None
     result = check_register(history.operations, initial)
     if result.verdict is Verdict.VALID:
         return ()

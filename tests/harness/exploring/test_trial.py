@@ -63,6 +63,6 @@ def test_run_command_recreates_the_experiment() -> None:
     given = {
         name.replace("_", "-"): value
         for name, value in parsed.items()
-        if value is not None and name not in ("as_json", "debug", "experiment")
+        if value is not None and name not in ("as_json", "debug", "experiment", "verbose")
     }
     assert build_experiment(given) == tried

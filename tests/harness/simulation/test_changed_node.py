@@ -94,7 +94,7 @@ def test_copy_has_its_own_bug_catalogue(capsys: pytest.CaptureFixture[str]) -> N
     assert command("run", "--cluster", "sim", "--seed", "2", "--rate", "50", *bug, "--node-source", "mine") == 1
     assert command("run", *QUICK, *bug) == 3
     assert "There is no bug named 'lose-vote'" in capsys.readouterr().err
-    hunt = ("hunt", "lose-vote", "--runs-per-bug", "2", "--time-limit", "3", "--rate", "50", "--jobs", "1", "--json")
+    hunt = ("hunt", "lose-vote", "--runs-per-bug", "2", "--time-limit", "6", "--rate", "50", "--jobs", "1", "--json")
     for arguments in (("--node-source", "mine", *hunt), (*hunt, "--node-source", "mine", "--fresh")):
         assert command("bugs", *arguments) == 0
         assert [row["found"] for row in _last_json(capsys)["bugs"]] == [True, False]

@@ -24,9 +24,17 @@ THERE, BACK = Link("n1", "n2"), Link("n2", "n1")
 class Stage:
     def __init__(self) -> None:
         self.cluster: SimulatedCluster = started()
-        self.able: Capabilities = capabilities(self.cluster)
-        self.network, self.processes, self.clocks = self.able.network, self.able.processes, self.able.clocks
-        self.packets, self.power, self.disks = self.able.packets, self.able.power, self.able.disks
+        self.capabilities: Capabilities = capabilities(self.cluster, frozenset)
+        self.network, self.processes, self.clocks = (
+            self.capabilities.network,
+            self.capabilities.processes,
+            self.capabilities.clocks,
+        )
+        self.packets, self.power, self.disks = (
+            self.capabilities.packets,
+            self.capabilities.power,
+            self.capabilities.disks,
+        )
 
     def do(self, coroutine: Coroutine[Any, Any, Evidence]) -> Evidence:
         evidence = run(self.cluster, coroutine)
@@ -52,7 +60,7 @@ def stage() -> Stage:
 
 
 def test_capabilities_match_the_backend_table(stage: Stage) -> None:
-    assert {name for name, capability in vars(stage.able).items() if capability is not None} == set(
+    assert {name for name, capability in vars(stage.capabilities).items() if capability is not None} == set(
         BACKEND_CAPABILITIES["sim"]
     )
 

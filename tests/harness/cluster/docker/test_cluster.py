@@ -172,9 +172,9 @@ def test_next_run_removes_a_dead_harness_cluster(
 
 @docker_test
 def test_missing_image(name: str, client: docker.DockerClient) -> None:
-    with pytest.raises(BadInput, match="no image nobody/nothing:1 here"):
+    with pytest.raises(BadInput, match="image nobody/nothing:1 was not found"):
         require("nobody/nothing:1")
-    with pytest.raises(BadInput, match="no image nobody/nothing:1 here"):
+    with pytest.raises(BadInput, match="image nobody/nothing:1 was not found"):
         asyncio.run(DockerCluster(name, ["n1"], image="nobody/nothing:1").up())
     assert count_resources(client, name) == (0, 0, 0)
 

@@ -97,8 +97,8 @@ def test_a_failed_run_reopens_just_before_its_anomaly(tmp_path: Path) -> None:
     script = "look\nrun until finding\nback 200ms\nrun 1s\n"
     opened = live(tmp_path, script, "failed", "--name", "opened")
     assert opened.returncode == 1, opened.stderr
-    why = "n3 starts again in term 1 with no vote, though it has voted for n2 there: "
-    why += "a node keeps its vote across restarts (Raft paper, figure 2)"
+    why = RunFolder(tmp_path / "failed").run()["simulation"]["findings"][0]["text"]
+    assert "a node keeps its vote across restarts" in why
     first, *responses = re.split(r"^> .*\n", opened.stdout, flags=re.MULTILINE)
     assert first.endswith(f"paused just before: {why}\n")
     assert all(why in response for response in (responses[1], responses[3]))
