@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from math import inf
 from typing import Final
 
+from raftstorm.checkers.raft_invariants import CONVENTIONS
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.interface import Node, Problem, RaftState
 from raftstorm.harness.world.virtual import NS
@@ -52,7 +53,9 @@ def _unfinished_work(cluster: SimulatedCluster) -> Iterator[Problem]:
     raft = leader.node.raft
     if raft.configuration.outgoing:
         yield Problem("work-is-finished", raft.id, f"{raft.id} still leads a joint configuration")
-    if raft.commit < raft.last_index:
+    # Without a no-op, which Raft does not require, entries of earlier terms wait for the next proposal.
+    can_commit = raft.term_at(raft.last_index) == raft.term or CONVENTIONS in cluster.implementation.features
+    if raft.commit < raft.last_index and can_commit:
         yield Problem("work-is-finished", raft.id, f"{raft.id} has not committed its entry {raft.commit + 1}")
     for name in sorted(raft.configuration.voters | raft.configuration.learners):
         if (what := _describe_lag(cluster.machines[name].node, raft)) is not None:
