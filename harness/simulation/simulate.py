@@ -271,8 +271,9 @@ class Simulation:
 
     def _observe(self, event: Event) -> None:
         if self._healed and event.process != NEMESIS:
-            # A read that goes through the log may find its session expired, which only a working cluster can tell.
-            self._final_reads[EventType.OK if event.error == "session-expired" else event.type] += 1
+            # A working cluster may report an expired session or lease. The probe checks that leases can be held.
+            answered = event.error in ("session-expired", "lease-expired")
+            self._final_reads[EventType.OK if answered else event.type] += 1
 
     @contextmanager
     def _phase(self, name: str, seconds: float | None = None) -> Iterator[None]:
