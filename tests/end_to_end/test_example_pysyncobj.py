@@ -63,7 +63,7 @@ class Servers:
         ]
 
     def _start(self, example: Any, folder: Path, node: Node, others: Sequence[str]) -> subprocess.Popen[bytes]:
-        for path, content in example.shipped().items():
+        for path, content in example.code_files().items():
             (folder / path).parent.mkdir(parents=True, exist_ok=True)
             (folder / path).write_bytes(content)
         (folder / "peers.json").write_text(json.dumps({"self": node.peer_address, "others": others}))
