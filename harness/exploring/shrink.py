@@ -1,10 +1,10 @@
 """Reduces a failing simulated run to the smallest one that fails in the same way.
 
-The run is first converted to a script of its operations and effective faults. Then time, faults, trigger steps,
+The run is first converted to a script of its operations and faults. Then time, faults, trigger steps,
 node settings, operations and nodes are removed in rounds, for as long as the failure remains.
 
-A scripted run differs slightly from the original, because it lacks the faults that had no effect. If it does not fail,
-it is retried with different network and disk timings (forks of the `network` and `machine` streams).
+The script nearly always repeats the original event for event. If it does not fail, it is retried with different network
+and disk timings (forks of the `network` and `machine` streams).
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from raftstorm.checkers.history import decode
+from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.client import Invocation
@@ -29,7 +29,8 @@ from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.trigger import restrict_steps, simpler_steps
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan, node_names
-from raftstorm.harness.script import Script, ScriptedFault, script_from_history
+from raftstorm.harness.script import Script, ScriptedFault
+from raftstorm.harness.script.from_history import exact_script
 from raftstorm.results.failure_signature import Failure
 from raftstorm.results.plural import plural
 
@@ -118,21 +119,25 @@ def capture_failing_run(plan: Plan) -> FailingRun | None:
                 f"Only an invalid run can be shrunk, and this one is inconclusive: {reasons[0].rstrip('.')}."
             )
         return None
-    begins_ns, ends_ns = _main_phase(simulated)
-    script = script_from_history(history, begins_ns=begins_ns, ends_ns=ends_ns, operations=True)
-    scripted = msgspec.structs.replace(simulated.experiment, schedule=None, nemesis=script.kinds, swarm=False)
+    begins_ns = _main_start(simulated)
     return FailingRun(
-        scenario=Scenario(scripted, script),
+        scenario=to_scenario(simulated, history),
         failures=frozenset(finding.failure for finding in first_findings(results, evidence_of(simulated, history))),
         main_start_s=begins_ns / NS,
         failed_after_s=(simulated.end - begins_ns) / NS if _was_stopped(simulated) else None,
     )
 
 
-def _main_phase(simulated: Simulated) -> tuple[int, int]:
-    """Returns the start and end of the main phase, which is empty if the run ended before it."""
-    phase = next((phase for phase in simulated.phases if phase["name"] == "main"), None)
-    return (phase["begin"], phase["end"]) if phase else (simulated.end, simulated.end)
+def to_scenario(simulated: Simulated, history: History) -> Scenario:
+    """Returns the scenario that repeats a simulated run."""
+    experiment, begins_ns = simulated.experiment, _main_start(simulated)
+    script = exact_script(history, begins_ns=begins_ns, ends_ns=begins_ns + round(experiment.time_limit * NS))
+    return Scenario(msgspec.structs.replace(experiment, schedule=None, nemesis=script.kinds, swarm=False), script)
+
+
+def _main_start(simulated: Simulated) -> int:
+    """Returns the start of the main phase, or the end of a run that did not get that far."""
+    return next((phase["begin"] for phase in simulated.phases if phase["name"] == "main"), simulated.end)
 
 
 def _was_stopped(simulated: Simulated) -> bool:

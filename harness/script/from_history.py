@@ -1,7 +1,8 @@
 """Extracts a script from a recorded history: the faults that took effect, and optionally the operations.
 
 By default a fault lasts from when it was verified until its end was requested, or until the main phase ends. A fault
-that waits for a trigger starts when it was requested, since it will wait again.
+that waits for a trigger starts when it was requested, since it will wait again. `exact_script` is for the simulator,
+where a script can repeat a run event for event.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.nemesis.commands import Load, Note
 from raftstorm.harness.nemesis.fault import FaultKind
-from raftstorm.harness.nemesis.fault_arguments import DELAYED_DETAILS
+from raftstorm.harness.nemesis.fault_arguments import DELAYED_DETAILS, STEPS
 from raftstorm.harness.script.timeline import Script, ScriptedFault, TimedCommand
 
 Roles = Callable[[int], Mapping[str, str]]
@@ -53,13 +54,49 @@ def script_from_history(
             at_ns = max(start_ns, begins_ns) if start_at_request or DELAYED_DETAILS & exact.keys() else event.time
             until_ns = max(min(ended_ns.get(event.fault, ends_ns), ends_ns), event.time + 1)
             at_s, until_s = (at_ns - begins_ns) / NS, (until_ns - begins_ns) / NS
-            note = f"{event.fault} {event.value.get('variant', '')}".strip()
-            faults.append(ScriptedFault(at_s, until_s, event.f, exact=exact, note=note))
+            faults.append(ScriptedFault(at_s, until_s, event.f, exact=exact, note=_note(event)))
     return Script(
         tuple(sorted(faults, key=lambda fault: fault.at_s)),
         tuple(_operations(history, begins_ns, ends_ns)) if operations else (),
         tuple(_timed_commands(history, begins_ns, ends_ns)),
     )
+
+
+def exact_script(history: History, *, begins_ns: int, ends_ns: int) -> Script:
+    """Builds a script that repeats a simulated run whose main phase was planned from `begins_ns` to `ends_ns`.
+
+    It includes the attempts that failed, because a refused membership change or a kill that found no file to damage has
+    still changed the run. Each ends when it failed, which keeps it from being retried."""
+    outcomes = {
+        event.fault: event
+        for event in history.nemesis
+        if event.type is not EventType.INVOKE and _action(event) == "begin"
+    }
+    # A repeating fault sees its end between two repetitions, so the request must come just before the recorded time.
+    ended_ns = {fault: time - 1 for fault, time in _request_times(history, "end").items()}
+    faults = []
+    for event in history.nemesis:
+        if event.fault is None or event.type is not EventType.INVOKE or _action(event) != "begin":
+            continue
+        outcome = outcomes.get(event.fault)
+        if begins_ns <= event.time < ends_ns and (outcome is None or _has_acted(outcome)):
+            failed = outcome is not None and outcome.type is EventType.FAIL
+            until_ns = outcome.time if outcome is not None and failed else ended_ns.get(event.fault, ends_ns)
+            span_ns = (event.time, max(min(until_ns, ends_ns), event.time + 1))
+            at_s, until_s = ((time - begins_ns) / NS for time in span_ns)
+            faults.append(ScriptedFault(at_s, until_s, event.f, exact=_details(event, {}), note=_note(event)))
+    return Script(tuple(faults), tuple(_operations(history, begins_ns, ends_ns)))
+
+
+def _has_acted(outcome: Event) -> bool:
+    """Returns False for an attempt that had no target, or whose trigger never fired."""
+    if outcome.type is not EventType.FAIL:
+        return True
+    return outcome.evidence is not None and (STEPS not in outcome.value or bool(outcome.evidence["begin"]))
+
+
+def _note(event: Event) -> str:
+    return f"{event.fault} {event.value.get('variant', '')}".strip()
 
 
 def _timed_commands(history: History, begins_ns: int, ends_ns: int) -> Iterator[TimedCommand]:

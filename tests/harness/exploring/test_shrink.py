@@ -11,6 +11,8 @@ from typing import Any
 import msgspec
 import pytest
 
+from raftstorm.checkers.events import NEMESIS
+from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.local_executors import InlineExecutor
 from raftstorm.harness.batch.runner import BatchRunner
@@ -21,11 +23,13 @@ from raftstorm.harness.exploring.shrink import (
     Shrinker,
     capture_failing_run,
     restrict_to_nodes,
+    to_scenario,
     truncate,
 )
 from raftstorm.harness.exploring.trial import Finding, Outcome, Trial, run_command, run_trial
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.script import Script, ScriptedFault
+from raftstorm.harness.simulation.simulate import Simulated, simulate
 from raftstorm.results.store import RunFolder
 from tests.command import command
 from tests.harness.exploring.helpers import BUGGY, FOUND, MAX_SEEDS, experiment, first_finding, outcome
@@ -104,6 +108,24 @@ def test_final_checks_do_not_stand_in_for_the_operations() -> None:
 def test_final_checks_remain_if_only_they_fail() -> None:
     small = shrinker(lambda trial, script: trial.experiment.final_restart is not False).shrink(scenario())
     assert small.experiment.final_restart is None
+
+
+@pytest.mark.parametrize("seed", [2, 3, 6, 8, 9, 10, 14, 15])
+def test_script_repeats_a_random_run(seed: int) -> None:
+    """These seeds have refused membership changes, retries, restart storms and triggers."""
+
+    def outcomes(simulated: Simulated) -> list[tuple[Any, ...]]:
+        events = decode(b"".join(simulated.history)).events
+        return [
+            (round(event.time, -3), event.process, event.type, event.node, event.log_index)
+            for event in events
+            if event.process != NEMESIS and event.time < 7 * SECOND
+        ]
+
+    original = simulate(create_plan(experiment(seed=seed, time_limit=8.0, rate=20.0, final_restart=False)))
+    scripted = to_scenario(original, decode(b"".join(original.history)))
+    assert scripted.script.faults
+    assert outcomes(simulate(create_plan(scripted.experiment, scripted.script))) == outcomes(original)
 
 
 def test_different_failure_does_not_count() -> None:
