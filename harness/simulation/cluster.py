@@ -106,10 +106,10 @@ class SimulatedCluster:
         leaders = [m for m in self.running if m.node is not None and m.node.raft.role == LEADER]
         return max(leaders, key=lambda m: m.node.raft.term if m.node else 0, default=None)
 
-    def _deliver(self, sender: str, to: str, message: Any) -> None:
+    def _deliver(self, sender: str, to: str, message: Any, sent_at: int) -> None:
         machine = self.machines.get(to)
         if machine is not None:
-            machine.receive(sender, message)
+            machine.receive(sender, message, sent_at)
 
     def _rafts(self) -> list[tuple[RaftState, Clocks]]:
         return [(machine.node.raft, machine.clocks()) for machine in self.running if machine.node is not None]

@@ -223,11 +223,11 @@ class Machine:
 
     # Inputs
 
-    def receive(self, sender: str, message: Any) -> None:
-        """Delivers a message from a peer."""
+    def receive(self, sender: str, message: Any, sent_at: int) -> None:
+        """Delivers a message that a peer sent at the time `sent_at` (ns)."""
 
         def receive(node: Node, clocks: Clocks) -> list[Effect]:
-            self._context.safety.on_receive(node, sender, message, clocks)
+            self._context.safety.on_receive(node, sender, message, clocks, sent_at)
             if self._events.listeners:
                 self._events.emit_message("receive", self.name, sender, message)
             return node.peer_message(sender, message, clocks)

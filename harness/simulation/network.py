@@ -6,6 +6,7 @@ ensure. A message that arrives while its link is cut is lost. One sent into a cl
 
 from __future__ import annotations
 
+from array import array
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from functools import partial
@@ -20,7 +21,7 @@ from raftstorm.harness.simulation.interface import (
 from raftstorm.harness.simulation.observer import Observer
 from raftstorm.harness.world.virtual import NS, VirtualWorld
 
-Deliver = Callable[[str, str, Any], None]
+Deliver = Callable[[str, str, Any, int], None]
 
 
 class Packet(NamedTuple):
@@ -74,7 +75,7 @@ class _Direction:
 
 
 class Network:
-    """The simulated network. It calls `deliver(sender, to, message)` for each message that arrives."""
+    """The simulated network. It calls `deliver(sender, to, message, sent_at)` for each message that arrives."""
 
     def __init__(
         self, world: VirtualWorld, rng: Random, codec: MessageCodec, deliver: Deliver, observer: Observer | None = None
@@ -89,6 +90,8 @@ class Network:
         self.interceptor: Interceptor | None = None
         self.filter: MessageFilter | None = None
         self.sent = 0
+        self._sent_at = array("q")
+        """When each message was sent (ns). Message number n is at position n - 1."""
         self.dropped: dict[Link, int] = {}
         """Messages lost in cuts, by link."""
 
@@ -101,6 +104,7 @@ class Network:
     def send(self, sender: str, to: str, message: Any) -> None:
         self.sent += 1
         number = self.sent
+        self._sent_at.append(self._world.now())
         if self._observer is not None:
             self._observer.sent(number, sender, to, message)
         if self._cached[0] is not message:  # one object goes to many peers
@@ -150,18 +154,18 @@ class Network:
         if self.interceptor is None or self.interceptor.admits(number, sender, to, data):
             self.arrive(sender, to, number, data)
 
-    def release(self, packet: Packet) -> None:
-        """Delivers a message that the filter has withheld or copied."""
+    def release(self, packet: Packet, *, past_cuts: bool = False) -> None:
+        """Delivers a message that the filter has withheld or copied. With `past_cuts`, even if its link is cut."""
         if self.interceptor is None or self.interceptor.admits(packet.number, packet.sender, packet.to, packet.data):
-            self.arrive(*packet)
+            self.arrive(*packet, past_cuts=past_cuts)
 
     def lose(self, packet: Packet) -> None:
         self._lose(packet.number, packet.sender, packet.to)
 
-    def arrive(self, sender: str, to: str, number: int, data: bytes) -> None:
+    def arrive(self, sender: str, to: str, number: int, data: bytes, *, past_cuts: bool = False) -> None:
         """Delivers a message, or drops it if the link is cut."""
         direction = self.direction(sender, to)
-        if direction.cuts:
+        if direction.cuts and not past_cuts:
             link = Link(sender, to)
             self.dropped[link] = self.dropped.get(link, 0) + 1
             self._lose(number, sender, to)
@@ -169,7 +173,7 @@ class Network:
         direction.heard = self._world.now()
         if self._observer is not None:
             self._observer.delivered(number, sender, to)
-        self._deliver(sender, to, self._codec.decode(data))
+        self._deliver(sender, to, self._codec.decode(data), self._sent_at[number - 1])
 
     def _lose(self, number: int, sender: str, to: str) -> None:
         if self._observer is not None:

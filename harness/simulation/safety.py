@@ -83,7 +83,7 @@ class Safety:
         self.leaders: dict[int, str] = {}
         self.committed: list[Committed] = []
         """The committed log. Entry i is at position i - 1."""
-        self.rules = Rules(implementation, self.fail, self.note, self.committed)
+        self.rules = Rules(implementation, self.fail, self.note, now, self.committed)
         self.requests = RequiredResponseChecker(self.note)
         self.steps = 0
         """The number of node inputs that have been checked."""
@@ -104,9 +104,9 @@ class Safety:
         self._restored: Snapshot | None = None
         """The snapshot installed during the current step."""
 
-    def on_receive(self, node: Node, sender: str, message: Any, clocks: Clocks) -> None:
+    def on_receive(self, node: Node, sender: str, message: Any, clocks: Clocks, sent_at: int) -> None:
         summary = self._summarize(message)
-        self.rules.on_receive(node.raft, sender, summary, clocks)
+        self.rules.on_receive(node.raft, sender, summary, clocks, sent_at)
         self.requests.on_receive(node, sender, summary, clocks)
 
     def on_persisted(self, raft: RaftState, number: int) -> None:

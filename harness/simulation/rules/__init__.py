@@ -7,7 +7,7 @@ rules themselves reveals a bug much earlier, and names the node that has it. All
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from math import inf
 from typing import Final
 
@@ -41,7 +41,12 @@ class Rules:
     Checkers call `fail` for a violation that ends the run, and `note` for one that does not."""
 
     def __init__(
-        self, implementation: Implementation, fail: Report, note: Report, committed: Sequence[Committed] = ()
+        self,
+        implementation: Implementation,
+        fail: Report,
+        note: Report,
+        now: Callable[[], int],
+        committed: Sequence[Committed] = (),
     ) -> None:
         self._fail = fail
         self._committed = committed
@@ -59,7 +64,7 @@ class Rules:
         self._replication = ReplicationChecker(fail, may_rewrite=CONVENTIONS not in implementation.features)
         self._commitment = CommitmentChecker(fail)
         self._membership = MembershipChecker(fail, self._committed_term, implementation.configuration_of)
-        self._reads = ReadChecker(note)
+        self._reads = ReadChecker(note, now)
 
     def _committed_term(self, index: int) -> int | None:
         return self._committed[index - 1].entry.term if 0 < index <= len(self._committed) else None
@@ -81,7 +86,7 @@ class Rules:
     def forget_leader(self, term: int) -> None:
         self._replication.leaders.pop(term, None)
 
-    def on_receive(self, raft: RaftState, sender: str, message: MessageSummary, clocks: Clocks) -> None:
+    def on_receive(self, raft: RaftState, sender: str, message: MessageSummary, clocks: Clocks, sent_at: int) -> None:
         """Records a received message. Called before the node handles it."""
         self._received, self._received_at = (sender, message), clocks.monotonic
         kind = message.kind
@@ -90,7 +95,7 @@ class Rules:
             if kind == "append_response" and not message.reject:
                 self._commitment.on_acknowledgement(sender, message.term, message.index)
             if node is not None and node.leader_term == message.term:
-                self._reads.on_response(node, sender, clocks)
+                self._reads.on_response(node, sender, clocks, sent_at)
         elif kind == "heartbeat":
             if message.term >= raft.term:
                 self._elections.on_heartbeat(raft.id, clocks.monotonic)
@@ -153,6 +158,7 @@ class Rules:
             node.leader_term = raft.term
             node.last_responses.clear()
             node.pending_reads.clear()
+            node.read_arrivals.clear()
             node.transfer_target = None
         elif raft.commit > node.commit:
             self._commitment.on_commit(node, raft)

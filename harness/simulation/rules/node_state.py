@@ -40,6 +40,8 @@ class LastResponse(NamedTuple):
     number: int
     monotonic: float
     wall: float
+    sent_at: int = 0
+    """When the follower sent the newest of its responses (ns), which need not be the last to arrive."""
 
 
 class NodeState:
@@ -74,6 +76,8 @@ class NodeState:
         self.last_responses: dict[str, LastResponse] = {}
         self.pending_reads: dict[Any, int] = {}
         """Maps each read that awaits confirmation to the number of responses that preceded it."""
+        self.read_arrivals: dict[Any, int] = {}
+        """When each read of this term first arrived (ns). A duplicate needs no new confirmation."""
         self.transfer_target: str | None = None
 
     def is_quorum(self, nodes: Collection[str]) -> bool:

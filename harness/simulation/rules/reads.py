@@ -2,11 +2,12 @@
 
 A leader grants a read index only after it has committed in its term and a quorum has responded since the read arrived.
 A lease ends one election timeout, minus the drift bound, after a quorum last responded, or at a leadership transfer.
-Only the arrival of responses is used, so any confirmation scheme passes.
+Only the times at which responses are sent and arrive are used, so any sound confirmation scheme passes.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from math import inf
 from typing import Any
 
@@ -20,17 +21,22 @@ from raftstorm.harness.simulation.rules.node_state import LastResponse, NodeStat
 
 
 class ReadChecker:
-    def __init__(self, note: Report) -> None:
+    def __init__(self, note: Report, now: Callable[[], int]) -> None:
         self._note = note
+        self._now = now
 
-    def on_response(self, node: NodeState, follower: str, clocks: Clocks) -> None:
+    def on_response(self, node: NodeState, follower: str, clocks: Clocks, sent_at: int) -> None:
         """Records that the leader received a response of any kind."""
         node.responses += 1
-        node.last_responses[follower] = LastResponse(node.responses, clocks.monotonic, clocks.wall)
+        if (previous := node.last_responses.get(follower)) is not None:
+            sent_at = max(sent_at, previous.sent_at)
+        node.last_responses[follower] = LastResponse(node.responses, clocks.monotonic, clocks.wall, sent_at)
 
     def on_request(self, node: NodeState, read: Any) -> None:
         """Records that the leader received a read with this key."""
-        node.pending_reads[read] = node.responses
+        if read not in node.read_arrivals:
+            node.read_arrivals[read] = self._now()
+            node.pending_reads[read] = node.responses
 
     def on_leader_ready(self, node: NodeState, raft: RaftState, ready: Ready, outgoing: Outgoing) -> None:
         """Checks the read indexes that a leader grants to itself and to followers."""
@@ -60,10 +66,17 @@ class ReadChecker:
         if index < node.term_start:
             self._report_early_read(node, raft, index)
         since = {name for name, response in node.last_responses.items() if response.number > before}
-        if not node.is_quorum({raft.id, *since}):
-            who = f"only {' and '.join(sorted(since))}" if since else "nobody"
-            what = f"{raft.id}, leading term {raft.term}, serves a read at entry {index}, but {who} has "
-            self._note("reads-are-confirmed", f"{what}responded since the read arrived", **details, heard=sorted(since))
+        fresh = sorted(name for name in since if node.last_responses[name].sent_at >= node.read_arrivals[read])
+        if node.is_quorum({raft.id, *fresh}):
+            return
+        who = f"only {' and '.join(fresh)}" if fresh else "nobody"
+        what = (
+            f"{raft.id}, leading term {raft.term}, serves a read at entry {index}, but {who} has responded since the "
+            "read arrived"
+        )
+        if late := sorted(since.difference(fresh)):
+            what += f" (what it has since received from {' and '.join(late)} was sent earlier)"
+        self._note("reads-are-confirmed", what, **details, heard=fresh)
 
     def _report_early_read(self, node: NodeState, raft: RaftState, index: int) -> None:
         what = (

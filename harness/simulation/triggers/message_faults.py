@@ -2,6 +2,9 @@
 
 Raft assumes nothing about when or how often a message arrives, with two exceptions that are respected here: forwarded
 client requests are never duplicated, and a machine that was replaced by an empty one takes its messages with it.
+
+A replayed message crossed its link when it first arrived, so a later cut does not stop it. That lets a node hear the
+past while it is cut off from the present.
 """
 
 from __future__ import annotations
@@ -67,14 +70,10 @@ class MessageFaults:
         if self._is_obsolete(packet):
             self._network.lose(packet)
             return False
-        now = self._world.now()
-        self._recent.append((now, packet))
-        while self._recent[0][0] < now - MAX_AGE_S * NS:
-            self._recent.popleft()
+        if not self._network.direction(packet.sender, packet.to).cuts:
+            self._remember(packet)
         for rule in self.rules:
-            if rule.step.do == "replay":
-                self._schedule_replay(rule, packet, now)
-            elif self._matches(rule, packet):
+            if rule.step.do != "replay" and self._matches(rule, packet):
                 rule.matched += 1
                 if rule.step.do == "drop":
                     self._network.lose(packet)
@@ -91,6 +90,15 @@ class MessageFaults:
 
     def on_replace(self, name: str) -> None:
         self._replaced_at[name] = self._network.sent
+
+    def _remember(self, packet: Packet) -> None:
+        now = self._world.now()
+        self._recent.append((now, packet))
+        while self._recent[0][0] < now - MAX_AGE_S * NS:
+            self._recent.popleft()
+        for rule in self.rules:
+            if rule.step.do == "replay":
+                self._schedule_replay(rule, packet, now)
 
     def _is_obsolete(self, packet: Packet) -> bool:
         replaced = self._replaced_at
@@ -112,8 +120,8 @@ class MessageFaults:
     def _replay(self, rule: Rule, packet: Packet) -> None:
         if rule in self.rules:
             rule.matched += 1
-            self._deliver(packet)
+            self._deliver(packet, past_cuts=True)
 
-    def _deliver(self, packet: Packet) -> None:
+    def _deliver(self, packet: Packet, *, past_cuts: bool = False) -> None:
         if not self._is_obsolete(packet):
-            self._network.release(packet)
+            self._network.release(packet, past_cuts=past_cuts)

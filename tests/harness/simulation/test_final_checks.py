@@ -223,7 +223,7 @@ def test_new_leader_releases_the_reads_that_it_had_forwarded() -> None:
     old, new = clusters.lead(cluster), clusters.follower(cluster)
     old.pause()
     new.submit(lambda node, clocks: node.client_line(1, {"id": 1, "op": "read", "key": "k"}, clocks))
-    new.receive(old.name, TimeoutNow(old.node.raft.term))
+    new.receive(old.name, TimeoutNow(old.node.raft.term), cluster.world.now())
     old.kill()
     clusters.until(cluster, lambda: cluster.leader is new)
     assert new.node.backlog()["forwarded reads"] == 1

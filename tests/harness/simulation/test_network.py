@@ -29,7 +29,7 @@ class Pair:
         self.events: Counter[str] = Counter()
         self.network = Network(self.world, Random(seed), codec, self._deliver, self)
 
-    def _deliver(self, sender: str, to: str, message: object) -> None:
+    def _deliver(self, sender: str, to: str, message: object, sent_at: int) -> None:
         assert isinstance(message, PreVoteResponse)
         self.arrived.append(message.term)
         self.times.append(self.world.now())
@@ -182,7 +182,7 @@ def test_a_slow_link_delays_and_keeps_the_order() -> None:
 def test_broadcast_delivers_separate_copies() -> None:
     world = VirtualWorld()
     arrived: list[tuple[str, object]] = []
-    network = Network(world, Random(1), codec, lambda sender, to, message: arrived.append((to, message)))
+    network = Network(world, Random(1), codec, lambda sender, to, message, sent_at: arrived.append((to, message)))
     message = PreVoteResponse(7, True)
     for to in ("b", "c"):
         network.send("a", to, message)

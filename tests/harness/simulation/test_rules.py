@@ -63,9 +63,12 @@ class Scene:
     def __init__(self, committed: Sequence[Any] = ()) -> None:
         self.violations: list[str] = []
         self.texts: list[str] = []
-        self.rules = Rules(BundledImplementation(), cast(Any, self._record), self._record, committed)
+        self.rules = Rules(BundledImplementation(), cast(Any, self._record), self._record, self.now_ns, committed)
         self.number = 0
         self.now = 0.0
+
+    def now_ns(self) -> int:
+        return round(self.now * 1e9)
 
     def _record(self, rule: str, what: str, **details: Any) -> None:
         if not self.violations:  # what comes after the first one proves nothing
@@ -76,8 +79,9 @@ class Scene:
         self.rules.on_start(cast(Raft, raft), lease_s)
         return raft
 
-    def receive(self, raft: FakeRaft, sender: str, message: Message) -> None:
-        self.rules.on_receive(cast(Raft, raft), sender, summarize(message), Clocks(self.now, self.now))
+    def receive(self, raft: FakeRaft, sender: str, message: Message, age_ns: int = 0) -> None:
+        clocks = Clocks(self.now, self.now)
+        self.rules.on_receive(cast(Raft, raft), sender, summarize(message), clocks, self.now_ns() - age_ns)
 
     def ready(
         self,
@@ -556,6 +560,30 @@ def test_reads(led: Scene, index: int, responses: tuple[str, ...], violations: l
     else:
         led.ready(leader, messages=[(asker, ReadIndexResponse(4, 7, index))])
     assert led.violations == violations
+
+
+@pytest.mark.parametrize(("ages_ns", "holds"), [((1,), False), ((0,), True), ((0, 1), True), ((1, 0), True)])
+def test_responses_sent_before_a_read_do_not_confirm_it(led: Scene, ages_ns: tuple[int, ...], holds: bool) -> None:
+    leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
+    led.rules.on_read(cast(Raft, leader), 7)
+    led.receive(leader, "n2", HeartbeatResponse(4, 2))
+    for age_ns in ages_ns:
+        led.receive(leader, "n3", HeartbeatResponse(4, 1), age_ns)
+    led.ready(leader, reads=[ReadState(7, 3)])
+    assert led.violations == ([] if holds else ["reads-are-confirmed"])
+    assert ("from n3 was sent earlier" in "".join(led.texts)) != holds
+
+
+def test_duplicate_of_a_read_needs_no_new_confirmation(led: Scene) -> None:
+    leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
+    for name in ("n2", "n3"):
+        led.receive(leader, "n4", ReadIndexRequest(4, 7))
+        led.receive(leader, name, HeartbeatResponse(4, 2))
+        led.now += 0.001
+    for _ in range(2):
+        led.ready(leader, messages=[("n4", ReadIndexResponse(4, 7, 3))])
+        led.receive(leader, "n4", ReadIndexRequest(4, 7))
+    assert led.violations == []
 
 
 @pytest.mark.parametrize(("now", "wall", "holds"), [(0.99, 0.99, True), (1.1, 1.1, False), (1.1, 0.1, False)])

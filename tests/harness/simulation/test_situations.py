@@ -64,7 +64,7 @@ class Scenario:
 
     def campaign(self, machine: Machine) -> None:
         """Makes the node campaign at once, and lets the others vote."""
-        machine.receive(self.leader.name, TimeoutNow(raft(machine).term))
+        machine.receive(self.leader.name, TimeoutNow(raft(machine).term), self.cluster.world.now())
 
 
 def raft(machine: Machine) -> Raft:

@@ -85,6 +85,21 @@ def test_replay_delivers_messages_from_before_the_step_except_forwarded_requests
     assert not any(line["text"].startswith("Forward") for line in repeated)
 
 
+def test_isolated_node_receives_replayed_messages_from_before_the_cut_only() -> None:
+    steps = (step("commit", "isolate", 1.5, node="leader"), step("applied", "replay", 1.4, age=0.5))
+    (isolation, _), log = run_logged(trigger(*steps, at_s=1.0))
+    sent = {line["message"]: line["time"] for line in log if line["event"] == "send"}
+    received = [
+        sent[line["message"]]
+        for line in log
+        if line["event"] == "deliver"
+        and [line["node"]] == isolation["targets"]
+        and isolation["time"] < line["time"] < isolation["healed"]
+    ]
+    assert len(received) > 10
+    assert max(received) < isolation["time"]
+
+
 @pytest.mark.parametrize("action", ACTIONS)
 def test_every_action_takes_effect_and_the_cluster_recovers(action: str) -> None:
     fields = {"voters": ["n1"], "learners": ["n2"]} if action == "reconfigure" else {}
