@@ -21,6 +21,8 @@ from raftstorm.harness.simulation.interface import CorruptStorage, Problem
 
 RULE: Final = "disk-faults-stop-the-node"
 CORRUPTIONS: Final = (Corruption.BIT_FLIP, Corruption.BIT_FLIP, Corruption.TRUNCATION) * 2
+HEADER_BYTES: Final = 48
+"""A generous size for a file's header, which a uniformly random truncation hardly ever hits."""
 Files = Mapping[str, bytes]
 
 
@@ -54,7 +56,7 @@ def _corrupted(disk: Disk, rng: Random) -> Iterator[tuple[str, Files]]:
 
 
 def _incomplete(files: Files, rng: Random) -> Iterator[tuple[str, Files]]:
-    """Produces copies of the disk with a file missing.
+    """Produces copies of the disk with a file missing, or with a finished file cut short near its header.
 
     The oldest and the newest log segment are never removed, because a node cannot be expected to notice their
     absence."""
@@ -65,3 +67,6 @@ def _incomplete(files: Files, rng: Random) -> Iterator[tuple[str, Files]]:
         losses.append([rng.choice(inner)])
     for lost in losses:
         yield f"{', '.join(lost)} is missing", {name: data for name, data in files.items() if name not in lost}
+    for name in (*snapshots, *segments[-2:-1]):
+        size = rng.randrange(min(len(files[name]), HEADER_BYTES))
+        yield f"{name} is cut short at byte {size}", {**files, name: files[name][:size]}

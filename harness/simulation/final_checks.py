@@ -1,7 +1,7 @@
 """The checks that follow the final reads of a simulated run, around the final restart of all nodes.
 
-    rest -> membership change and transfer -> rest -> every kind of request
-        -> (restart) -> rest -> state of the probe's keys -> damaged copies of a disk
+    rest -> a lost follower -> rest -> a lost leader -> rest -> membership change and transfer -> rest
+        -> every kind of request -> (restart) -> rest -> state of the probe's keys -> damaged copies of a disk
 
 They stop at the run's first finding, because later ones would mostly be its consequences.
 """
@@ -12,7 +12,8 @@ from collections.abc import Awaitable, Callable, Sized
 from functools import partial
 from typing import Final
 
-from raftstorm.checkers.raft_invariants import describe_violation
+from raftstorm.checkers.raft_invariants import APPLICATION, CONVENTIONS, describe_violation
+from raftstorm.harness.simulation.bundled.failure_probe import FailureProbe
 from raftstorm.harness.simulation.bundled.protocol_probe import ProbeFailed, ProtocolProbe
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.disk_corruption_check import check_damaged_copies
@@ -36,16 +37,21 @@ Check = Callable[[], Awaitable[Problem | None]]
 class FinalChecks:
     """The checks at the end of a simulated run.
 
-    `report` is called with the id and text of each violation, and must add it to `findings`."""
+    `report` is called with the id and text of each violation, and must add it to `findings`. `note` adds a note to the
+    history."""
 
-    def __init__(self, cluster: SimulatedCluster, report: Report, findings: Sized) -> None:
+    def __init__(self, cluster: SimulatedCluster, report: Report, findings: Sized, note: Callable[[str], None]) -> None:
         self._cluster = cluster
         self._report = report
         self._findings = findings
         self._rest = partial(wait_for_rest, cluster)
         self._probe = ProtocolProbe(cluster)
+        self._failures = FailureProbe(cluster, note)
 
-    async def before_restart(self) -> None:
+    async def before_restart(self, *, with_faults: bool) -> None:
+        if with_faults and {APPLICATION, CONVENTIONS} <= self._cluster.implementation.features:
+            await self._run(self._rest, self._failures.check_lost_follower)
+            await self._run(self._rest, self._failures.check_lost_leader)
         await self._run(self._rest, self._probe.check_administration, self._rest, self._probe.check_requests)
 
     async def after_restart(self, *, restarted: bool) -> None:

@@ -2,11 +2,13 @@
 
 Every simulated run picks its timeouts and sizes from the seed (`swarm.configurations`). A swarm run also sets a random
 subset of `EXTREMES`, as FoundationDB does with its knobs, and records that choice in the `node-settings` option.
+Whatever a node accepts must work, so a setting that it lets be zero is tried at zero too.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import fields, replace
 from random import Random
 from typing import Final
@@ -43,6 +45,7 @@ EXCLUDED: Final[Mapping[str, str]] = {
 """The settings that are not varied, with the reason."""
 SHARES: Final = (0.0, 0.15, 0.4)
 """The probability of each extreme, chosen per run. Many at once slow the cluster down and hide each other."""
+ZERO_SHARE: Final = 0.5
 
 
 def choose_extremes(rng: Random, config: NodeSettings) -> tuple[str, ...]:
@@ -51,7 +54,19 @@ def choose_extremes(rng: Random, config: NodeSettings) -> tuple[str, ...]:
     Only settings that this version of the node has are included."""
     share = rng.choice(SHARES)
     chosen = {name: rng.choice(values) for name, values in EXTREMES.items() if rng.random() < share}
+    chosen |= {name: 0 for name in _accepted_zeros(config) if rng.random() < ZERO_SHARE}
     return tuple(f"{name}={value}" for name, value in chosen.items() if hasattr(config, name))
+
+
+def _accepted_zeros(config: NodeSettings) -> list[str]:
+    """Returns the settings that the node accepts at zero, although `EXTREMES` does not expect it to."""
+    accepted = []
+    for name in (*EXTREMES, "heartbeat_interval_s"):
+        if name != "clock_drift_bound" and 0 not in EXTREMES.get(name, ()):
+            with suppress(BadInput):
+                apply_settings(config, [f"{name}=0"])
+                accepted.append(name)
+    return accepted
 
 
 def apply_settings(config: NodeSettings, settings: Sequence[str]) -> NodeSettings:

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.events import NEMESIS, NOTE, Event, EventType
 from raftstorm.checkers.raft_invariants import APPLICATION, INVARIANTS, describe_violation
 from raftstorm.harness.errors import CannotRun, HealFailed, RaftstormError
 from raftstorm.harness.nemesis.commands import kinds_for
@@ -221,12 +221,12 @@ class Simulation:
 
     async def _run_with_final_checks(self, coordinator: Coordinator) -> None:
         report = partial(self._find, "quiescence")
-        checks = FinalChecks(self.cluster, report, self.outcome.findings)
+        checks = FinalChecks(self.cluster, report, self.outcome.findings, self._note)
 
         async def before_restart() -> bool:
             await self._check_recovery(coordinator)
             with self._phase("probing"):
-                await checks.before_restart()
+                await checks.before_restart(with_faults=bool(self._plan.kinds or self._plan.script))
             return not self.outcome.findings
 
         await coordinator.run(before_restart)
@@ -284,6 +284,9 @@ class Simulation:
             yield
         finally:
             phase["end"] = self._world.now()
+
+    def _note(self, text: str) -> None:
+        self.recorder.record(process=NEMESIS, type=EventType.OK, f=NOTE, value={"text": text})
 
     def _find(self, kind: str, rule: str, text: str, **details: Any) -> None:
         self.outcome.findings.append(Finding(kind, text, self._world.now(), rule, details))

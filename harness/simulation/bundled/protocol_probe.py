@@ -215,7 +215,7 @@ class ProtocolProbe:
                 return response
             may_retry = self._term() != self._stable_term and (response.get("definite") or operation in _IDEMPOTENT)
             if not may_retry or self._world.now() > deadline:
-                what = f"{self._node} refuses {_show(request)} with {response['error']} in a healed, idle cluster"
+                what = f"{self._node} refuses {show(request)} with {response['error']} in a healed, idle cluster"
                 raise ProbeFailed(SERVED, self._node, what)
             await self._world.sleep(RETRY_INTERVAL_S)
 
@@ -227,7 +227,7 @@ class ProtocolProbe:
                     self._connections[node] = await dial(self._world, node, CLIENT_PORT, timeout_s=timeout_s)
                 return await self._connections[node].send_request(request)
         except (TimeoutError, Unreachable, Disconnected):
-            what = f"{node} does not respond to {_show(request)} in a healed, idle cluster"
+            what = f"{node} does not respond to {show(request)} in a healed, idle cluster"
             raise ProbeFailed(SERVED, node, what) from None
 
     def _term(self) -> int:
@@ -246,14 +246,14 @@ class ProtocolProbe:
 def _describe_mismatch(request: Request, response: dict[str, Any], field: str, expected: Any) -> str:
     actual = response.get(field)
     if field == "ok" and not actual:
-        return f"refuses {_show(request)} with {response.get('error')}"
+        return f"refuses {show(request)} with {response.get('error')}"
     if field == "value" and isinstance(actual, list):
         for key, value, right in zip(request.get("keys", ()), actual, expected or (), strict=False):
             if not json_equal(value, right):
-                return f"reads {_show(value)} from {key[:20]}, but it should hold {_show(right)}"
-    return f"responds to {_show(request)} with {field} {_show(actual)} instead of {_show(expected)}"
+                return f"reads {show(value)} from {key[:20]}, but it should hold {show(right)}"
+    return f"responds to {show(request)} with {field} {show(actual)} instead of {show(expected)}"
 
 
-def _show(value: Any) -> str:
+def show(value: Any) -> str:
     text = msgspec.json.encode(value).decode()
     return text if len(text) <= 160 else f"{text[:157]}..."

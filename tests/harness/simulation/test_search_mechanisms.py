@@ -14,6 +14,7 @@ from raftstorm.harness.simulation import random_node_settings
 from raftstorm.harness.simulation.simulate import Simulation, simulate
 from raftstorm.node_image.driver.effects import Remove
 from raftstorm.node_image.driver.group_commit import SNAPSHOT_FILE, GroupCommit
+from raftstorm.node_image.raft.config import RaftConfig
 from raftstorm.node_image.raft.log import Log
 from raftstorm.node_image.raft.membership import Membership
 from raftstorm.node_image.raft.replication import Replication
@@ -80,6 +81,19 @@ def test_tiny_limits_find_an_entry_that_never_fits_a_message(monkeypatch: pytest
     assert finds_bug([tiny])
     monkeypatch.setattr(random_node_settings, "SHARES", (0.0,))
     assert not finds_bug([tiny])
+
+
+def test_zero_settings_find_a_limit_that_is_accepted_but_unusable(monkeypatch: pytest.MonkeyPatch) -> None:
+    def validate_all_but_inflight(self: Any) -> None:
+        if self.max_inflight:
+            validate(self)
+
+    validate = RaftConfig.__post_init__
+    monkeypatch.setattr(RaftConfig, "__post_init__", validate_all_but_inflight)
+    plans = [plan(swarm=True, nemesis="none", time_limit=1.0, seed=seed) for seed in SEEDS]
+    assert finds_bug(plans)
+    monkeypatch.setattr(random_node_settings, "ZERO_SHARE", 0.0)
+    assert not finds_bug(plans)
 
 
 def test_careless_operator_finds_a_demoted_leader_that_stays_in_office(monkeypatch: pytest.MonkeyPatch) -> None:
