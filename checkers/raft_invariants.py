@@ -100,6 +100,9 @@ INVARIANTS: Final[Mapping[str, Invariant]] = {
         "snapshots",
     ),
     "snapshot-of-no-log": _invariant("a snapshot ends with a committed entry", "Raft paper, section 7", "snapshots"),
+    "messages-respect-limits": _invariant(
+        "appends and snapshot chunks stay within the configured sizes", "node settings", CONVENTIONS
+    ),
     "leader-only-appends": _invariant(
         "a leader never removes or replaces its entries", "Raft paper, figure 3, leader append-only"
     ),
@@ -281,6 +284,7 @@ INVARIANTS: Final[Mapping[str, Invariant]] = {
         CONVENTIONS,
     ),
     "idle-clusters-are-quiet": _invariant("an idle cluster exchanges only heartbeats", "Raft paper, 5.2", CONVENTIONS),
+    "traces-are-current": _invariant("a node's trace shows its start and its progress", "trace format", CONVENTIONS),
 }
 
 

@@ -1,7 +1,7 @@
 """The checks that follow the final reads of a simulated run, around the final restart of all nodes.
 
     rest -> a lost follower -> rest -> a lost leader -> rest -> membership change and transfer -> rest
-        -> every kind of request -> (restart) -> rest -> state of the probe's keys -> damaged copies of a disk
+        -> every kind of request -> (restart) -> rest -> state of the probe's keys -> damaged copies of a disk -> traces
 
 They stop at the run's first finding, because later ones would mostly be its consequences.
 """
@@ -15,6 +15,7 @@ from typing import Final
 from raftstorm.checkers.raft_invariants import APPLICATION, CONVENTIONS, describe_violation
 from raftstorm.harness.simulation.bundled.failure_probe import FailureProbe
 from raftstorm.harness.simulation.bundled.protocol_probe import ProbeFailed, ProtocolProbe
+from raftstorm.harness.simulation.bundled.trace_check import check_traces
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.disk_corruption_check import check_damaged_copies
 from raftstorm.harness.simulation.interface import Problem, Report
@@ -27,6 +28,7 @@ FINAL_INVARIANTS: Final = (
     "requests-are-served",
     "resources-are-released",
     "responses-follow-the-protocol",
+    "traces-are-current",
     "work-is-finished",
 )
 """The invariants that only these checks cover."""
@@ -55,7 +57,8 @@ class FinalChecks:
         await self._run(self._rest, self._probe.check_administration, self._rest, self._probe.check_requests)
 
     async def after_restart(self, *, restarted: bool) -> None:
-        await self._run(self._rest, partial(self._probe.check_state, restarted=restarted), self._check_disks)
+        check_state = partial(self._probe.check_state, restarted=restarted)
+        await self._run(self._rest, check_state, self._check_disks, partial(check_traces, self._cluster))
 
     async def _check_disks(self) -> Problem | None:
         return check_damaged_copies(self._cluster)

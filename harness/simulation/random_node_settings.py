@@ -46,6 +46,8 @@ EXCLUDED: Final[Mapping[str, str]] = {
 SHARES: Final = (0.0, 0.15, 0.4)
 """The probability of each extreme, chosen per run. Many at once slow the cluster down and hide each other."""
 ZERO_SHARE: Final = 0.5
+VALID_AT_ZERO: Final = ("clock_drift_bound", "trailing_entries", "trailing_bytes", "max_bytes_per_message")
+"""The bundled node accepts these at zero. `EXTREMES` covers them, as far as the simulated drift allows."""
 
 
 def choose_extremes(rng: Random, config: NodeSettings) -> tuple[str, ...]:
@@ -59,10 +61,10 @@ def choose_extremes(rng: Random, config: NodeSettings) -> tuple[str, ...]:
 
 
 def _accepted_zeros(config: NodeSettings) -> list[str]:
-    """Returns the settings that the node accepts at zero, although `EXTREMES` does not expect it to."""
+    """Returns the settings that the node accepts at zero, although the bundled node does not."""
     accepted = []
     for name in (*EXTREMES, "heartbeat_interval_s"):
-        if name != "clock_drift_bound" and 0 not in EXTREMES.get(name, ()):
+        if name not in VALID_AT_ZERO:
             with suppress(BadInput):
                 apply_settings(config, [f"{name}=0"])
                 accepted.append(name)

@@ -195,6 +195,8 @@ class Safety:
             self._report_divergence(node.raft.id, before, index, digest)
 
     def on_send(self, sender: str, to: str, message: Any) -> None:
+        if self.application is not None:
+            self.application.on_send(sender, message)
         message = self._summarize(message)
         self.sent[sender, message.kind] += 1
         self.rules.on_send(sender, to, message)

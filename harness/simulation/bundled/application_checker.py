@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from raftstorm.harness.simulation.bundled import message_limits
 from raftstorm.harness.simulation.bundled.duplicate_checker import DuplicateChecker
 from raftstorm.harness.simulation.bundled.expiry_checker import ExpiryChecker
 from raftstorm.harness.simulation.bundled.resource_leaks import find_leftovers
 from raftstorm.harness.simulation.bundled.response_checker import ResponseChecker
 from raftstorm.harness.simulation.bundled.snapshot_checker import SnapshotChecker
-from raftstorm.harness.simulation.interface import Ledger, Problem
+from raftstorm.harness.simulation.interface import Ledger, NodeSettings, Problem
 from raftstorm.harness.simulation.rules.definite_failures import DefiniteFailureChecker
 from raftstorm.node_image.driver.node import Node
 from raftstorm.node_image.raft import Entry, Snapshot
@@ -21,14 +22,14 @@ RESPONDS: Final = "requests-get-responses"
 class KeyValueChecker:
     """Checks the key-value store and client protocol of the bundled node."""
 
-    def __init__(self, ledger: Ledger, session_ttl_entries: int) -> None:
+    def __init__(self, ledger: Ledger, config: NodeSettings) -> None:
         self._note = ledger.note
         self._responses = ResponseChecker(ledger.note, ledger.committed, ledger.has_stored)
         self._failures = DefiniteFailureChecker(ledger.note, ledger.committed)
         self._duplicates = DuplicateChecker(ledger.note)
         self._expiry = ExpiryChecker(ledger.note, ledger.fastest_clock)
         self._snapshots = SnapshotChecker(ledger.fail, ledger.committed)
-        self._session_ttl_entries = session_ttl_entries
+        self._config = config
         self._open: dict[tuple[str, int], dict[int, dict[str, Any]]] = {}
         """The requests without a response, by node and connection and then by id."""
 
@@ -46,13 +47,17 @@ class KeyValueChecker:
     def on_propose(self, positions: Sequence[tuple[int, int]]) -> None:
         self._failures.on_propose(positions)
 
+    def on_send(self, node: str, message: Any) -> None:
+        if (excess := message_limits.describe_excess(message, self._config)) is not None:
+            self._note(message_limits.RULE, f"{node} sends {excess}", node=node)
+
     def on_commit(self, entry: Entry, now: int) -> None:
         self._responses.on_commit(entry)
         self._duplicates.on_commit(entry)
         self._expiry.on_commit(entry, now)
 
     def on_snapshot(self, node: str, snapshot: Snapshot) -> None:
-        self._snapshots.on_snapshot(node, snapshot, self._session_ttl_entries)
+        self._snapshots.on_snapshot(node, snapshot, self._config.session_ttl_entries)
 
     def on_response(self, node: str, applied: int, connection: int, response: dict[str, Any]) -> None:
         self._failures.on_response(node, connection, response)

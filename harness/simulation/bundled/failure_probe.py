@@ -16,16 +16,17 @@ from raftstorm.harness.nemesis.partition_shapes import both_ways
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT, Impairment
 from raftstorm.harness.simulation.bundled.application_checker import RESPONDS
-from raftstorm.harness.simulation.bundled.probe_requests import PREFIX
 from raftstorm.harness.simulation.bundled.protocol_model import Request
 from raftstorm.harness.simulation.bundled.protocol_probe import CONFORMS, ProbeFailed, show
 from raftstorm.harness.simulation.bundled.resource_leaks import RELEASED
 from raftstorm.harness.simulation.cluster import SimulatedCluster
+from raftstorm.harness.systems.raft.errors import BAD_REQUEST
 from raftstorm.harness.world.virtual import NS
 
 Response = Mapping[str, Any]
 
-KEY: Final = f"{PREFIX}failures"
+KEY: Final = "failure-probe"
+"""Outside the prefix of the protocol probe, whose model must know every key under it."""
 WRITE: Final = {"op": "write", "key": KEY, "value": 1}
 READ: Final = {"op": "read", "key": KEY, "timeout_s": 60}
 SHORT_TIMEOUT_S: Final = 0.02
@@ -39,6 +40,7 @@ RECOVERY_S: Final = 30.0
 MISSED_WRITES: Final = 5
 """Enough for a node with a short log to need a snapshot."""
 LOSS: Final = Impairment(loss=0.3)
+LOSSY_READS: Final = 8
 MARGIN_S: Final = 0.002
 POLL_INTERVAL_S: Final = 0.01
 
@@ -56,7 +58,6 @@ class _Call:
     sent_s: float
     timeout_s: float
     """When the node must give up and respond with `unavailable`."""
-    connection: int = 0
     response: Response | None = None
     took_s: float = inf
 
@@ -85,19 +86,14 @@ class FailureProbe:
         if (leader := self._leader()) is None:
             return
         lost, other = self._rng.sample([name for name in self._cluster.names if name != leader], 2)
-        for request in (self._everyone, {"op": "transfer", "to": lost}):
-            await self._expect(self._send(other, request), _error("not-leader", leader=leader))
+        await self._check_refusals(leader, other)
         with self._isolated(lost, "follower") as links:
             await self._check_forwarding(lost)
             await self._check_transfer(leader, lost)
             await self._check_membership(leader, lost)
             for _ in range(MISSED_WRITES):
                 await self._expect(self._send(leader, WRITE), OK)
-        for link in links:
-            self._cluster.network.impair(link, LOSS)
-        await self._world.sleep(self._election_timeout_s)
-        for link in links:
-            self._cluster.network.impair(link, NO_IMPAIRMENT)
+        await self._check_lossy_links(lost, links)
         await self._expect(self._send(leader, self._everyone), OK)
 
     async def check_lost_leader(self) -> None:
@@ -116,8 +112,33 @@ class FailureProbe:
         covered_by_a_snapshot = _error("unavailable", definite=False)
         await self._expect(write, _error("overwritten"), covered_by_a_snapshot)
 
+    async def _check_refusals(self, leader: str, follower: str) -> None:
+        for request in (self._everyone, {"op": "transfer", "to": follower}):
+            await self._expect(self._send(follower, request), _error("not-leader", leader=leader))
+        invalid: tuple[Request, ...] = (
+            {**self._everyone, "voters": []},
+            {**self._everyone, "learners": [follower]},
+            *({"op": "transfer", "to": name} for name in (leader, "unknown")),
+        )
+        for request in invalid:
+            await self._expect(self._send(leader, request), _error(BAD_REQUEST))
+
+    async def _check_lossy_links(self, follower: str, links: list[Link]) -> None:
+        """Lets a follower catch up and serve reads while messages are lost. Nothing may stay stuck afterwards."""
+        network, timeout_s = self._cluster.network, self._election_timeout_s
+        for link in links:
+            network.impair(link, LOSS)
+        reads = []
+        for _ in range(LOSSY_READS):
+            reads.append(self._send(follower, {**READ, "timeout_s": timeout_s}, timeout_s))
+            await self._world.sleep(2 * timeout_s / LOSSY_READS)
+        for link in links:
+            network.impair(link, NO_IMPAIRMENT)
+        for read in reads:
+            await self._expect(read, OK, _error("no-leader"), _error("read-not-confirmed"))
+
     async def _check_forwarding(self, follower: str) -> None:
-        write = self._send(follower, WRITE, self._config.forward_timeout_s)
+        write = self._send(follower, WRITE, self._config.replica.forward_timeout_s)
         lease_read = self._send(follower, {**READ, "mode": "lease"})
         await self._check_reads(follower)
         await self._expect(lease_read, _error("leader-changed"), timeouts=NOTICE_TIMEOUTS)
@@ -136,7 +157,7 @@ class FailureProbe:
 
     async def _check_transfer(self, leader: str, lost: str) -> None:
         request = {"op": "transfer", "to": lost}
-        transfer = self._send(leader, request, self._config.read_timeout_s)
+        transfer = self._send(leader, request, self._config.replica.read_timeout_s)
         for call in [self._send(leader, each) for each in (request, self._everyone, WRITE)]:
             await self._expect(call, _error("transferring"))
         await self._expect(transfer, _error("not-transferred", definite=False))
@@ -176,7 +197,7 @@ class FailureProbe:
         def on_response(response: Response) -> None:
             call.response, call.took_s = response, machine.clocks().monotonic - call.sent_s
 
-        call.connection = self._cluster.ports[node].submit(request, on_response)
+        self._cluster.ports[node].submit(request, on_response)  # it stays connected, so that a second response shows
         return call
 
     async def _expect(self, call: _Call, *allowed: Response, timeouts: float | None = None) -> None:
@@ -188,7 +209,6 @@ class FailureProbe:
         what = f"{self._situation}, {call.node}".removeprefix(", ")
         if call.response is None or call.took_s > limit_s + MARGIN_S:
             raise ProbeFailed(RESPONDS, call.node, f"{what} does not respond to {show(call.request)} in {limit_s:g} s")
-        self._cluster.ports[call.node].closed_by_client(call.connection)
         if call.took_s >= call.timeout_s - MARGIN_S:
             allowed += (_error("unavailable", definite=call.request["op"] == "read"),)
         response = call.response

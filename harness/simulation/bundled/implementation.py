@@ -76,7 +76,7 @@ class BundledImplementation:
         observations.on_start(node.raft, recovered_tail(node, files), node.config.raft.lease_s)
 
     def application_checker(self, ledger: Ledger, config: NodeSettings) -> KeyValueChecker:
-        return KeyValueChecker(ledger, config.session_ttl_entries)
+        return KeyValueChecker(ledger, config)
 
     def configuration_of(self, entry: Entry) -> Configuration:
         return decode_configuration(entry.data)

@@ -18,6 +18,7 @@ from raftstorm.harness.simulation.final_checks import FinalChecks
 from raftstorm.harness.simulation.simulate import Simulated, simulate
 from raftstorm.node_image.driver import wire
 from raftstorm.node_image.driver.node import Node
+from raftstorm.node_image.driver.tracer import Tracer
 from raftstorm.node_image.raft import Raft
 from raftstorm.node_image.raft.leader import Leadership
 from raftstorm.node_image.raft.messages import AppendEntries, TimeoutNow
@@ -101,6 +102,10 @@ def drain_one_element(patch: Patch) -> None:
     patch.setitem(command_handlers._OPERATIONS, Operation.DRAIN, command_handlers._OPERATIONS[Operation.DEQUEUE])
 
 
+def trace_no_snapshots(patch: Patch) -> None:
+    patch.setattr(Tracer, "has_snapshot", lambda self, snapshot: None)
+
+
 def execute_retries(patch: Patch) -> None:
     deduplicate = Sessions.deduplicate
 
@@ -123,6 +128,7 @@ def execute_retries(patch: Patch) -> None:
         (drain_one_element, "responses-follow-the-protocol"),
         (execute_retries, "retries-take-effect-once"),
         (skip_snapshot_checksum, "disk-faults-stop-the-node"),
+        (trace_no_snapshots, "traces-are-current"),
     ],
 )
 def test_final_checks_find_what_the_history_hides(

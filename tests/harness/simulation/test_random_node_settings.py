@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.loading import read_plan
-from raftstorm.harness.simulation.random_node_settings import EXCLUDED
+from raftstorm.harness.simulation.random_node_settings import EXCLUDED, _accepted_zeros
 from raftstorm.harness.simulation.simulate import Simulation
 
 SWARM = {"cluster": "sim", "nodes": 1, "workload": "register"}
@@ -23,6 +23,10 @@ def test_every_setting_is_varied_or_excluded() -> None:
             for field in fields(layer):
                 values[type(layer).__name__, field.name].add(getattr(layer, field.name))
     assert {name for (_, name), seen in values.items() if len(seen) == 1} == set(EXCLUDED)
+
+
+def test_bundled_node_refuses_the_settings_that_are_tried_at_zero() -> None:
+    assert _accepted_zeros(Simulation(read_plan(SWARM, {"seed": 1})).cluster.machines["n1"].config) == []
 
 
 def test_given_settings_are_kept_and_random_ones_are_recorded() -> None:

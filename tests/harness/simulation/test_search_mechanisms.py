@@ -83,6 +83,14 @@ def test_tiny_limits_find_an_entry_that_never_fits_a_message(monkeypatch: pytest
     assert not finds_bug([tiny])
 
 
+def test_tiny_limits_find_a_limit_that_is_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
+    original = Log.slice
+    monkeypatch.setattr(Log, "slice", lambda self, first, entries, size: original(self, first, entries, 1 << 20))
+    [finding] = simulate(plan(nemesis="kill", node_settings="max_bytes_per_message=1")).findings
+    assert finding.rule == "messages-respect-limits"
+    assert not finds_bug([plan(nemesis="kill")])
+
+
 def test_zero_settings_find_a_limit_that_is_accepted_but_unusable(monkeypatch: pytest.MonkeyPatch) -> None:
     def validate_all_but_inflight(self: Any) -> None:
         if self.max_inflight:

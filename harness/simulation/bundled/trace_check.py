@@ -1,0 +1,44 @@
+"""Checks that the bundled node's trace keeps up with it (docs/reference/trace-format.md).
+
+On real nodes the invariants are checked from traces alone, so a gap in them would hide other bugs.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.harness.simulation.cluster import SimulatedCluster
+from raftstorm.harness.simulation.interface import Problem
+from raftstorm.harness.simulation.machine import Machine
+
+RULE: Final = "traces-are-current"
+WAIT_S: Final = 0.5
+"""Twice the longest interval between two lines, which allows for a slow clock."""
+
+
+async def check_traces(cluster: SimulatedCluster) -> Problem | None:
+    """Waits for a new line from every node, which must show at least the progress that it had made before."""
+    if RULE in cluster.safety.not_applicable:
+        return None
+    before = [(machine, len(machine.traces), _progress(machine)) for machine in cluster.running]
+    await cluster.world.sleep(WAIT_S)
+    for machine, lines, (applied, snapshot_index) in before:
+        name, last = machine.name, msgspec.json.decode(machine.traces[-1]) if machine.traces[lines:] else None
+        if last is None:
+            return Problem(RULE, name, f"{name} has written no trace line for {WAIT_S:g} s")
+        if last["applied"] < applied:
+            return Problem(RULE, name, f"{name} has applied entry {applied}, but its trace says {last['applied']}")
+        if "snapshot" in last and last["snapshot"]["index"] < snapshot_index:  # the first release does not trace them
+            return Problem(RULE, name, f"the trace of {name} lacks its snapshot of entry {snapshot_index}")
+        first = next(line for line in machine.traces if line.endswith(b'"pid":%d}' % machine.pid))
+        if (event := msgspec.json.decode(first)["event"]) != "start":
+            return Problem(RULE, name, f"the trace of {name}'s process begins with `{event}` instead of `start`")
+    return None
+
+
+def _progress(machine: Machine) -> tuple[int, int]:
+    """Returns the indexes of the last applied entry and of the latest snapshot."""
+    node: Any = machine.node
+    return node.replica.applied, node.raft.snapshot.index if node.raft.snapshot else 0
