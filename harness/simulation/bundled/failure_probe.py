@@ -31,8 +31,8 @@ WRITE: Final = {"op": "write", "key": KEY, "value": 1}
 READ: Final = {"op": "read", "key": KEY, "timeout_s": 60}
 SHORT_TIMEOUT_S: Final = 0.02
 OK: Final = {"ok": True}
-NOTICE_TIMEOUTS: Final = 3
-"""A node notices within two election timeouts that it is cut off. The third allows for drift."""
+NOTICE_TIMEOUTS: Final = 7
+"""A node notices within two election timeouts that it is cut off. The rest lets the liveness monitor name the cause."""
 ABANDON_TIMEOUTS: Final = 13
 """A membership change is abandoned after ten election timeouts without progress."""
 RECOVERY_S: Final = 30.0

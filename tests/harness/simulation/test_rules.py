@@ -149,7 +149,15 @@ def test_violation_text_cites_statement_and_source() -> None:
         assert name == name.lower()
         assert rule.text == rule.text.strip(" .")
         assert rule.source.startswith(
-            ("Raft paper", "Ongaro's dissertation", "client protocol", "node protocol", "fault reference")
+            (
+                "Raft paper",
+                "Ongaro's dissertation",
+                "client protocol",
+                "node protocol",
+                "fault reference",
+                "node settings",
+                "trace format",
+            )
         )
 
 
