@@ -18,7 +18,8 @@ from raftstorm.harness.cli.batch_options import jobs_option, node_command_option
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.exploring.shrink import FailingRun, Scenario, Shrinker, capture_failing_run
+from raftstorm.harness.exploring.scenario import Scenario
+from raftstorm.harness.exploring.shrink import FailingRun, Shrinker, capture_failing_run
 from raftstorm.harness.exploring.trial import findings_in, load_simulation_plan, trial_runner
 from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.run.config.loading import read_schedule

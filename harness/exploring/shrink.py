@@ -9,35 +9,32 @@ and disk timings (forks of the `network` and `machine` streams).
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import combinations, takewhile
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness.batch.progress import BatchProgress
-from raftstorm.harness.client import Invocation
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.in_memory_check import check_simulated, evidence_of
 from raftstorm.harness.exploring.ddmin import ddmin
 from raftstorm.harness.exploring.explorer import SearchTotals
+from raftstorm.harness.exploring.scenario import Scenario, restrict_to_nodes, skip_start, truncate
 from raftstorm.harness.exploring.trial import Finding, Trial, TrialRunner, first_findings, unknown_reasons
+from raftstorm.harness.generator.base import NS
 from raftstorm.harness.nemesis.fault_arguments import STEPS
-from raftstorm.harness.nemesis.trigger import restrict_steps, simpler_steps
-from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.nemesis.trigger import simpler_steps
 from raftstorm.harness.run.config.plan import Plan, node_names
-from raftstorm.harness.script import Script, ScriptedFault
 from raftstorm.harness.script.from_history import exact_script
 from raftstorm.results.failure_signature import Failure
-from raftstorm.results.plural import plural
 
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated
 
-NS: Final = 1_000_000_000
 TIMING_ATTEMPTS: Final = 24
 """The number of alternative timings to try if the script does not reproduce the failure."""
 ATTEMPTS_PER_SUBSET: Final = 3
@@ -45,58 +42,19 @@ ATTEMPTS_PER_SUBSET: Final = 3
 MIN_NODES: Final = 3
 MARGIN_S: Final = 0.5
 """The time kept after the failure."""
-MIN_DURATION_S: Final = 1.0
 TRUNCATION_FRACTIONS: Final = (0.25, 0.5, 0.75)
+KEPT_ENDS_S: Final = (2.0, 4.0, 8.0)
+"""The lengths to try when the start of a run is cut off."""
+ATTEMPTS_PER_START: Final = 6
 ROUNDS: Final = 3
 TIMING_STREAMS: Final = ("network", "machine")
-
-
-class ScenarioSize(NamedTuple):
-    faults: int
-    operations: int
-    nodes: int
-    time_limit_s: float
-
-    def __str__(self) -> str:
-        counts = map(plural, (self.faults, self.operations, self.nodes), ("fault", "operation", "node"))
-        return f"{', '.join(counts)}, {self.time_limit_s:g} s"
-
-
-@dataclass(frozen=True)
-class Scenario:
-    """A candidate for shrinking: a script of faults and operations, with the experiment that runs it."""
-
-    experiment: Experiment
-    script: Script
-
-    @property
-    def size(self) -> ScenarioSize:
-        script, experiment = self.script, self.experiment
-        return ScenarioSize(len(script.faults), len(script.operations), experiment.nodes, experiment.time_limit)
-
-    def with_faults(self, faults: Iterable[ScriptedFault]) -> Scenario:
-        return replace(self, script=replace(self.script, faults=tuple(faults)))
-
-    def with_operations(self, operations: Iterable[Invocation]) -> Scenario:
-        return replace(self, script=replace(self.script, operations=tuple(operations)))
-
-    def with_settings(self, settings: Iterable[str]) -> Scenario:
-        return replace(self, experiment=msgspec.structs.replace(self.experiment, node_settings=tuple(settings)))
-
-    def without_final_checks(self) -> Scenario:
-        return replace(self, experiment=msgspec.structs.replace(self.experiment, final_restart=False))
-
-    def with_fork(self, fork: str) -> Scenario:
-        experiment = msgspec.structs.replace(self.experiment, fork=(*self.experiment.fork, fork))
-        return replace(self, experiment=experiment)
 
 
 @dataclass(frozen=True)
 class FailingRun:
     """A failing run converted to a script.
 
-    `failed_after_s` counts from the start of the main phase. It is only known if an invariant violation ended the run.
-    """
+    `failed_after_s` counts from the start of the main phase. It is only known if an invariant was violated."""
 
     scenario: Scenario
     failures: frozenset[Failure]
@@ -124,7 +82,7 @@ def capture_failing_run(plan: Plan) -> FailingRun | None:
         scenario=to_scenario(simulated, history),
         failures=frozenset(finding.failure for finding in first_findings(results, evidence_of(simulated, history))),
         main_start_s=begins_ns / NS,
-        failed_after_s=(simulated.end - begins_ns) / NS if _was_stopped(simulated) else None,
+        failed_after_s=min(((finding.time - begins_ns) / NS for finding in simulated.findings), default=None),
     )
 
 
@@ -138,10 +96,6 @@ def to_scenario(simulated: Simulated, history: History) -> Scenario:
 def _main_start(simulated: Simulated) -> int:
     """Returns the start of the main phase, or the end of a run that did not get that far."""
     return next((phase["begin"] for phase in simulated.phases if phase["name"] == "main"), simulated.end)
-
-
-def _was_stopped(simulated: Simulated) -> bool:
-    return any(finding.kind == "safety" for finding in simulated.findings)
 
 
 @dataclass
@@ -185,14 +139,18 @@ class Shrinker:
         return scenario
 
     def _shrink_once(self, scenario: Scenario) -> Scenario:
-        scenario = self._remove_faults(self._shorten(scenario))
-        scenario = self._remove_settings(self._simplify_triggers(scenario))
+        scenario = self._remove_faults(self._shorten(self._skip_start(scenario)))
+        scenario = self._remove_settings(self._simplify_triggers(self._skip_start(scenario)))
         scenario = self._remove_operations(self._shorten(scenario))
         if not self._needs_nodes:
             fewer = self._first_of("reducing nodes", scenario, list(_fewer_nodes(scenario)))
             self._needs_nodes = fewer is scenario
             scenario = fewer
         return self._shorten(scenario)
+
+    def _skip_start(self, scenario: Scenario) -> Scenario:
+        """Keeps only the last seconds, which makes every later candidate cheap."""
+        return self._first_of("reducing time", scenario, [*_endings(scenario)])
 
     def _remove_faults(self, scenario: Scenario) -> Scenario:
         self._begin("reducing faults", scenario)
@@ -282,16 +240,13 @@ def _simpler_triggers(scenario: Scenario, position: int) -> Iterator[Scenario]:
             yield scenario.with_faults((*faults[:position], simpler, *faults[position + 1 :]))
 
 
-def truncate(scenario: Scenario, limit_s: float) -> Scenario:
-    """Cuts a scenario off at `limit_s`. It is returned unchanged if no operation would remain."""
-    limit_s = max(MIN_DURATION_S, round(limit_s, 3))
-    faults = tuple(
-        replace(fault, until_s=min(fault.until_s, limit_s)) for fault in scenario.script.faults if fault.at_s < limit_s
-    )
-    operations = tuple(operation for operation in scenario.script.operations if operation.time < limit_s * NS)
-    if limit_s >= scenario.experiment.time_limit or not operations:
-        return scenario
-    return Scenario(msgspec.structs.replace(scenario.experiment, time_limit=limit_s), Script(faults, operations))
+def _endings(scenario: Scenario) -> Iterator[Scenario]:
+    """Yields ever longer endings, each with several timings, because another node may lead them."""
+    limit_s = scenario.experiment.time_limit
+    for kept_s in takewhile(lambda kept_s: kept_s <= 0.75 * limit_s, KEPT_ENDS_S):
+        ending = skip_start(scenario, round(limit_s - kept_s, 3))
+        if ending.script.operations:
+            yield from (ending, *_timing_variants(ending, ATTEMPTS_PER_START - 1, (0.0,)))
 
 
 def _truncations(scenario: Scenario) -> Iterator[Scenario]:
@@ -318,63 +273,3 @@ def _fewer_nodes(scenario: Scenario) -> Iterator[Scenario]:
     for subset in subsets:
         fewer = restrict_to_nodes(scenario, [names[position] for position in subset])
         yield from (fewer, *_timing_variants(fewer, ATTEMPTS_PER_SUBSET - 1, (0.0,)))
-
-
-def restrict_to_nodes(scenario: Scenario, kept: Sequence[str]) -> Scenario:
-    """Removes all nodes except `kept`, which are renumbered from n1.
-
-    Faults keep their remaining targets. Clients of removed nodes move to the first node.
-    """
-    experiment = scenario.experiment
-    new_names = {name: f"n{number}" for number, name in enumerate(kept, start=1)}
-    faults = [
-        replace(fault, exact=exact)
-        for fault in scenario.script.faults
-        if (exact := _restrict_targets(fault.exact or {}, new_names)) is not None
-    ]
-    fewer = msgspec.structs.replace(experiment, nodes=len(kept))
-    processes = _ProcessMap(experiment, fewer, [node_names(experiment).index(name) for name in kept])
-    operations = [
-        msgspec.structs.replace(operation, process=processes.renumber(int(operation.process)))
-        for operation in scenario.script.operations
-    ]
-    return Scenario(fewer, Script(tuple(faults), tuple(operations)))
-
-
-@dataclass(frozen=True)
-class _ProcessMap:
-    """Renumbers client processes. Process p and its replacements use node p mod n."""
-
-    before: Experiment
-    after: Experiment
-    kept: Sequence[int]
-    """The positions of the remaining nodes."""
-
-    def renumber(self, process: int) -> int:
-        workloads = len(self.before.workload)
-        process %= self.before.processes * workloads
-        lap, position = divmod(process, self.before.nodes)
-        new_position = self.kept.index(position) if position in self.kept else 0
-        count = self.after.processes * workloads
-        return (lap * self.after.nodes + new_position) % count
-
-
-def _restrict_targets(exact: Mapping[str, Any], names: Mapping[str, str]) -> Mapping[str, Any] | None:
-    """Maps a fault's targets to the remaining nodes. Returns None if none are left."""
-    targets = dict(exact)
-    if STEPS in exact:
-        targets[STEPS] = restrict_steps(exact[STEPS], names)
-    if "nodes" in exact:
-        targets["nodes"] = [names[node] for node in exact["nodes"] if node in names]
-    if "groups" in exact:
-        groups = [[names[node] for node in group if node in names] for group in exact["groups"]]
-        targets["groups"] = [group for group in groups if group]
-    if "links" in exact:
-        targets["links"] = [
-            [names[node] for node in link] for link in exact["links"] if all(node in names for node in link)
-        ]
-    empty = (
-        any(name in targets and not targets[name] for name in ("nodes", "links", STEPS))
-        or len(targets.get("groups", (0, 0))) < 2
-    )
-    return None if empty else targets

@@ -10,7 +10,7 @@ import msgspec
 
 from raftstorm.harness.batch.journal import Journal
 from raftstorm.harness.batch.progress import BatchProgress
-from raftstorm.harness.exploring.shrink import ScenarioSize
+from raftstorm.harness.exploring.scenario import ScenarioSize
 from raftstorm.harness.nightly.real_run import run_child
 from raftstorm.results.failure_signature import failure_groups
 from raftstorm.results.nightly.journal_entry import JournalEntry, run_id

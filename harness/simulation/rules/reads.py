@@ -75,7 +75,7 @@ class ReadChecker:
             "read arrived"
         )
         if late := sorted(since.difference(fresh)):
-            what += f" (what it has since received from {' and '.join(late)} was sent earlier)"
+            what += f" (what it has since received from {', '.join(late)} was sent earlier)"
         self._note("reads-are-confirmed", what, **details, heard=fresh)
 
     def _report_early_read(self, node: NodeState, raft: RaftState, index: int) -> None:

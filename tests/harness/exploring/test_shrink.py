@@ -17,14 +17,12 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.local_executors import InlineExecutor
 from raftstorm.harness.batch.runner import BatchRunner
 from raftstorm.harness.client import Invocation
+from raftstorm.harness.exploring.scenario import Scenario, restrict_to_nodes, truncate
 from raftstorm.harness.exploring.shrink import (
     FailingRun,
-    Scenario,
     Shrinker,
     capture_failing_run,
-    restrict_to_nodes,
     to_scenario,
-    truncate,
 )
 from raftstorm.harness.exploring.trial import Finding, Outcome, Trial, run_command, run_trial
 from raftstorm.harness.run.config.plan import create_plan
@@ -96,6 +94,18 @@ def test_time_after_the_failure_is_removed_first() -> None:
     small = shrinker(fails).shrink(scenario(), failed_after_s=4.0)
     assert tried[0] == 4.5
     assert small.experiment.time_limit <= 4.5
+
+
+def test_time_before_the_needed_fault_is_removed() -> None:
+    def fails(trial: Trial, script: Script) -> bool:
+        faults = [fault for fault in script.faults if fault.exact == {"nodes": ["n4"]}]
+        return any(
+            op.key == "k36" and op.time == (fault.at_s + 1) * SECOND for op in script.operations for fault in faults
+        )
+
+    small = shrinker(fails).shrink(scenario(faults=9), failed_after_s=10.0)
+    assert keys(small.script) == {"k36"}
+    assert small.experiment.time_limit <= 2
 
 
 def test_final_checks_do_not_stand_in_for_the_operations() -> None:

@@ -98,10 +98,17 @@ def test_replayed_messages_expose_the_stale_read_index_of_etcd_raft() -> None:
 
 @pytest.mark.slow
 @pytest.mark.skipif(shutil.which("cargo") is None, reason="needs cargo and access to crates.io")
-def test_raft_rs_conforms() -> None:
+def test_raft_rs_conforms_and_shows_the_documented_findings() -> None:
     shutil.copytree(ADAPTERS / "raft-rs", "crate", ignore=shutil.ignore_patterns("target"))
     subprocess.run(["cargo", "build", "--quiet", "--target-dir", "target"], cwd="crate", check=True)
-    assert command("doctor", "--node-command", "crate/target/debug/raft-rs-adapter") == 0
+    adapter = ("--node-command", "crate/target/debug/raft-rs-adapter")
+    assert command("doctor", *adapter) == 0
+    findings = (ROOT / "docs/internals/findings.md").read_text().replace("\\\n", "")
+    for name, expected in (("unconfirmed-read", "was sent earlier"), ("removed-leader-commits", "raft.rs:943")):
+        schedule = f"docs/examples/{name}.toml"
+        options = next(line for line in findings.splitlines() if f"--schedule {schedule}" in line).split(schedule)[1]
+        assert command("run", *adapter, "--schedule", str(ROOT / schedule), *options.split(), "--name", name) == 1
+        assert expected in Path("results/runs", name, "verdict.json").read_text()
 
 
 @pytest.mark.parametrize(("old", "new", "rule"), BUGS.values(), ids=BUGS)
