@@ -174,7 +174,7 @@ class FailureProbe:
         if sent[0] != sent[1]:
             raise ProbeFailed(RELEASED, leader, f"{leader} keeps sending messages to {lost}, which it has removed")
         change, second = self._send(leader, self._everyone), self._send(leader, self._everyone)
-        await self._expect(second, _error("change-under-way"))
+        await self._expect(second, _error("change-under-way"), rule="one-change-at-a-time")
         await self._expect(change, _error("not-caught-up", definite=False), timeouts=ABANDON_TIMEOUTS)
 
     @contextmanager
@@ -200,7 +200,9 @@ class FailureProbe:
         self._cluster.ports[node].submit(request, on_response)  # it stays connected, so that a second response shows
         return call
 
-    async def _expect(self, call: _Call, *allowed: Response, timeouts: float | None = None) -> None:
+    async def _expect(
+        self, call: _Call, *allowed: Response, timeouts: float | None = None, rule: str = CONFORMS
+    ) -> None:
         """Waits for one of the responses, for at most this many election timeouts, or for the call's own timeout."""
         limit_s = min(RECOVERY_S if timeouts is None else timeouts * self._election_timeout_s, call.timeout_s)
         clocks = self._cluster.machines[call.node].clocks
@@ -215,7 +217,7 @@ class FailureProbe:
         if not any(all(response.get(name) == value for name, value in each.items()) for each in allowed):
             actual = {name: response.get(name) for name in (*allowed[0], "error") if name in response}
             what += f" responds to {show(call.request)} with {show(actual)} instead of {show(allowed[0])}"
-            raise ProbeFailed(CONFORMS, call.node, what)
+            raise ProbeFailed(rule, call.node, what)
 
     async def _wait_until(self, holds: Callable[[], bool], limit_s: float) -> None:
         began = self._world.now()
