@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from rich.text import Text
 
+from raftstorm.harness.run.steering.event_text import leader_text
 from raftstorm.results.phase_names import phase_label
 from raftstorm.results.sanitize import printable
 
@@ -157,6 +158,6 @@ def headline(phase: str, status: Status | None, seconds: float, exact: bool = Fa
     yield f"{phase} {status['at_s']:.3f} s" if exact else f"{phase} {minutes}:{rest:02}"
     leaders = [node for node in status["nodes"] if node.get("role") == "leader"]
     newest = max(leaders, key=lambda node: node.get("term") or 0, default=None)
-    yield "no leader" if newest is None else f"{newest['name']} leads term {newest.get('term')}"
+    yield "no leader" if newest is None else leader_text(newest["name"], newest.get("term"))
     load = status.get("load")
     yield "clients paused" if load == 0 else "clients at full speed" if load is None else f"load {load:g}/s"

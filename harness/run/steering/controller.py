@@ -22,7 +22,7 @@ from raftstorm.harness.nemesis.fault_arguments import roles
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.steering import parser
 from raftstorm.harness.run.steering.client_stats import ClientStats
-from raftstorm.harness.run.steering.event_text import describe_event
+from raftstorm.harness.run.steering.event_text import describe_event, leader_text
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
 from raftstorm.harness.world import Future, World
 from raftstorm.results.report.fault_intervals import load_text
@@ -368,7 +368,7 @@ class Controller:
             return
         after_ms, since = _elapsed(self._world.now(), self._leader_fault, self._last_change)
         self._leader, self._leader_fault = (node, term), None
-        self._publish("leader", f"{node} leads term {term}{since}", node=node, term=term, after_ms=after_ms)
+        self._publish("leader", leader_text(node, term) + since, node=node, term=term, after_ms=after_ms)
 
     def _check_clients(self, quiet_since: int | None) -> int | None:
         """Reports the start or end of a client outage.
@@ -410,7 +410,7 @@ def status_text(status: Mapping[str, Any]) -> str:
     leader = max(leaders, key=lambda node: node["term"], default=None)
     faults = "; ".join(f"{fault['fault']} {fault['text']}" for fault in status["faults"])
     return (
-        f"{'no leader' if leader is None else '{name} leads term {term}'.format_map(leader)}; "
+        f"{'no leader' if leader is None else leader_text(leader['name'], leader['term'])}; "
         f"last second {newest['ok']} ok, {newest['failed']} failed{slowest}; {faults or 'no active faults'}"
     )
 

@@ -110,3 +110,8 @@ _END_TEXT: Final = {
     "partition": "reconnected",
     "clock": "clock restored",
 }
+
+
+def leader_text(node: str, term: int | None) -> str:
+    """Systems without terms report 0."""
+    return f"{node} leads term {term}" if term else f"{node} leads"

@@ -11,7 +11,7 @@ from raftstorm.checkers.events import Event
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import Nemesis, Stop, load_kinds
 from raftstorm.harness.run.driver.status_monitor import Monitor
-from raftstorm.harness.run.steering.controller import Controller
+from raftstorm.harness.run.steering.controller import Controller, status_text
 from raftstorm.harness.world.sync import Queue
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.command import command
@@ -260,3 +260,9 @@ def test_nothing_is_done_after_the_main_phase() -> None:
             await steering.execute(["kill", "n1"])
 
     assert run_controller(body).events == []
+
+
+@pytest.mark.parametrize(("term", "text"), [(3, "n1 leads term 3; "), (0, "n1 leads; ")])
+def test_status_omits_the_term_of_a_system_without_terms(term: int, text: str) -> None:
+    status = {"seconds": [], "faults": [], "nodes": [{"name": "n1", "role": "leader", "term": term}]}
+    assert status_text(status).startswith(text)
