@@ -29,6 +29,7 @@ from raftstorm.harness.execution.dispatch import MAX_SEED
 from raftstorm.harness.exploring.explorer import Explorer, SearchTotals
 from raftstorm.harness.exploring.search_store import ROOT, SearchSettings, SearchStore, create_search, open_search
 from raftstorm.harness.exploring.trial import DEFAULTS, Outcome, Trial, store_simulation, trial_runner
+from raftstorm.harness.run.checking.stored_run import with_node_command
 from raftstorm.harness.run.config.experiment import STORED_DEFAULTS, Experiment
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.run.config.plan import create_plan
@@ -80,13 +81,13 @@ def explore(
         _reject({"jobs": jobs}, "--workers, which uses every worker thread")
     if resume is not None:
         _reject(
-            given | {"seed": seed, "name": name, "learn" if learns else "blind": learns},
+            given | {"node-command": None, "seed": seed, "name": name, "learn" if learns else "blind": learns},
             "--resume, which keeps the original options",
         )
     if learns:
         echo("--learn has no effect: searches always use consecutive seeds.", err=True)
     store = None if resume is None else open_search(resume)
-    experiment = _build_experiment(given if store is None else {**STORED_DEFAULTS, **store.settings.options})
+    experiment = _build_experiment(given, store)
     cluster = connect_workers(workers)
     store = store or _create_store(given, seed, name)
     budget_s = None if minutes is None and runs is not None else 60 * (minutes or DEFAULT_MINUTES)
@@ -119,8 +120,12 @@ def _create_store(options: Mapping[str, Any], seed: int | None, name: str | None
     )
 
 
-def _build_experiment(options: Mapping[str, Any]) -> Experiment:
-    experiment = build_experiment(DEFAULTS, options)
+def _build_experiment(given: Mapping[str, Any], resumed: SearchStore | None) -> Experiment:
+    if resumed is None:
+        experiment = build_experiment(DEFAULTS, given)
+    else:
+        stored = build_experiment(DEFAULTS, {**STORED_DEFAULTS, **resumed.settings.options})
+        experiment = with_node_command(stored, given.get("node-command"))
     plugins.load("system", experiment.system).check(experiment.system_options)
     node_loader.check(experiment)
     return experiment
@@ -206,7 +211,11 @@ class Session:
         if done := self.interrupted:
             units = [unit for unit in ("seconds", "runs") if done[f"of_{unit}"] is not None]
             yield "interrupted: " + " and ".join(f"{done[unit]:.0f} of {done[f'of_{unit}']:g} {unit}" for unit in units)
-        yield f"resume: raftstorm explore --resume {shlex.quote(str(self.store.folder))}"
+        adapter = ["--node-command", self.experiment.node_command] if self.experiment.node_command else []
+        with_faults = (outcome for outcome in totals.failures if outcome.faults)  # the others may have no operations
+        if first := next(filter(None, map(self._stored_path, with_faults)), None):
+            yield f"shrink: {shlex.join(['raftstorm', 'shrink', str(first), *adapter])}"
+        yield f"resume: {shlex.join(['raftstorm', 'explore', '--resume', str(self.store.folder), *adapter])}"
 
     def to_json(self) -> dict[str, Any]:
         totals = self.explorer.totals

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 import os
 import shutil
 import signal
@@ -56,6 +57,13 @@ def test_failure_is_stored_as_a_run(capsys: pytest.CaptureFixture[str]) -> None:
     assert verdict is not None
     assert verdict["verdict"] == "invalid"
     assert folder.report_path.exists()
+
+
+def test_printed_shrink_command_works(capsys: pytest.CaptureFixture[str]) -> None:
+    options = ("--nodes", "3", "--nemesis", "kill", "--nemesis-interval", "1", "--workload", "register", "--jobs", "1")
+    assert command("explore", "--bug", "forget-vote", *options, "--time-limit", "4", "--seed", "1", "--runs", "5") == 1
+    printed = capsys.readouterr().out.splitlines()[-2].removeprefix("shrink: raftstorm ")
+    assert command(*shlex.split(printed), "--jobs", "1") == 0
 
 
 def test_clean_search_can_be_resumed(capsys: pytest.CaptureFixture[str]) -> None:

@@ -85,6 +85,15 @@ def test_a_stored_command_is_not_executed(capsys: pytest.CaptureFixture[str]) ->
     assert "does not fail" in capsys.readouterr().err
 
 
+def test_a_resumed_search_needs_its_command_again_and_prints_it(capsys: pytest.CaptureFixture[str]) -> None:
+    options = ("--runs", "1", "--jobs", "1")
+    assert command("explore", "--node-command", adapter("ack-before-sync"), *SMALL, *options, "--name", "s") == 1
+    printed = capsys.readouterr().out.splitlines()[-1].removeprefix("resume: raftstorm ")
+    assert command("explore", "--resume", "results/explore/s", *options) == 3
+    assert "only executed if you name it" in capsys.readouterr().err
+    assert command(*shlex.split(printed), *options) == 1
+
+
 @pytest.mark.parametrize(("mode", "code"), [("panic", 1), ("malformed", 3)])
 def test_explore(mode: str, code: int) -> None:
     assert command("explore", "--node-command", adapter(mode), *SMALL, "--runs", "2", "--jobs", "2") == code
