@@ -108,7 +108,7 @@ def _store(scenario: Scenario, source: RunFolder, folder: RunFolder) -> dict[str
     experiment = msgspec.structs.replace(
         scenario.experiment, schedule=str(portable_path(folder.path / "schedule.toml"))
     )
-    command = run_command(experiment, ("nemesis", "swarm"))  # the schedule replaces these options
+    command = run_command(experiment, ("nemesis", "nemesis-interval", "swarm"))  # the schedule replaces these
     head = [
         f"Run {source.name}, shrunk to {scenario.size}. To reproduce it, pass this directory to `raftstorm replay`.",
         "To run an edited copy, give its path in:",

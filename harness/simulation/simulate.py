@@ -52,6 +52,7 @@ from raftstorm.harness.simulation.random_node_settings import apply_settings
 from raftstorm.harness.simulation.safety import Violation
 from raftstorm.harness.world.virtual import NS, Halted, VirtualWorld
 
+PROBING: Final = "probing"
 QUIET_PERIOD_S: Final = 3.0
 """The length of the final quiet period, during which terms must not change."""
 
@@ -225,7 +226,7 @@ class Simulation:
 
         async def before_restart() -> bool:
             await self._check_recovery(coordinator)
-            with self._phase("probing"):
+            with self._phase(PROBING):
                 await checks.before_restart(with_faults=bool(self._plan.kinds or self._plan.script))
             return not self.outcome.findings
 
@@ -289,6 +290,8 @@ class Simulation:
         self.recorder.record(process=NEMESIS, type=EventType.OK, f=NOTE, value={"text": text})
 
     def _find(self, kind: str, rule: str, text: str, **details: Any) -> None:
+        if self.outcome.phases and self.outcome.phases[-1]["name"] == PROBING:
+            text = f"during the final checks, {text}"  # its faults and requests are not in the history
         self.outcome.findings.append(Finding(kind, text, self._world.now(), rule, details))
 
     def _collect(self) -> Simulated:

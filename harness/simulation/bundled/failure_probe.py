@@ -156,6 +156,7 @@ class FailureProbe:
             await self._expect(self._send(node, request), _error("no-leader"))
 
     async def _check_transfer(self, leader: str, lost: str) -> None:
+        self._note(f"final checks: {leader} is asked to transfer its leadership to {lost}")
         request = {"op": "transfer", "to": lost}
         transfer = self._send(leader, request, self._config.replica.read_timeout_s)
         for call in [self._send(leader, each) for each in (request, self._everyone, WRITE)]:
@@ -165,6 +166,7 @@ class FailureProbe:
             await self._world.sleep(2 * self._election_timeout_s)
 
     async def _check_membership(self, leader: str, lost: str) -> None:
+        self._note(f"final checks: {leader} is asked to remove {lost} and to add it again")
         others = [name for name in self._cluster.names if name != lost]
         await self._expect(self._send(leader, {"op": "reconfigure", "voters": others}), OK)
         sent = []

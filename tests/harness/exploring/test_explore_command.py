@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
-import shlex
 import os
+import shlex
 import shutil
 import signal
 from itertools import repeat, takewhile

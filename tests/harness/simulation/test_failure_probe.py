@@ -55,6 +55,7 @@ def test_found_only_with_the_probe(plant: Callable[[Patch], None], rule: str, wo
     plant(monkeypatch)
     [finding] = run().findings
     assert finding.rule == rule
+    assert finding.text.startswith("during the final checks, ")
     assert words in finding.text
     monkeypatch.setattr(FailureProbe, "_leader", lambda self: None)
     assert run().findings == []
@@ -71,7 +72,7 @@ def test_correct_node_passes_with_extreme_settings(settings: str) -> None:
     assert run(node_settings=settings).findings == []
 
 
-@pytest.mark.parametrize(("nemesis", "nodes", "notes"), [("clock", 3, 4), ("none", 3, 0), ("clock", 2, 0)])
+@pytest.mark.parametrize(("nemesis", "nodes", "notes"), [("clock", 3, 6), ("none", 3, 0), ("clock", 2, 0)])
 def test_cuts_are_noted_and_need_faults_and_a_spare_node(nemesis: str, nodes: int, notes: int) -> None:
     simulated = run(nemesis, nodes=nodes)
     assert simulated.findings == []
