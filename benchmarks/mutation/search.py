@@ -16,7 +16,9 @@ from typing import Final, Literal
 import msgspec
 
 from benchmarks.mutation.mutants import Mutant
-from raftstorm.harness.exploring.trial import DEFAULTS, Outcome, Trial, run_trial
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.exploring.trial import DEFAULTS, Finding, Outcome, Trial, run_trial
 from raftstorm.harness.node_loader import load_node_source
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import build_experiment
@@ -95,7 +97,11 @@ def _run_until_finding(source: Path, experiments: Sequence[Experiment], results:
     load_node_source(str(source))
     for experiment in experiments:
         signal.setitimer(signal.ITIMER_PROF, RUN_CPU_LIMIT_S)  # its default action ends the process
-        outcome = run_trial(Trial(experiment))
+        try:
+            outcome = run_trial(Trial(experiment))
+        except BadInput as error:  # the mutant refuses valid settings, which also ends `raftstorm explore`
+            refusal = Finding("settings", "refused", str(error))
+            outcome = Outcome(seed=experiment.seed or 0, verdict=Verdict.INVALID, findings=(refusal,))
         results.send(outcome)
         if outcome.findings:
             return

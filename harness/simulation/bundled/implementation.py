@@ -28,7 +28,10 @@ PROGRESS_TIMEOUTS: Final = 12.0
 
 
 def node_settings(**settings: Any) -> NodeSettings:
-    return NodeConfig(**settings)
+    try:
+        return NodeConfig(**settings)
+    except ValueError as error:
+        raise BadInput(f"The node refuses the settings of this run: {error}.") from error
 
 
 def describe_node_error(error: Exception) -> str | None:

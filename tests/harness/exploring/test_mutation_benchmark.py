@@ -55,6 +55,13 @@ def test_result(replacement: str | None, status: str) -> None:
     assert (result.status, result.runs) == (status, 0)
 
 
+def test_mutant_that_refuses_valid_settings_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(search, "FAULT_FREE", {**search.FAULT_FREE, "node-settings": "max_inflight=1"})
+    mutant = next(each for each in find_mutants(shipped_source()) if each.replacement == "(min(limits) <= 1)")
+    result = search_mutant(shipped_source(), mutant, seeds=[])
+    assert (result.status, result.rule) == ("found", "settings")
+
+
 def test_hang_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(search, "RUN_CPU_LIMIT_S", 0.2)
     assert search_mutant(shipped_source(), commit_mutant("any(iter(int, 1))"), seeds=[]).status == "hang"
