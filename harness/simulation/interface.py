@@ -17,6 +17,7 @@ from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple, Protoco
 import msgspec
 
 LEADER: Final = "leader"
+CANDIDATE: Final = "candidate"
 FOLLOWER: Final = "follower"
 
 # Entry kinds. The numbers are part of the running hash (docs/reference/trace-format.md).

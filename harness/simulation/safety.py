@@ -166,7 +166,7 @@ class Safety:
     def on_step(self, node: Node) -> None:
         """Runs the checks that follow every input."""
         self.steps += 1
-        self.rules.on_step()
+        self.rules.on_step(node.raft)
         self.requests.on_step(node)
         if self._restored is not None:
             self._check_installed_state(node, self._restored)

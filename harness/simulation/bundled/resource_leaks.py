@@ -1,4 +1,4 @@
-"""Finds what an idle bundled node should have released: queued work, expired keys and compacted log entries."""
+"""Finds what an idle bundled node should have released: queued work, expired keys and sessions, old entries."""
 
 from __future__ import annotations
 
@@ -19,7 +19,11 @@ MAX_TTL_MS: Final = 5_000
 def find_leftovers(node: Node, read_files: Callable[[], Mapping[str, bytes]]) -> Iterator[Problem]:
     name, config = node.raft.id, node.config
     if node.raft.role == LEADER:
-        _, _, leases = msgpack.unpackb(node.replica.snapshot_data())[3]
+        *_, (_, _, leases), sessions = msgpack.unpackb(node.replica.snapshot_data())
+        for session, *_, used in sessions:
+            if (idle := node.replica.applied - used) > config.session_ttl_entries + 1:
+                yield Problem(RELEASED, name, f"{name} keeps session {session}, which has been idle for {idle} entries")
+                return
         for key, (index, ttl_ms) in leases.items():
             if ttl_ms <= MAX_TTL_MS:
                 what = f"{name} has not expired {key}, which entry {index} gave {ttl_ms} ms to live"

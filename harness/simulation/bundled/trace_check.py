@@ -32,10 +32,17 @@ async def check_traces(cluster: SimulatedCluster) -> Problem | None:
             return Problem(RULE, name, f"{name} has applied entry {applied}, but its trace says {last['applied']}")
         if "snapshot" in last and last["snapshot"]["index"] < snapshot_index:  # the first release does not trace them
             return Problem(RULE, name, f"the trace of {name} lacks its snapshot of entry {snapshot_index}")
+        if (reads := last.get("reads")) is not None and name in last["voters"] and not _has_both_modes(reads):
+            return Problem(RULE, name, f"{name} has served stale and linearizable reads, but its trace has {reads}")
         first = next(line for line in machine.traces if line.endswith(b'"pid":%d}' % machine.pid))
         if (event := msgspec.json.decode(first)["event"]) != "start":
             return Problem(RULE, name, f"the trace of {name}'s process begins with `{event}` instead of `start`")
     return None
+
+
+def _has_both_modes(reads: dict[str, int]) -> bool:
+    """The protocol probe has just read from every voter in both modes."""
+    return bool(reads.get("stale") and (reads.get("round") or reads.get("leader")))
 
 
 def _progress(machine: Machine) -> tuple[int, int]:

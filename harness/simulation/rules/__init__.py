@@ -52,6 +52,7 @@ class Rules:
         self._committed = committed
         self._summarize = implementation.codec.summarize
         self._is_application = APPLICATION in implementation.features
+        self._follows_conventions = CONVENTIONS in implementation.features
         self._nodes: dict[str, NodeState] = {}
         self._candidates: dict[int, set[str]] = {}
         self._received = _NO_MESSAGE
@@ -61,7 +62,7 @@ class Rules:
         """The number of snapshot messages sent, by leader and follower."""
         self._elections = ElectionChecker(fail, note)
         self._durability = DurabilityChecker(fail)
-        self._replication = ReplicationChecker(fail, may_rewrite=CONVENTIONS not in implementation.features)
+        self._replication = ReplicationChecker(fail, may_rewrite=not self._follows_conventions)
         self._commitment = CommitmentChecker(fail)
         self._membership = MembershipChecker(fail, self._committed_term, implementation.configuration_of)
         self._reads = ReadChecker(note, now)
@@ -99,12 +100,14 @@ class Rules:
         elif kind == "heartbeat":
             if message.term >= raft.term:
                 self._elections.on_heartbeat(raft.id, clocks.monotonic)
-        elif kind == "vote_response" and not message.reject:
-            self._elections.on_vote_received(sender, message.term, raft.id)
+        elif kind == "vote_response":
+            self._elections.on_vote_received(sender, message.term, raft.id, granted=not message.reject)
         elif kind == "read_index" and message.context is not None and node is not None and raft.role == LEADER:
             self._reads.on_request(node, (sender, message.context))
 
-    def on_step(self) -> None:
+    def on_step(self, raft: RaftState) -> None:
+        if self._received[1].kind == "vote_response" and self._follows_conventions and raft.id in self._nodes:
+            self._elections.check_victory(self._nodes[raft.id])
         self._received = _NO_MESSAGE
 
     def on_synced(self, name: str, number: int) -> None:
@@ -133,6 +136,8 @@ class Rules:
         else:
             if ready.entries:
                 self._durability.on_overwrite(raft, ready.entries)
+                if self._follows_conventions:
+                    self._durability.check_durable_index(raft, ready.entries)
             self._replication.on_follower_ready(node, raft, ready, message, self._outgoing(ready))
             node.leader_term = 0
         if ready.reads and node.read_floors:

@@ -125,6 +125,13 @@ class DurabilityChecker:
         if entry_term is not None and match >= self._accepted.get(name, (0, 0))[0]:
             self._accepted[name] = (match, entry_term)
 
+    def check_durable_index(self, raft: RaftState, entries: Sequence[Entry]) -> None:
+        """Checks that a follower does not count entries as durable that it is only about to write."""
+        index = entries[0].index
+        if getattr(raft, "durable_index", 0) >= index:  # the first release does not expose it
+            what = f"{raft.id} counts its new entry {index} as durable before it has written it"
+            self._fail("entries-are-durable-first", what, node=raft.id, term=raft.term, index=index)
+
     def on_overwrite(self, raft: RaftState, entries: Sequence[Entry]) -> None:
         """Withdraws the acknowledgement of entries that a newer leader overwrites."""
         first = entries[0].index

@@ -8,11 +8,12 @@ from __future__ import annotations
 from math import inf
 
 from raftstorm.harness.simulation.interface import (
+    CANDIDATE,
     MessageSummary,
     RaftState,
     Report,
 )
-from raftstorm.harness.simulation.rules.node_state import NodeState, Outgoing
+from raftstorm.harness.simulation.rules.node_state import NodeState, Outgoing, has_quorum
 
 
 class ElectionChecker:
@@ -25,9 +26,21 @@ class ElectionChecker:
         """The time of the last heartbeat that each node responded to. Like a lease, it outlasts restarts."""
         self._given: dict[tuple[int, str], set[str]] = {}
         """(term, candidate) -> the nodes whose vote has reached it."""
+        self._refused: dict[tuple[int, str], set[str]] = {}
 
-    def on_vote_received(self, voter: str, term: int, candidate: str) -> None:
-        self._given.setdefault((term, candidate), set()).add(voter)
+    def on_vote_received(self, voter: str, term: int, candidate: str, *, granted: bool) -> None:
+        (self._given if granted else self._refused).setdefault((term, candidate), set()).add(voter)
+
+    def check_victory(self, node: NodeState) -> None:
+        """Checks that a candidate which has just handled a vote does not already have enough of them."""
+        raft = node.raft
+        election = (raft.term, raft.id)
+        votes = {raft.id, *self._given.get(election, ())} - self._refused.get(election, set())
+        if raft.role == CANDIDATE and has_quorum(raft.configuration, votes):
+            what = (
+                f"{raft.id} has the votes of {' and '.join(sorted(votes))} for term {raft.term}, but does not lead it"
+            )
+            self._note("a-majority-is-enough", what, node=raft.id, term=raft.term)
 
     def on_heartbeat(self, voter: str, monotonic: float) -> None:
         self._heard[voter] = monotonic

@@ -106,6 +106,10 @@ def trace_no_snapshots(patch: Patch) -> None:
     patch.setattr(Tracer, "has_snapshot", lambda self, snapshot: None)
 
 
+def count_no_reads(patch: Patch) -> None:
+    patch.setattr(Replica, "_count_local_read", lambda self, mode: None)
+
+
 def execute_retries(patch: Patch) -> None:
     deduplicate = Sessions.deduplicate
 
@@ -129,6 +133,7 @@ def execute_retries(patch: Patch) -> None:
         (execute_retries, "retries-take-effect-once"),
         (skip_snapshot_checksum, "disk-faults-stop-the-node"),
         (trace_no_snapshots, "traces-are-current"),
+        (count_no_reads, "traces-are-current"),
     ],
 )
 def test_final_checks_find_what_the_history_hides(
@@ -140,6 +145,12 @@ def test_final_checks_find_what_the_history_hides(
     assert root_cause() == rule
     monkeypatch.setattr(FinalChecks, "_run", skip)
     assert root_cause() is None
+
+
+def test_sessions_must_expire(monkeypatch: Patch) -> None:
+    assert root_cause(node_settings="session_ttl_entries=50") is None
+    monkeypatch.setattr(Sessions, "expire", lambda self, index: None)
+    assert root_cause(node_settings="session_ttl_entries=50") == "resources-are-released"
 
 
 def test_final_restart_finds_state_that_is_not_recovered(monkeypatch: Patch) -> None:

@@ -99,7 +99,7 @@ class Scene:
             self.number, vote, entries, snapshot, (), tuple(messages), tuple(committed), tuple(reads), changed=False
         )
         self.rules.on_ready(cast(Raft, raft), ready)
-        self.rules.on_step()
+        self.rules.on_step(cast(Raft, raft))
         if durable:
             self.sync(raft)
 

@@ -14,7 +14,9 @@ from raftstorm.harness.simulation import random_node_settings
 from raftstorm.harness.simulation.simulate import Simulation, simulate
 from raftstorm.node_image.driver.effects import Remove
 from raftstorm.node_image.driver.group_commit import SNAPSHOT_FILE, GroupCommit
+from raftstorm.node_image.raft import Raft
 from raftstorm.node_image.raft.config import RaftConfig
+from raftstorm.node_image.raft.durability import Durability
 from raftstorm.node_image.raft.log import Log
 from raftstorm.node_image.raft.membership import Membership
 from raftstorm.node_image.raft.replication import Replication
@@ -102,6 +104,17 @@ def test_zero_settings_find_a_limit_that_is_accepted_but_unusable(monkeypatch: p
     assert finds_bug(plans)
     monkeypatch.setattr(random_node_settings, "ZERO_SHARE", 0.0)
     assert not finds_bug(plans)
+
+
+def test_follower_that_keeps_its_durable_index_through_an_overwrite(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Durability, "truncate", lambda self, index: None)
+    [finding] = simulate(plan(nemesis="clock", time_limit=1.0)).findings
+    assert "as durable before it has written it" in finding.text
+
+
+def test_candidate_that_counts_its_votes_late(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Raft, "_count", lambda self, voter, granted: self._campaign.count(voter, granted))
+    assert any("but does not lead it" in finding.text for finding in simulate(plan(nemesis="none")).findings)
 
 
 def test_careless_operator_finds_a_demoted_leader_that_stays_in_office(monkeypatch: pytest.MonkeyPatch) -> None:
