@@ -24,7 +24,7 @@ async def check_traces(cluster: SimulatedCluster) -> Problem | None:
         return None
     before = [(machine, len(machine.traces), _progress(machine)) for machine in cluster.running]
     await cluster.world.sleep(WAIT_S)
-    for machine, lines, (applied, snapshot_index) in before:
+    for machine, lines, (applied, snapshot_index, voters) in before:
         name, last = machine.name, msgspec.json.decode(machine.traces[-1]) if machine.traces[lines:] else None
         if last is None:
             return Problem(RULE, name, f"{name} has written no trace line for {WAIT_S:g} s")
@@ -32,7 +32,9 @@ async def check_traces(cluster: SimulatedCluster) -> Problem | None:
             return Problem(RULE, name, f"{name} has applied entry {applied}, but its trace says {last['applied']}")
         if "snapshot" in last and last["snapshot"]["index"] < snapshot_index:  # the first release does not trace them
             return Problem(RULE, name, f"the trace of {name} lacks its snapshot of entry {snapshot_index}")
-        if (reads := last.get("reads")) is not None and name in last["voters"] and not _has_both_modes(reads):
+        if "snapshot" in last and last.get("voters") != voters:
+            return Problem(RULE, name, f"the voters are {voters}, but the trace of {name} has {last.get('voters')}")
+        if (reads := last.get("reads")) is not None and name in voters and not _has_both_modes(reads):
             return Problem(RULE, name, f"{name} has served stale and linearizable reads, but its trace has {reads}")
         first = next(line for line in machine.traces if line.endswith(b'"pid":%d}' % machine.pid))
         if (event := msgspec.json.decode(first)["event"]) != "start":
@@ -45,7 +47,8 @@ def _has_both_modes(reads: dict[str, int]) -> bool:
     return bool(reads.get("stale") and (reads.get("round") or reads.get("leader")))
 
 
-def _progress(machine: Machine) -> tuple[int, int]:
-    """Returns the indexes of the last applied entry and of the latest snapshot."""
+def _progress(machine: Machine) -> tuple[int, int, list[str]]:
+    """Returns the indexes of the last applied entry and of the latest snapshot, and the voters."""
     node: Any = machine.node
-    return node.replica.applied, node.raft.snapshot.index if node.raft.snapshot else 0
+    raft = node.raft
+    return node.replica.applied, raft.snapshot.index if raft.snapshot else 0, sorted(raft.configuration.voters)

@@ -106,6 +106,10 @@ def trace_no_snapshots(patch: Patch) -> None:
     patch.setattr(Tracer, "has_snapshot", lambda self, snapshot: None)
 
 
+def trace_no_members(patch: Patch) -> None:
+    patch.setattr(Tracer, "_members", lambda self: {})
+
+
 def count_no_reads(patch: Patch) -> None:
     patch.setattr(Replica, "_count_local_read", lambda self, mode: None)
 
@@ -133,6 +137,7 @@ def execute_retries(patch: Patch) -> None:
         (execute_retries, "retries-take-effect-once"),
         (skip_snapshot_checksum, "disk-faults-stop-the-node"),
         (trace_no_snapshots, "traces-are-current"),
+        (trace_no_members, "traces-are-current"),
         (count_no_reads, "traces-are-current"),
     ],
 )
