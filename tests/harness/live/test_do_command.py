@@ -72,7 +72,8 @@ def session(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Iterator[Sess
 def timeline(folder: Path, name: str) -> tuple[list[Any], list[Any]]:
     """Returns a run's effective faults, and its notes and load changes."""
     history = decode((folder / "results" / "runs" / name / "history.jsonl").read_bytes())
-    script = script_from_history(history, begins_ns=0, ends_ns=history.events[-1].time)
+    healing = [event.time for event in history.nemesis if event.f == "heal"][-1]  # the final checks add their own notes
+    script = script_from_history(history, begins_ns=0, ends_ns=healing)
     return [(fault.kind, fault.exact) for fault in script.faults], [timed.command for timed in script.timed_commands]
 
 

@@ -67,7 +67,9 @@ def faults(folder: Path) -> list[tuple[int, str, object]]:
     return sorted(
         (event["time"], event["f"], event["value"].get("targets"))
         for event in events
-        if event["process"] == "nemesis" and event["type"] == "ok" and event["f"] not in ("heal", "final-restart")
+        if event["process"] == "nemesis"
+        and event["type"] == "ok"
+        and event["f"] not in ("heal", "final-restart", "note")
     )
 
 
