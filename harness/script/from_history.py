@@ -80,8 +80,9 @@ def exact_script(history: History, *, begins_ns: int, ends_ns: int) -> Script:
             continue
         outcome = outcomes.get(event.fault)
         if begins_ns <= event.time < ends_ns and (outcome is None or _has_acted(outcome)):
-            failed = outcome is not None and outcome.type is EventType.FAIL
-            until_ns = outcome.time if outcome is not None and failed else ended_ns.get(event.fault, ends_ns)
+            until_ns = ended_ns.get(event.fault, ends_ns)
+            if outcome is not None and outcome.type is EventType.FAIL:
+                until_ns = outcome.time
             span_ns = (event.time, max(min(until_ns, ends_ns), event.time + 1))
             at_s, until_s = ((time - begins_ns) / NS for time in span_ns)
             faults.append(ScriptedFault(at_s, until_s, event.f, exact=_details(event, {}), note=_note(event)))

@@ -74,10 +74,11 @@ class NodeState:
         """The index of that term's first entry."""
         self.responses = 0
         self.last_responses: dict[str, LastResponse] = {}
-        self.pending_reads: dict[Any, int] = {}
-        """Maps each read that awaits confirmation to the number of responses that preceded it."""
-        self.read_arrivals: dict[Any, int] = {}
-        """When each read of this term first arrived (ns). A duplicate needs no new confirmation."""
+        self.pending_reads: set[Any] = set()
+        """The reads that await confirmation."""
+        self.read_arrivals: dict[Any, tuple[int, int]] = {}
+        """When each read of this term first arrived (ns), and the number of responses that preceded it. A duplicate
+        needs no newer confirmation than the original."""
         self.transfer_target: str | None = None
 
     def is_quorum(self, nodes: Collection[str]) -> bool:

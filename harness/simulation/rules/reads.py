@@ -34,9 +34,8 @@ class ReadChecker:
 
     def on_request(self, node: NodeState, read: Any) -> None:
         """Records that the leader received a read with this key."""
-        if read not in node.read_arrivals:
-            node.read_arrivals[read] = self._now()
-            node.pending_reads[read] = node.responses
+        node.read_arrivals.setdefault(read, (self._now(), node.responses))
+        node.pending_reads.add(read)
 
     def on_leader_ready(self, node: NodeState, raft: RaftState, ready: Ready, outgoing: Outgoing) -> None:
         """Checks the read indexes that a leader grants to itself and to followers."""
@@ -59,14 +58,17 @@ class ReadChecker:
                 self._note("reads-see-what-is-committed", what, node=raft.id, **details)
 
     def _check_grant(self, node: NodeState, raft: RaftState, read: Any, index: int | None) -> None:
-        before = node.pending_reads.pop(read, None)
-        if before is None or index is None:
+        if read not in node.pending_reads:
             return
+        node.pending_reads.remove(read)
+        if index is None:
+            return
+        arrived_at, before = node.read_arrivals[read]
         details = {"node": raft.id, "term": raft.term, "index": index}
         if index < node.term_start:
             self._report_early_read(node, raft, index)
         since = {name for name, response in node.last_responses.items() if response.number > before}
-        fresh = sorted(name for name in since if node.last_responses[name].sent_at >= node.read_arrivals[read])
+        fresh = sorted(name for name in since if node.last_responses[name].sent_at >= arrived_at)
         if node.is_quorum({raft.id, *fresh}):
             return
         who = f"only {' and '.join(fresh)}" if fresh else "nobody"

@@ -582,6 +582,14 @@ def test_responses_sent_before_a_read_do_not_confirm_it(led: Scene, ages_ns: tup
     assert ("from n3 was sent earlier" in "".join(led.texts)) != holds
 
 
+def test_duplicate_of_a_refused_read_must_be_confirmed(led: Scene) -> None:
+    leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
+    for index in (None, 3):
+        led.receive(leader, "n4", ReadIndexRequest(4, 7))
+        led.ready(leader, messages=[("n4", ReadIndexResponse(4, 7, index))])
+    assert led.violations == ["reads-are-confirmed"]
+
+
 def test_duplicate_of_a_read_needs_no_new_confirmation(led: Scene) -> None:
     leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     for name in ("n2", "n3"):
