@@ -36,10 +36,10 @@ from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.simulation import safety
 from raftstorm.harness.simulation.simulate import simulate
 from raftstorm.node_image.bugs import BUGS
-from raftstorm.results.cause.claims import Cause
-from raftstorm.results.cause.disruptions import NEAR_NS
-from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.verdict_json import find_causes
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.verdict_json import find_causes
+from raftstorm.results.storage.claims import Cause
 
 TARGET: Final = 0.9
 NUMBERS: Final[Mapping[str, type]] = {"keys": int, "nemesis-interval": float, "drift": float, "drift-bound": float}

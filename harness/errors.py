@@ -7,7 +7,7 @@ RaftstormError             reported to the user in one sentence, with exit code 
     ControlError           a node could not be controlled; a harness error, never a finding
       ServerEnded          a server exited immediately
   HealFailed               faults could not be healed in time
-  StoreError               a run directory cannot be created, found or read (results/errors.py)
+  StoreError               a run directory cannot be created, found or read (results/storage/errors.py)
 """
 
 from __future__ import annotations

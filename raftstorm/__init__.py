@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from raftstorm.checkers.library import AnyModel
     from raftstorm.checkers.verdict import Result
-    from raftstorm.results.store import RunFolder
+    from raftstorm.results.storage.store import RunFolder
 
 __all__ = ["check", "read_run", "run"]
 
@@ -75,7 +75,7 @@ def run(**options: Any) -> RunFolder:
 
 def read_run(name: str = "latest", results: str | PathLike[str] = "results/runs") -> RunFolder:
     """Opens a stored run, given its name or directory."""
-    from raftstorm.results.store import find
+    from raftstorm.results.storage.store import find
 
     return find(Path(results), name)
 

@@ -119,9 +119,9 @@ def _apply_verdict(item: pytest.Item, *, decides: bool) -> None:
 
 def _summarize(cluster: Cluster) -> str:
     """Returns the summary that `raftstorm run` prints, after a first line for pytest's one-line report."""
-    from raftstorm.results.headline import headlines
-    from raftstorm.results.sanitize import for_terminal
-    from raftstorm.results.summary import summary
+    from raftstorm.results.storage.sanitize import for_terminal
+    from raftstorm.results.views.headline import headlines
+    from raftstorm.results.views.summary import summary
 
     verdict = {"run": str(cluster.folder), **cluster.stop()}
     reasons = [failure.title for failure in headlines(verdict)] or [

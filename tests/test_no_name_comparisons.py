@@ -50,12 +50,12 @@ RULES = {
             # Keys in compose files, in evidence and in message traces:
             "harness/backends/compose/service_definition.py": {"memory", "restart"},
             "harness/shell/nfqueue_rules.py": {"packets"},
-            "results/report/messages.py": {"pause"},
+            "results/views/report/messages.py": {"pause"},
         },
     ),
     "backends": Rule(
         frozenset(plugins.names("backend")),
-        owners=("harness/backends/", "raftstorm/old_names/", "results/recorded_cluster.py"),
+        owners=("harness/backends/", "raftstorm/old_names/", "results/storage/recorded_cluster.py"),
         homonyms={
             # The option --compose:
             "harness/execution/dispatch.py": {"compose"},

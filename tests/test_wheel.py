@@ -15,7 +15,7 @@ import pytest
 from raftstorm.harness.cli.hunt import STORES
 from raftstorm.harness.exploring import search_store
 from raftstorm.harness.nightly import store as nightly_store
-from raftstorm.results.store import DEFAULT_ROOT
+from raftstorm.results.storage.store import DEFAULT_ROOT
 from tests.paths import ROOT
 
 FAULT = ROOT / "tests" / "released" / "version_0_1_0" / "fault_plug_in.py"
@@ -222,7 +222,7 @@ FALLBACKS = {
 }
 
 
-@pytest.mark.parametrize("first", ["pass", "import raftstorm.results.store"])
+@pytest.mark.parametrize("first", ["pass", "import raftstorm.results.storage.store"])
 @pytest.mark.parametrize("attempt", FALLBACKS.values(), ids=FALLBACKS)
 def test_a_package_that_is_put_on_the_path_later(python: Path, project: Path, first: str, attempt: str) -> None:
     (project / "results" / "store.py").write_text("OWNER = 'user'")

@@ -19,7 +19,7 @@ import click
 from raftstorm.checkers.errors import HistoryError
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.run.runtime_tuning import tune_process
-from raftstorm.results.errors import StoreError
+from raftstorm.results.storage.errors import StoreError
 
 EXIT_CANNOT_RUN = 3
 EXIT_INTERRUPTED = 130

@@ -15,7 +15,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.cli.hunt import hunt
 from raftstorm.harness.cli.options import debug_option, json_option
 from raftstorm.harness.plugins.system import Bug, System
-from raftstorm.results.plural import plural
+from raftstorm.results.storage.plural import plural
 
 WIDTHS: Final = [None, 50, 56]
 SHOW: Final = "show"

@@ -36,9 +36,9 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.checking.history_file import CheckOptions, check_file
 from raftstorm.harness.run.checking.history_source import Source, history_files, read_source
 from raftstorm.harness.run.checking.time_budgets import TIME_LIMIT_S
-from raftstorm.results.errors import StoreError
-from raftstorm.results.store import RunFolder, find, is_run, write_atomically
-from raftstorm.results.summary import summary
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder, find, is_run, write_atomically
+from raftstorm.results.views.summary import summary
 
 STANDARD_INPUT = "-"
 EXPORTED = "jepsen-edn"
@@ -161,7 +161,7 @@ def check(
         verdict, history, report_path = _check(path, options, results, checker or [], system, plugin or [])
     write_error: StoreError | None = None
     if out is not None:
-        from raftstorm.results.report import render_history
+        from raftstorm.results.views.report import render_history
 
         try:
             report_path = render_history(out, verdict, history)
@@ -170,7 +170,7 @@ def check(
     # A history file has few checkers, and their table names the algorithm that decided.
     echo(summary(verdict, report_path, verbose=verbose or not verdict.get("run")), err=as_json)
     if explain and verdict["anomalies"]:
-        from raftstorm.results.anomaly_text import explain as explained
+        from raftstorm.results.views.anomaly_text import explain as explained
 
         echo("\n" + explained(verdict, history), err=as_json)
     if as_json:
@@ -286,7 +286,7 @@ def export(
 @debug_option
 def report(run: str, results: Path, debug: bool) -> None:
     """Render a stored run's report.html again."""
-    from raftstorm.results.report import render
+    from raftstorm.results.views.report import render
 
     folder: RunFolder = find(results, run)
     echo(str(render(folder.path)))

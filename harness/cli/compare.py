@@ -13,9 +13,9 @@ from tabulate import tabulate
 
 from raftstorm.harness.cli.options import debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
-from raftstorm.results.compare import Section, load_compared_run
-from raftstorm.results.compare import compare as compare_runs
-from raftstorm.results.store import find
+from raftstorm.results.storage.store import find
+from raftstorm.results.views.compare import Section, load_compared_run
+from raftstorm.results.views.compare import compare as compare_runs
 
 MIN_WIDTH: Final = 16
 GAP: Final = 2

@@ -13,8 +13,8 @@ from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.spinner import spinner
 from raftstorm.harness.live.control_client import ControlClient, select_run
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
-from raftstorm.results.phase_names import phase_label
-from raftstorm.results.sanitize import printable
+from raftstorm.results.storage.phase_names import phase_label
+from raftstorm.results.storage.sanitize import printable
 
 FOLLOW: Final = "--follow"
 

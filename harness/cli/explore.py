@@ -37,10 +37,10 @@ from raftstorm.harness.run.config.experiment import STORED_DEFAULTS, Experiment,
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.run.config.validation import check_expected
-from raftstorm.results.errors import StoreError
-from raftstorm.results.failure_signature import merge_groups
-from raftstorm.results.plural import plural
-from raftstorm.results.replay_command import replay_command
+from raftstorm.results.analysis.failure_signature import merge_groups
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.plural import plural
+from raftstorm.results.storage.replay_command import replay_command
 
 DEFAULT_MINUTES: Final = 10.0
 

@@ -32,7 +32,7 @@ from raftstorm.harness.run.config.experiment import Experiment, run_command
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.run.config.plugin_selection import ALL, USUAL
-from raftstorm.results.store import create
+from raftstorm.results.storage.store import create
 
 STORES: Final = Path("results/hunts")
 HEADERS: Final = ("bug", "found", "by", "runs", "unknown", "virtual", "wall", "cpu", "seed")

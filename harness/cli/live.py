@@ -25,7 +25,7 @@ from raftstorm.harness.live.background_run import BackgroundRun
 from raftstorm.harness.live.control_client import ControlClient, select_run
 from raftstorm.harness.run.config.experiment import OPTIONS, STEERED_DEFAULTS, STEERED_SIM_DEFAULTS
 from raftstorm.harness.run.config.loading import load_file, override
-from raftstorm.results.store import DEFAULT_ROOT
+from raftstorm.results.storage.store import DEFAULT_ROOT
 
 _SHOWN_DEFAULTS: Final = {
     **STEERED_DEFAULTS,

@@ -16,7 +16,7 @@ from raftstorm.harness.errors import BadInput, CannotRun, RaftstormError
 from raftstorm.harness.live.control_client import ControlClient
 from raftstorm.harness.live.time_travel.reopen_at_anomaly import reopen_request
 from raftstorm.harness.run.config.experiment import OPTIONS
-from raftstorm.results.store import DEFAULT_ROOT, find
+from raftstorm.results.storage.store import DEFAULT_ROOT, find
 
 REDUNDANT_EVENTS: Final = ("status", "back")
 """Events that only repeat a response."""

@@ -27,11 +27,11 @@ from raftstorm.harness.nightly.retention import remove_expired, remove_unfinishe
 from raftstorm.harness.nightly.session import run_session
 from raftstorm.harness.nightly.store import CONFIG_FILE, ROOT, NightlyStore, create_store, result_folders, resume_store
 from raftstorm.harness.toml_file import read_toml
-from raftstorm.results.errors import StoreError
 from raftstorm.results.nightly.comparison import nightly_verdict
 from raftstorm.results.nightly.journal_entry import format_counts
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import NightlyResult, read_result
+from raftstorm.results.storage.errors import StoreError
 
 if TYPE_CHECKING:
     from raftstorm.harness.execution.batch.dask.executor import DaskCluster

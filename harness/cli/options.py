@@ -10,7 +10,7 @@ import click
 
 from raftstorm.checkers.durations import to_seconds
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.store import DEFAULT_ROOT
+from raftstorm.results.storage.store import DEFAULT_ROOT
 
 EXIT_CODES: Final = {Verdict.VALID: 0, Verdict.INVALID: 1, Verdict.UNKNOWN: 2}
 

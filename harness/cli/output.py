@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from raftstorm.results.sanitize import for_terminal, to_json
+from raftstorm.results.storage.sanitize import for_terminal, to_json
 
 
 def echo(text: str, *, err: bool = False) -> None:

@@ -20,8 +20,8 @@ from raftstorm.harness.execution.batch.local_executors import ProcessExecutor
 from raftstorm.harness.execution.batch.progress import show_progress
 from raftstorm.harness.exploring.change_point import TRIES, Stopped
 from raftstorm.harness.exploring.pinpoint import Pinpoint, load_failed_run
-from raftstorm.results.failure_curve import FILE, render_curve, save_curve
-from raftstorm.results.store import find
+from raftstorm.results.storage.failure_curve import FILE, render_curve, save_curve
+from raftstorm.results.storage.store import find
 
 
 @click.command()

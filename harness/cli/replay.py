@@ -17,7 +17,7 @@ from raftstorm.harness.execution.replay.comparison import compare_replays
 from raftstorm.harness.execution.replay.locate import locate_run
 from raftstorm.harness.execution.replay.planning import plan_replay
 from raftstorm.harness.run.config.experiment import OPTIONS
-from raftstorm.results.store import DEFAULT_ROOT
+from raftstorm.results.storage.store import DEFAULT_ROOT
 
 _OWN_OPTIONS: Final = {"name", "results", "keep"}
 _OVERRIDES: Final = OPTIONS.keys() - {*_OWN_OPTIONS, "runs", "steered", "unattended", "opens"}

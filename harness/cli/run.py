@@ -58,7 +58,9 @@ def _execute_series(plan: Plan, as_json: bool, verbose: bool = False) -> tuple[l
     verdicts: list[dict[str, Any]] = []
     try:
         for folder, verdict in run_series(plan):
-            from raftstorm.results.summary import summary  # imported late, so that it does not delay the first run
+            from raftstorm.results.views.summary import (
+                summary,  # imported late, so that it does not delay the first run
+            )
 
             echo(summary(verdict, folder.report_path, verbose=verbose), err=as_json)
             verdicts.append(verdict)
@@ -95,7 +97,7 @@ _ORDER: Final = (Verdict.INVALID, Verdict.UNKNOWN, Verdict.VALID)
 
 
 def _series_table(verdicts: Sequence[dict[str, Any]], requested: int) -> str:
-    from raftstorm.results.report.formatting import interrupted_text
+    from raftstorm.results.views.formatting import interrupted_text
 
     rows = [
         [

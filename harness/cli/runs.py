@@ -15,11 +15,11 @@ from raftstorm.checkers.raft_invariants import invariant_id
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.options import debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
-from raftstorm.results.errors import StoreError
 from raftstorm.results.index import Entry, Filters, Index
-from raftstorm.results.report.formatting import interrupted_text
-from raftstorm.results.report.untrusted_values import plain
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.formatting import interrupted_text
 
 _DATE: Final = re.compile(r"\d{4}(-\d\d(-\d\d(T\d\d(:\d\d(:\d\dZ?)?)?)?)?)?")
 COLUMNS: Final = ("run", "created", "verdict", "workload", "bug", "seed", "operations")

@@ -19,7 +19,7 @@ from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.experiment import Experiment, to_flags
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.schedules import Script, script_from_history, write_script
-from raftstorm.results.store import find, write_atomically
+from raftstorm.results.storage.store import find, write_atomically
 
 LEFT_OUT: Final = (
     "nemesis",

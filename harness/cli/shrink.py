@@ -30,11 +30,11 @@ from raftstorm.harness.run.config.experiment import BOOKKEEPING_OPTIONS, OPTIONS
 from raftstorm.harness.run.config.loading import read_schedule
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.schedules import write_script
-from raftstorm.results.failure_signature import failure_title
+from raftstorm.results.analysis.failure_signature import failure_title
 from raftstorm.results.nightly.artifacts import portable_path
-from raftstorm.results.plural import plural
-from raftstorm.results.replay_command import replay_command
-from raftstorm.results.store import RunFolder, create, find
+from raftstorm.results.storage.plural import plural
+from raftstorm.results.storage.replay_command import replay_command
+from raftstorm.results.storage.store import RunFolder, create, find
 
 _OVERRIDES: Final = OPTIONS.keys() - {
     *BOOKKEEPING_OPTIONS,

@@ -21,10 +21,10 @@ from raftstorm.harness.exploring.real_shrink.trials import TRIALS, RealTrials
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.writing import toml
-from raftstorm.results.failure_signature import failure_title
+from raftstorm.results.analysis.failure_signature import failure_title
 from raftstorm.results.nightly.artifacts import portable_path
-from raftstorm.results.plural import plural
-from raftstorm.results.store import RunFolder, create
+from raftstorm.results.storage.plural import plural
+from raftstorm.results.storage.store import RunFolder, create
 
 
 def shrink_real(source: RunFolder, replay: Plan, results: Path, name: str, minutes: float, as_json: bool) -> None:

@@ -22,7 +22,7 @@ from raftstorm.harness.execution.diagnosis.cluster import diagnose
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.execution.log_collection import capture_client_log
 from raftstorm.harness.run.progress import PlainDisplay, Progress
-from raftstorm.results.report.untrusted_values import plain
+from raftstorm.results.storage.untrusted_values import plain
 
 LABELS: Final = {True: "ok", False: "FAILED", None: "skipped"}
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
-from raftstorm.results.report.untrusted_values import plain
+from raftstorm.results.storage.untrusted_values import plain
 
 
 def format_topology(topology: Topology, others: Mapping[str, str]) -> str:

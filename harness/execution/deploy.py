@@ -25,7 +25,7 @@ from raftstorm.harness.run.config import server_binary
 from raftstorm.harness.run.config.plan import Plan, optional_capabilities
 from raftstorm.harness.run.config.plugin_selection import ALL, resolve_faults
 from raftstorm.harness.run.progress import Display, Progress
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 
 Phase = Callable[[str], AbstractContextManager[None]]
 

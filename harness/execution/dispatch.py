@@ -28,9 +28,9 @@ from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.final_restart import durability_notice
 from raftstorm.harness.run.interrupts import abort_on_signal, catchable_signals, interruptible
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress, refresh_in_background
-from raftstorm.results.phase_names import phase_label
-from raftstorm.results.sanitize import encodable
-from raftstorm.results.store import RunFolder, create
+from raftstorm.results.storage.phase_names import phase_label
+from raftstorm.results.storage.sanitize import encodable
+from raftstorm.results.storage.store import RunFolder, create
 
 if TYPE_CHECKING:
     from raftstorm.harness.live.time_travel.session import VirtualSession
@@ -115,7 +115,7 @@ def _runner(plan: Plan) -> type[Runner | VirtualSession]:
 
 def _end_event(verdict: Mapping[str, Any], folder: RunFolder) -> dict[str, Any]:
     """Builds the final event for control clients."""
-    from raftstorm.results.summary import summary  # slow to import
+    from raftstorm.results.views.summary import summary  # slow to import
 
     text = summary(verdict, folder.report_path, width=SUMMARY_COLUMNS)
     outcome = verdict["verdict"]

@@ -13,9 +13,9 @@ from raftstorm.checkers.verdict import Result
 from raftstorm.harness.run.checking.stored_run import incomplete_run_results, run_checkers
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.harness.run.driver.replica_comparison import compare_states
-from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.expected import with_expected
-from raftstorm.results.cause.verdict_json import with_causes
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.expected import with_expected
+from raftstorm.results.analysis.cause.verdict_json import with_causes
 
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated

@@ -16,8 +16,8 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.shell.assertion_files import list_outputs
 from raftstorm.harness.shell.server import LOG
-from raftstorm.results.errors import StoreError
-from raftstorm.results.store import RunFolder, make_folder, write_atomically
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 
 log = logging.getLogger("raftstorm")
 

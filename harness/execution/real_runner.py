@@ -52,8 +52,8 @@ from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.shell.server import start_node
 from raftstorm.harness.world.real import RealWorld, start_background
-from raftstorm.results.errors import StoreError
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder
 
 log = logging.getLogger("raftstorm")
 

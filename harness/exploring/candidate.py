@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from raftstorm.harness.exploring.trial import Outcome, Trial
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.schedules import Script
-from raftstorm.results.failure_signature import Failure
+from raftstorm.results.analysis.failure_signature import Failure
 
 MIN_SHARED_S: Final = 1.0
 """A shorter prefix is simulated in less time than a fork takes."""

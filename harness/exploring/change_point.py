@@ -14,8 +14,8 @@ from itertools import pairwise
 from math import ceil, comb, log2
 from typing import Final
 
-from raftstorm.results.failure_curve import Point, Step
 from raftstorm.results.nightly.journal_entry import is_conclusive
+from raftstorm.results.storage.failure_curve import Point, Step
 
 NS: Final = 1_000_000_000
 TRIES: Final = 30

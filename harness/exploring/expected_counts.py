@@ -8,8 +8,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from raftstorm.harness.exploring.trial import Finding, Outcome
-from raftstorm.results.expected_patterns import matching_pattern
-from raftstorm.results.failure_signature import failure_title
+from raftstorm.results.analysis.expected_patterns import matching_pattern
+from raftstorm.results.analysis.failure_signature import failure_title
 
 
 class CoveredFailure(NamedTuple):

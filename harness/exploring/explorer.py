@@ -17,7 +17,7 @@ from raftstorm.harness.exploring.strategy import Strategy
 from raftstorm.harness.exploring.trial import Outcome, Trial, TrialRunner
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.nightly.journal_entry import is_conclusive
-from raftstorm.results.plural import plural
+from raftstorm.results.storage.plural import plural
 
 MIN_CONCLUSIVE_SHARE: Final = 0.1
 """Unknown runs are routine in a search, where a randomly chosen fault often finds no target."""

@@ -24,10 +24,10 @@ from raftstorm.harness.exploring.first_failure import TimedFailure, events_betwe
 from raftstorm.harness.exploring.pinpoint_protocol import Baseline, ForkResult, ReplayError, ReplayRequest, Response
 from raftstorm.harness.exploring.stored_plan import load_plan, require_simulated
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.results.failure_curve import Curve, Point, Step
-from raftstorm.results.format_versions import written_by
-from raftstorm.results.replay_command import command_for
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.failure_curve import Curve, Point, Step
+from raftstorm.results.storage.format_versions import written_by
+from raftstorm.results.storage.replay_command import command_for
+from raftstorm.results.storage.store import RunFolder
 
 GRACE_NS: Final = 500_000_000
 """In a fork, the failure may occur this much later than it originally did."""

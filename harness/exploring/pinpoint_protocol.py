@@ -13,7 +13,7 @@ import msgspec
 from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.schedules import Script
-from raftstorm.results.failure_signature import Failure
+from raftstorm.results.analysis.failure_signature import Failure
 
 
 class Baseline(msgspec.Struct, frozen=True, tag="baseline"):

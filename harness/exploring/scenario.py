@@ -15,7 +15,7 @@ from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import node_names
 from raftstorm.harness.schedules import Script, ScriptedFault
-from raftstorm.results.plural import plural
+from raftstorm.results.storage.plural import plural
 
 MIN_DURATION_S: Final = 1.0
 

@@ -15,7 +15,7 @@ import msgspec
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.journal import Journal, read_settings
 from raftstorm.harness.exploring.trial import Outcome
-from raftstorm.results.store import write_atomically
+from raftstorm.results.storage.store import write_atomically
 
 ROOT: Final = Path("results/explore")
 SETTINGS_FILE: Final = "explore.json"

@@ -38,8 +38,8 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan, node_names
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.from_history import exact_script
-from raftstorm.results.failure_signature import Failure
-from raftstorm.results.plural import plural
+from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.storage.plural import plural
 
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated

@@ -14,9 +14,9 @@ from raftstorm.harness.execution.replay.planning import SCHEDULE, plan_replay
 from raftstorm.harness.run.checking.stored_run import stored_experiment, with_node_command
 from raftstorm.harness.run.config.loading import read_schedule
 from raftstorm.harness.run.config.plan import Plan, create_plan
-from raftstorm.results.replay_command import command_for, explicit_options
-from raftstorm.results.report.untrusted_values import mapping
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.replay_command import command_for, explicit_options
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.untrusted_values import mapping
 
 
 def load_plan(folder: RunFolder, overrides: Mapping[str, Any]) -> Plan:

@@ -24,7 +24,7 @@ from raftstorm.harness.run.checking.verdict_json import serialize_anomalies
 from raftstorm.harness.run.config.experiment import Experiment, run_command
 from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.schedules import Script
-from raftstorm.results.failure_signature import (
+from raftstorm.results.analysis.failure_signature import (
     Failure,
     FailureGroup,
     ObservedFailure,
@@ -33,8 +33,8 @@ from raftstorm.results.failure_signature import (
     flatten_groups,
     restore_groups,
 )
-from raftstorm.results.store import create
-from raftstorm.results.stored_verdict import StoredAnomaly
+from raftstorm.results.storage.store import create
+from raftstorm.results.storage.stored_verdict import StoredAnomaly
 
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated

@@ -14,7 +14,7 @@ import msgspec
 
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.live.control_socket import encode_request
-from raftstorm.results.store import list_runs
+from raftstorm.results.storage.store import list_runs
 from raftstorm.socket_address import SOCKET_NAME, socket_path
 
 RESPONSE_TIMEOUT_S: Final = 60.0

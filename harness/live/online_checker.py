@@ -28,8 +28,8 @@ from raftstorm.harness.run.checking.stored_run import stored_experiment, workloa
 from raftstorm.harness.run.checking.time_budgets import budgets
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.runtime_tuning import tune_process
-from raftstorm.results.report.untrusted_values import plain
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.untrusted_values import plain
 
 CPU_SHARE: Final = 0.1
 """The fraction of one core that checking may use."""

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 
 log = logging.getLogger("raftstorm")
 

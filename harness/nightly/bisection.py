@@ -21,7 +21,7 @@ from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.nightly.git_checkout import changing_commits, source_directory, temporary_checkout
 from raftstorm.harness.nightly.plan import PlannedRun, seed_of
 from raftstorm.harness.nightly.runners import Runners
-from raftstorm.results.failure_signature import FailureGroup
+from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.nightly.comparison import CurrentFailure, Status
 from raftstorm.results.nightly.fix_detection import clean_runs_needed
 from raftstorm.results.nightly.journal_entry import BUILD, Bisection, is_conclusive

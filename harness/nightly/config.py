@@ -22,7 +22,7 @@ from raftstorm.harness.nightly.requirements import Requirements
 from raftstorm.harness.run.config.experiment import OPTIONS
 from raftstorm.harness.run.config.loading import normalize
 from raftstorm.harness.toml_file import TomlFile, read_toml, with_final_period
-from raftstorm.results.expected_patterns import misspelling, split_pattern
+from raftstorm.results.analysis.expected_patterns import misspelling, split_pattern
 from raftstorm.results.nightly.reproductions import Expectation
 
 T = TypeVar("T")

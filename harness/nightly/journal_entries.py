@@ -12,11 +12,11 @@ from raftstorm.checkers import assertions
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.run.config.experiment import run_command
-from raftstorm.results.failure_signature import Failure, ObservedFailure, failure_groups, flatten_groups
-from raftstorm.results.metrics import extract_metrics
+from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure, failure_groups, flatten_groups
+from raftstorm.results.analysis.metrics import extract_metrics
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome
 from raftstorm.results.nightly.reproductions import separate_expected
-from raftstorm.results.stored_verdict import AVAILABILITY
+from raftstorm.results.storage.stored_verdict import AVAILABILITY
 
 STARVED_MS: Final = 100.0
 """Above this scheduling lag, timings are meaningless and missed heartbeats are not the nodes' fault."""

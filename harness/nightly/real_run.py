@@ -18,10 +18,10 @@ from raftstorm.harness.execution.batch.runner import IS_CANCELLED
 from raftstorm.harness.nightly.journal_entries import RunResult, build_failure_entry, error_entry, verdict_entry
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.run.config.experiment import to_flags
-from raftstorm.results.errors import StoreError
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
-from raftstorm.results.report.untrusted_values import plain
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.untrusted_values import plain
 
 POLL_INTERVAL_S: Final = 0.05
 TIMEOUT_MARGIN_S: Final = 900.0

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from raftstorm.results.nightly.artifacts import portable_path
-from raftstorm.results.report.untrusted_values import plain
+from raftstorm.results.storage.untrusted_values import plain
 
 TIMEOUT_S: Final = 60.0
 _SHELL_PREFIX: Final = re.compile(r"^/bin/sh: (?:(?:line )?\d+: )?")

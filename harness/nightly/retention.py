@@ -12,11 +12,11 @@ from raftstorm.checkers.durations import parse_duration
 from raftstorm.harness.nightly import shrinking
 from raftstorm.harness.nightly.config import NUMBERS, Retention
 from raftstorm.harness.nightly.store import RUNS
-from raftstorm.results.errors import StoreError
 from raftstorm.results.nightly import artifacts
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
 from raftstorm.results.nightly.reader import JOURNAL, read_entries
-from raftstorm.results.store import LATEST
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import LATEST
 
 
 def remove_unfinished(folder: Path, entries: Sequence[JournalEntry]) -> None:

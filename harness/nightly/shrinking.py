@@ -12,10 +12,10 @@ from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.exploring.scenario import ScenarioSize
 from raftstorm.harness.nightly.real_run import run_child
-from raftstorm.results.failure_signature import failure_groups
+from raftstorm.results.analysis.failure_signature import failure_groups
 from raftstorm.results.nightly.journal_entry import JournalEntry, run_id
 from raftstorm.results.nightly.reader import SHRUNK, NightlyResult
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 
 FOLDER: Final = "small"
 MAX_MINUTES_PER_RUN: Final = 2.0

@@ -17,8 +17,8 @@ from raftstorm.harness.exploring.trial import store_simulation
 from raftstorm.harness.nightly.journal_entries import RunResult, error_entry, verdict_entry
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.run.config.plan import create_plan
-from raftstorm.results.errors import StoreError
 from raftstorm.results.nightly.journal_entry import JournalEntry
+from raftstorm.results.storage.errors import StoreError
 
 TIMEOUT_S: Final = 600
 """SIGALRM kills the worker after this long, and the executor reports its death."""

@@ -26,7 +26,7 @@ from raftstorm.harness.execution.dispatch import MAX_SEED
 from raftstorm.harness.nightly.plan import Shard
 from raftstorm.results.nightly.journal_entry import JournalEntry
 from raftstorm.results.nightly.reader import JOURNAL
-from raftstorm.results.store import LATEST, point_latest, write_atomically
+from raftstorm.results.storage.store import LATEST, point_latest, write_atomically
 
 ROOT: Final = Path("results/nights")
 FORMAT: Final = 1

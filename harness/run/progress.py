@@ -18,8 +18,8 @@ from rich.text import Text
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness.nemesis.fault_arguments import EXACT
 from raftstorm.harness.run.checking.time_budgets import KEY_PROGRESS
-from raftstorm.results.phase_names import phase_label
-from raftstorm.results.sanitize import for_terminal, printable
+from raftstorm.results.storage.phase_names import phase_label
+from raftstorm.results.storage.sanitize import for_terminal, printable
 
 REFRESH_S = 0.25
 RATE_OVER_S = 2.0

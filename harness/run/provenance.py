@@ -18,7 +18,7 @@ from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.results.nightly.journal_entry import Revision
-from raftstorm.results.recorded_cluster import RecordedBackend
+from raftstorm.results.storage.recorded_cluster import RecordedBackend
 
 GIT_TIMEOUT_S: Final = 5.0
 """A slower repository, such as one on a network drive, is treated as absent."""

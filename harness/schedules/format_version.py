@@ -8,7 +8,7 @@ from typing import Final
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.toml_file import TomlFile
-from raftstorm.results.format_versions import unsupported_format
+from raftstorm.results.storage.format_versions import unsupported_format
 
 FORMAT: Final = 1
 _FORMAT_COMMENT: Final = re.compile(

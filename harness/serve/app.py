@@ -21,7 +21,7 @@ from raftstorm.harness.serve.nightly_pages import nightly_list, nightly_result, 
 from raftstorm.harness.serve.rendering import HERE, SHARED, render
 from raftstorm.harness.serve.run_list import run_list
 from raftstorm.harness.serve.run_store import NotFound, RunStore
-from raftstorm.results.errors import StoreError
+from raftstorm.results.storage.errors import StoreError
 
 
 def application(

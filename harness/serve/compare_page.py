@@ -8,9 +8,9 @@ from starlette.responses import Response
 
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_store import RunStore
-from raftstorm.results.compare import compare, load_compared_run
-from raftstorm.results.errors import StoreError
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.views.compare import compare, load_compared_run
 
 
 def compare_page(request: Request) -> Response:
@@ -21,7 +21,7 @@ def compare_page(request: Request) -> Response:
 
 def timelines(request: Request) -> Response:
     """Returns both timelines as JSON. The page loads them separately because they require the full histories."""
-    from raftstorm.results.compare.timeline import timeline_data
+    from raftstorm.results.views.compare.timeline import timeline_data
 
     data = [timeline_data(folder.path) for folder in _selected_runs(request)]
     return Response(msgspec.json.encode(data), media_type="application/json")

@@ -14,7 +14,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_list import rows
 from raftstorm.harness.serve.run_store import NotFound, RunStore
-from raftstorm.results.failure_signature import Failure, FailureGroup, merge_groups, restore_groups
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, merge_groups, restore_groups
 from raftstorm.results.index import FailureStats, Filters
 from raftstorm.results.nightly.history import FailureHistory, failure_histories
 

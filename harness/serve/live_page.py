@@ -21,7 +21,7 @@ from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_page import finished_run, requested_run
 from raftstorm.harness.world.real import start_background
 from raftstorm.results.index.entry import read_entry
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 from raftstorm.socket_address import SOCKET_NAME
 
 WRITE_TIMEOUT_S: Final = 15.0

@@ -15,12 +15,12 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse
 
 from raftstorm.checkers.raft_invariants import invariant_title
-from raftstorm.results import report
-from raftstorm.results.plural import plural
-from raftstorm.results.report.formatting import SYMBOLS
-from raftstorm.results.report.untrusted_values import plain
-from raftstorm.results.sanitize import for_terminal
-from raftstorm.results.template_cache import TemplateCache
+from raftstorm.results.storage.plural import plural
+from raftstorm.results.storage.sanitize import for_terminal
+from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views import report
+from raftstorm.results.views.formatting import SYMBOLS
+from raftstorm.results.views.template_cache import TemplateCache
 
 HERE: Final = Path(__file__).parent
 SHARED: Final = Path(report.__file__).parent / "shared"

@@ -10,9 +10,9 @@ from urllib.parse import parse_qs, urlencode
 
 from starlette.requests import Request
 
-from raftstorm.results.comments import Comment
-from raftstorm.results.errors import StoreError
 from raftstorm.results.index import Filters
+from raftstorm.results.storage.comments import Comment
+from raftstorm.results.storage.errors import StoreError
 
 FILTERS: Final = ("text", "system", "workload", "place", "verdict", "rule", "commit", "since", "until")
 MAX_FORM_BYTES: Final = 256 * 1024

@@ -14,10 +14,10 @@ from raftstorm.harness.serve import request_params
 from raftstorm.harness.serve.live_page import is_running
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_store import RunStore
-from raftstorm.results.failure_signature import ObservedFailure
+from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.index import Entry, Filters
 from raftstorm.results.index.query import terms
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 
 PAGE_SIZE: Final = 60
 

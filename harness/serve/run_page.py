@@ -15,10 +15,10 @@ from starlette.responses import HTMLResponse, RedirectResponse, Response
 from raftstorm.harness.serve import request_params
 from raftstorm.harness.serve.rendering import HERE, render
 from raftstorm.harness.serve.run_store import RunStore, read_file
-from raftstorm.results.comments import add_comment, read_comments
-from raftstorm.results.errors import StoreError
 from raftstorm.results.index.entry import read_entry
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.comments import add_comment, read_comments
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder
 
 REPORT_POLICY: Final = (
     "sandbox allow-scripts allow-popups allow-downloads; default-src 'none'; script-src 'unsafe-inline'; "
@@ -77,8 +77,8 @@ def report(request: Request) -> Response:
 
 
 def _render_report(run: RunFolder) -> bytes:
-    from raftstorm.results.report.page import page  # slow to import, and rarely needed
-    from raftstorm.results.report.run_data import load_run
+    from raftstorm.results.model.run_data import load_run
+    from raftstorm.results.views.report.page import page  # slow to import, and rarely needed
 
     try:
         return page(load_run(run.path)).encode("utf-8", "replace")

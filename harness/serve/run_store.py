@@ -9,11 +9,11 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from raftstorm.results.errors import StoreError
 from raftstorm.results.index import Index
 from raftstorm.results.index.update import NIGHTLY_RUN_DIRECTORIES
 from raftstorm.results.nightly.reader import JOURNAL, PAIRS, SHRUNK, NightlyResult, read_result
-from raftstorm.results.store import LATEST, RunFolder, is_run, list_runs
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import LATEST, RunFolder, is_run, list_runs
 
 REFRESH_INTERVAL_S: Final = 1.0
 UPDATE_TIMEOUT_S: Final = 0.3

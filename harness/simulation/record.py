@@ -16,8 +16,8 @@ from raftstorm.harness.run.provenance import describe_run
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.simulation.message_log import MessageLog
 from raftstorm.harness.simulation.simulate import WALL_BASE_NS, Simulated, Tick, simulate
-from raftstorm.results.errors import StoreError
-from raftstorm.results.store import RunFolder, make_folder, write_atomically
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 
 ENGINE: Final = "simulation"
 FILES: Final = (LOG, TRACE)

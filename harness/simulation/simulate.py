@@ -54,10 +54,10 @@ from raftstorm.harness.simulation.released_history import as_released
 from raftstorm.harness.simulation.safety import Violation, ViolationReport
 from raftstorm.harness.simulation.triggers.windows import WindowTracker
 from raftstorm.harness.world.virtual import NS, Halted, VirtualWorld
-from raftstorm.results.cause.consequences import may_delay
-from raftstorm.results.cause.direct_violations import SIMULATION
-from raftstorm.results.expected_patterns import matching_pattern
-from raftstorm.results.failure_signature import Failure
+from raftstorm.results.analysis.cause.consequences import may_delay
+from raftstorm.results.analysis.cause.direct_violations import SIMULATION
+from raftstorm.results.analysis.expected_patterns import matching_pattern
+from raftstorm.results.analysis.failure_signature import Failure
 
 PROBING: Final = "probing"
 QUIET_PERIOD_S: Final = 3.0

@@ -19,8 +19,8 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from raftstorm.results.errors import StoreError
-from raftstorm.results.store import make_folder
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import make_folder
 
 FORMAT: Final = 8
 """Increment this whenever SCHEMA or the data extracted by entry.py changes."""

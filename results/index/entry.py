@@ -11,9 +11,7 @@ import msgspec
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.comments import read_comments
-from raftstorm.results.errors import StoreError
-from raftstorm.results.failure_signature import (
+from raftstorm.results.analysis.failure_signature import (
     Failure,
     FailureGroup,
     ObservedFailure,
@@ -21,14 +19,16 @@ from raftstorm.results.failure_signature import (
     failure_groups,
     texts_by_failure,
 )
-from raftstorm.results.metrics import extract_metrics
+from raftstorm.results.analysis.metrics import extract_metrics
 from raftstorm.results.nightly.journal_entry import Revision
-from raftstorm.results.report.untrusted_values import plain
-from raftstorm.results.sanitize import printable
-from raftstorm.results.store import RunFolder, created_ns
-from raftstorm.results.stored_verdict import (
+from raftstorm.results.storage.comments import read_comments
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.sanitize import printable
+from raftstorm.results.storage.store import RunFolder, created_ns
+from raftstorm.results.storage.stored_verdict import (
     decode_verdict,
 )
+from raftstorm.results.storage.untrusted_values import plain
 
 FILE = TypeVar("FILE", bound=msgspec.Struct)
 UNREADABLE: Final = "unreadable"

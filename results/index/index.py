@@ -11,11 +11,11 @@ from types import TracebackType
 from typing import Final, Self, TypeVar
 from zlib import crc32
 
-from raftstorm.results.errors import StoreError
 from raftstorm.results.index.database import Damaged, Database, InMemoryDatabase
 from raftstorm.results.index.entry import Entry
 from raftstorm.results.index.query import FailureStats, Filters, count_runs, find_choices, find_failures, find_runs
 from raftstorm.results.index.update import Progress, update
+from raftstorm.results.storage.errors import StoreError
 
 T = TypeVar("T")
 REBUILDS: Final = 3

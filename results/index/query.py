@@ -13,10 +13,10 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.failure_signature import Failure
+from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.index.database import supports_trigrams
 from raftstorm.results.index.entry import Entry
-from raftstorm.results.sanitize import printable
+from raftstorm.results.storage.sanitize import printable
 
 SHORTEST_TRIGRAM: Final = 3
 _VIOLATES: Final = "(? IN (rule, kind) OR run IN (SELECT id FROM runs WHERE cause = ?))"

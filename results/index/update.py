@@ -17,8 +17,8 @@ from typing import Final
 import msgspec
 
 from raftstorm.results.index.entry import IndexedRun, read_entry
-from raftstorm.results.sanitize import to_json
-from raftstorm.results.store import RunFolder, is_run
+from raftstorm.results.storage.sanitize import to_json
+from raftstorm.results.storage.store import RunFolder, is_run
 
 NIGHTLY_RUN_DIRECTORIES: Final = ("runs", "failures", "small")
 BATCH: Final = 500

@@ -13,9 +13,9 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Final
 
-from raftstorm.results.errors import StoreError
 from raftstorm.results.nightly.comparison import CurrentFailure
 from raftstorm.results.nightly.reproductions import Reproduction
+from raftstorm.results.storage.errors import StoreError
 
 FOLDER: Final = "failures"
 MAX_BYTES: Final = 19_000_000

@@ -9,7 +9,13 @@ from enum import StrEnum
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.failure_signature import Failure, FailureGroup, ObservedFailure, merge_groups, restore_groups
+from raftstorm.results.analysis.failure_signature import (
+    Failure,
+    FailureGroup,
+    ObservedFailure,
+    merge_groups,
+    restore_groups,
+)
 from raftstorm.results.nightly.expected_failures import expected_groups
 from raftstorm.results.nightly.first_bad_commits import latest_bisection, merge_by_first_bad_commit
 from raftstorm.results.nightly.fix_detection import Episode, distinct_runs, latest_episode

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from raftstorm.results.expected_patterns import matching_pattern
-from raftstorm.results.failure_signature import Failure, FailureGroup
+from raftstorm.results.analysis.expected_patterns import matching_pattern
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup
 
 
 def is_expected(failure: Failure, expected: Iterable[str]) -> bool:

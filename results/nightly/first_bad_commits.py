@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Hashable, Sequence
 
-from raftstorm.results.failure_signature import FailureGroup, combine_groups, is_stall
+from raftstorm.results.analysis.failure_signature import FailureGroup, combine_groups, is_stall
 from raftstorm.results.nightly.fix_detection import latest_episode
 from raftstorm.results.nightly.journal_entry import Bisection
 from raftstorm.results.nightly.reader import NightlyResult

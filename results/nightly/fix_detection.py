@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from math import exp, lgamma
 from typing import Final
 
-from raftstorm.results.failure_signature import FailureGroup
+from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry
 from raftstorm.results.nightly.versions import version_key, version_keys
 

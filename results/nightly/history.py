@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from raftstorm.results.failure_signature import Failure
+from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, is_conclusive
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_label

@@ -12,9 +12,9 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.results.failure_signature import Failure, FailureGroup, ObservedFailure, restore_groups
-from raftstorm.results.plural import plural
-from raftstorm.results.recorded_cluster import bundled_backend
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure, restore_groups
+from raftstorm.results.storage.plural import plural
+from raftstorm.results.storage.recorded_cluster import bundled_backend
 
 BUILD: Final = "build"
 """The checker name under which a node source that does not load is reported."""
@@ -71,7 +71,7 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     ended: str = ""
     """The end time, as ISO 8601 in UTC."""
     figures: dict[str, float] = {}
-    """Performance metrics by name (see results/metrics.py)."""
+    """Performance metrics by name (see results/analysis/metrics.py)."""
     assertions: dict[str, bool] = {}
     """Whether each of the servers' assertions that should hold at least once did so."""
 

@@ -11,8 +11,8 @@ from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.nightly.comparison import Comparison, CurrentFailure
 from raftstorm.results.nightly.journal_entry import format_counts
 from raftstorm.results.nightly.reader import NightlyResult
-from raftstorm.results.plural import plural
-from raftstorm.results.sanitize import encodable, for_terminal
+from raftstorm.results.storage.plural import plural
+from raftstorm.results.storage.sanitize import encodable, for_terminal
 
 MAX_DETAILED: Final = 20
 _MARKUP: Final = re.compile(r"[\\`*_\[\]<>|#~&$@]|:(?=//)")

@@ -11,7 +11,6 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.results.errors import StoreError
 from raftstorm.results.nightly.artifacts import collect_artifacts, portable_path
 from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, compare_results
 from raftstorm.results.nightly.html_summary import render_html
@@ -20,9 +19,10 @@ from raftstorm.results.nightly.markdown_summary import render_markdown
 from raftstorm.results.nightly.reader import NightlyResult, read_result, read_results
 from raftstorm.results.nightly.text_summary import render_text
 from raftstorm.results.nightly.versions import commits_between
-from raftstorm.results.replay_command import replay_command
-from raftstorm.results.sanitize import for_terminal, to_json
-from raftstorm.results.store import write_atomically
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.replay_command import replay_command
+from raftstorm.results.storage.sanitize import for_terminal, to_json
+from raftstorm.results.storage.store import write_atomically
 
 FORMAT: Final = 1
 STEP_SUMMARY: Final = "GITHUB_STEP_SUMMARY"

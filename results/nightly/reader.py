@@ -11,9 +11,9 @@ from typing import Final, TypeVar
 import msgspec
 
 from raftstorm.checkers.assertions import describe_uncovered
-from raftstorm.results.errors import StoreError
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, is_conclusive, run_id
 from raftstorm.results.nightly.reproductions import Reproduction, find_reproduction
+from raftstorm.results.storage.errors import StoreError
 
 E = TypeVar("E")
 

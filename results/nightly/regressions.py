@@ -14,9 +14,9 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.results.cause.direct_violations import CRASH
-from raftstorm.results.failure_signature import is_stall
-from raftstorm.results.metrics import THROUGHPUT
+from raftstorm.results.analysis.cause.direct_violations import CRASH
+from raftstorm.results.analysis.failure_signature import is_stall
+from raftstorm.results.analysis.metrics import THROUGHPUT
 from raftstorm.results.nightly.journal_entry import JournalEntry, Revision
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_key, version_keys
@@ -32,7 +32,7 @@ MIN_SAMPLES: Final = 5
 class Regression(msgspec.Struct, frozen=True):
     cell: str
     figure: str
-    """The name of the metric (see results/metrics.py)."""
+    """The name of the metric (see results/analysis/metrics.py)."""
     old: float
     """The median for the old version."""
     new: float

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from raftstorm.results.failure_signature import Failure, flatten_groups
+from raftstorm.results.analysis.failure_signature import Failure, flatten_groups
 from raftstorm.results.nightly.expected_failures import expected_groups
 from raftstorm.results.nightly.journal_entry import JournalEntry
 

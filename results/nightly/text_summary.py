@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Final, NamedTuple
 
-from raftstorm.results.expected_patterns import is_named, misspelling, split_pattern
-from raftstorm.results.failure_signature import Failure, failure_title
-from raftstorm.results.metrics import THROUGHPUT, metric_label
+from raftstorm.results.analysis.expected_patterns import is_named, misspelling, split_pattern
+from raftstorm.results.analysis.failure_signature import Failure, failure_title
+from raftstorm.results.analysis.metrics import THROUGHPUT, metric_label
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.nightly.comparison import AbsentFailure, Comparison, CurrentFailure, Status
 from raftstorm.results.nightly.journal_entry import BUILD, Bisection, format_counts
@@ -17,8 +17,8 @@ from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression
 from raftstorm.results.nightly.reproductions import Reproduction
 from raftstorm.results.nightly.versions import SHORT, checkout_command, is_commit_id, version_label
-from raftstorm.results.plural import plural
-from raftstorm.results.report.untrusted_values import plain
+from raftstorm.results.storage.plural import plural
+from raftstorm.results.storage.untrusted_values import plain
 
 # These limits keep the summary within 24 lines, apart from the cells that expect a failure or are skipped.
 MAX_FAILURES: Final = 8

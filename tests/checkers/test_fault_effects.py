@@ -20,7 +20,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.nemesis import load_kinds
 from raftstorm.harness.plugins.fault import ClusterView, declared_by
-from raftstorm.results.report.fault_intervals import kind_colours, pair
+from raftstorm.results.model.fault_intervals import kind_colours, pair
 from tests.plugin import install
 
 PLUGIN = """

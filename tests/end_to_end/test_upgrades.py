@@ -9,7 +9,7 @@ import pytest
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.replay.planning import plan_replay
 from raftstorm.harness.run.config.loading import read_plan
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 from raftstorm.testing import Cluster
 from tests.command import RUN_NAME
 from tests.end_to_end import versioned_server

@@ -8,7 +8,7 @@ import pytest
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.results.anomaly_text import explain, timeline
+from raftstorm.results.views.anomaly_text import explain, timeline
 
 Span = tuple[int, int, int | None]
 """process, event of the invocation, event of the answer (None: never)."""

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.results.comments import FILE, MAX_TEXT, add_comment, read_comments
-from raftstorm.results.errors import StoreError
 from raftstorm.results.index import Filters, Index
+from raftstorm.results.storage.comments import FILE, MAX_TEXT, add_comment, read_comments
+from raftstorm.results.storage.errors import StoreError
 from tests.results.test_index import write
 
 

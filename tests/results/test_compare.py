@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from raftstorm.results.compare import ComparedRun, Section, compare, load_compared_run
-from raftstorm.results.compare.fault_alignment import align_faults
-from raftstorm.results.compare.rows import Tone, metric_row
-from raftstorm.results.report.fault_intervals import Fault
-from raftstorm.results.store import RunFolder
-from raftstorm.results.stored_verdict import decode_verdict
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.views.compare import ComparedRun, Section, compare, load_compared_run
+from raftstorm.results.views.compare.fault_alignment import align_faults
+from raftstorm.results.views.compare.rows import Tone, metric_row
 from tests.command import command
 from tests.results.fake_runs import make, write_hostile
 

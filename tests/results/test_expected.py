@@ -7,15 +7,15 @@ import json
 import pytest
 
 from raftstorm.checkers.history import History
-from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.expected import with_expected
-from raftstorm.results.cause.verdict_json import with_causes
-from raftstorm.results.expected_patterns import simulation_pattern_error
-from raftstorm.results.failure_signature import failure_groups, flatten_groups
-from raftstorm.results.headline import headlines
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.expected import with_expected
+from raftstorm.results.analysis.cause.verdict_json import with_causes
+from raftstorm.results.analysis.expected_patterns import simulation_pattern_error
+from raftstorm.results.analysis.failure_signature import failure_groups, flatten_groups
 from raftstorm.results.nightly.comparison import nightly_verdict
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import read_result
+from raftstorm.results.views.headline import headlines
 from tests.results.nightly.test_grouping import store
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from raftstorm.results.failure_signature import Failure, failure, texts_by_failure
-from raftstorm.results.stored_verdict import StoredAnomaly
+from raftstorm.results.analysis.failure_signature import Failure, failure, texts_by_failure
+from raftstorm.results.storage.stored_verdict import StoredAnomaly
 
 
 def vote(node: str, term: int, *, rule: str | None = "votes-are-kept") -> StoredAnomaly:

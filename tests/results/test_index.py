@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
-from raftstorm.results.errors import StoreError
-from raftstorm.results.failure_signature import Failure
+from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.index import Filters, Index, database
 from raftstorm.results.index.database import FORMAT
+from raftstorm.results.storage.errors import StoreError
 
 STALE = {"checker": "register: linearizable", "kind": "stale-read", "text": 'read "41" of r8 after 42 was written'}
 TWICE = {"checker": "lock: exclusion", "kind": "held-twice", "text": "p3 and p7 hold Ämter at once"}

@@ -4,12 +4,12 @@ from datetime import UTC, datetime
 
 import pytest
 
-from raftstorm.results.logs.clocks import UNBOUNDED_NS, node_clock
-from raftstorm.results.logs.excerpts import Moment, read_excerpt
-from raftstorm.results.logs.files import log_files, unchecked_logs
-from raftstorm.results.logs.lines import place
-from raftstorm.results.logs.timestamps import find_timestamp
-from raftstorm.results.report.fault_intervals import pair
+from raftstorm.results.model.fault_intervals import pair
+from raftstorm.results.model.logs.clocks import UNBOUNDED_NS, node_clock
+from raftstorm.results.model.logs.excerpts import Moment, read_excerpt
+from raftstorm.results.model.logs.files import log_files, unchecked_logs
+from raftstorm.results.model.logs.lines import place
+from raftstorm.results.model.logs.timestamps import find_timestamp
 from tests.results.cause.story import fault
 
 S = 10**9

@@ -3,9 +3,9 @@
 import json
 from pathlib import Path
 
-from raftstorm.results.junit import junit
-from raftstorm.results.report import render
-from raftstorm.results.summary import summary
+from raftstorm.results.views.junit import junit
+from raftstorm.results.views.report import render
+from raftstorm.results.views.summary import summary
 
 VERDICT = {
     "verdict": "valid",

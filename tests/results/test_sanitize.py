@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from raftstorm.results.sanitize import for_terminal, to_json
+from raftstorm.results.storage.sanitize import for_terminal, to_json
 
 
 @pytest.mark.parametrize(

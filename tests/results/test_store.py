@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.results.errors import StoreError
-from raftstorm.results.store import FORMAT, RunFolder, create, find, list_runs, write_atomically
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import FORMAT, RunFolder, create, find, list_runs, write_atomically
 
 LINE = b'{"index":0,"time":1,"process":0,"type":"invoke","f":"read","key":"x","value":null}\n'
 

@@ -2,7 +2,13 @@
 
 import pytest
 
-from raftstorm.results.stored_verdict import CheckerResult, FaultCounts, StoredAnomaly, StoredVerdict, decode_verdict
+from raftstorm.results.storage.stored_verdict import (
+    CheckerResult,
+    FaultCounts,
+    StoredAnomaly,
+    StoredVerdict,
+    decode_verdict,
+)
 
 
 def test_a_value_of_the_wrong_type_costs_only_its_own_field():

@@ -8,9 +8,9 @@ from xml.etree import ElementTree
 
 import pytest
 
-from raftstorm.results.junit import junit, write_junit
-from raftstorm.results.store import RunFolder
-from raftstorm.results.summary import summary
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.views.junit import junit, write_junit
+from raftstorm.results.views.summary import summary
 from tests.results.fake_runs import make, write_hostile
 
 RESULT: dict[str, Any] = {"checker": "linearizable", "seconds": 0.5, "operations": 12_345}

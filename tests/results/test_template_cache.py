@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from jinja2 import Environment, FileSystemLoader
 
-from raftstorm.results.template_cache import TemplateCache
+from raftstorm.results.views.template_cache import TemplateCache
 
 
 def test_a_template_is_compiled_again_only_when_it_has_changed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

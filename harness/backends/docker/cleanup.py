@@ -29,7 +29,7 @@ from raftstorm.harness.backends.docker.shared_fuse_mounts import unmount
 from raftstorm.harness.backends.owner_process import alive
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins.backend import Cleanup
-from raftstorm.results.plural import plural
+from raftstorm.results.storage.plural import plural
 
 _THREADS: Final = 8
 _TIMEOUT_S: Final = 20.0

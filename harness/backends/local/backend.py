@@ -11,7 +11,7 @@ from raftstorm.harness.backends.local.cluster import LocalCluster, check_clock_s
 from raftstorm.harness.backends.prerequisites import leftovers_row
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.plugins.backend import Backend, Cleanup, Cluster, ClusterSpec, Row
-from raftstorm.results.plural import plural
+from raftstorm.results.storage.plural import plural
 
 
 class LocalBackend(Backend):

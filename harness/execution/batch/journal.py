@@ -16,7 +16,7 @@ from typing import Any, Generic, Self, TypeVar
 import msgspec
 
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.results.format_versions import unsupported_format
+from raftstorm.results.storage.format_versions import unsupported_format
 
 E = TypeVar("E")
 

@@ -10,7 +10,7 @@ from typing import Final, Generic, Protocol, Self, TypeVar
 
 from raftstorm.harness.errors import CannotRun, RaftstormError
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.results.errors import StoreError
+from raftstorm.results.storage.errors import StoreError
 
 TICK_S: Final = 0.25
 IS_CANCELLED: Final[ContextVar[Callable[[], bool]]] = ContextVar("is_cancelled", default=lambda: False)

@@ -13,7 +13,7 @@ from raftstorm.harness.execution.batch.runner import BatchRunner
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.progress import Progress, display
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 
 
 class SeriesRun(NamedTuple):

@@ -28,7 +28,7 @@ from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.progress import Display, Progress
 from raftstorm.harness.shell.server import log_tail
 from raftstorm.harness.world.real import RealWorld
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 
 FAULT_S: Final = 0.5
 POLL_S: Final = 0.1

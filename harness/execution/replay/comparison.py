@@ -9,12 +9,12 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.failure_signature import FailureGroup, failure_groups
-from raftstorm.results.report.untrusted_values import mapping, plain
-from raftstorm.results.store import RunFolder
-from raftstorm.results.stored_verdict import (
+from raftstorm.results.analysis.failure_signature import FailureGroup, failure_groups
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import (
     decode_verdict,
 )
+from raftstorm.results.storage.untrusted_values import mapping, plain
 
 _PROVENANCE: Final = {"system": "system", "commit": "tested commit", "version": "server version"}
 """Fields of `tested` in run.json, and what warnings call them."""

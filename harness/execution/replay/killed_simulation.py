@@ -11,9 +11,9 @@ from raftstorm.harness import node_loader
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import record_simulation
 from raftstorm.harness.execution.replay.planning import plan_replay
-from raftstorm.results.replay_command import explicit_options, replay_command
-from raftstorm.results.report.untrusted_values import mapping
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.replay_command import explicit_options, replay_command
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.untrusted_values import mapping
 
 
 def recreate_simulation(folder: RunFolder, named_code: Mapping[str, Any]) -> None:

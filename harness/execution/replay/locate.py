@@ -16,9 +16,9 @@ from typing import Final, NamedTuple
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.replay import archive
-from raftstorm.results.errors import StoreError
-from raftstorm.results.failure_signature import failure_groups
-from raftstorm.results.store import LATEST, RunFolder, find, is_run
+from raftstorm.results.analysis.failure_signature import failure_groups
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import LATEST, RunFolder, find, is_run
 
 MAX_DIRECTORIES: Final = 20_000
 """Bounds the search, which may start in a home directory."""

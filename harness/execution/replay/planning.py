@@ -32,9 +32,9 @@ from raftstorm.harness.run.config.validation import BACKEND_OPTIONS, SIMULATOR_O
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.schedules import Bounds, Script, read_script, script_from_history, write_script
 from raftstorm.results.nightly.versions import checkout_command, is_commit_id
-from raftstorm.results.replay_command import NOT_REPLAYED, explicit_options
-from raftstorm.results.report.untrusted_values import mapping
-from raftstorm.results.store import RunFolder, write_atomically
+from raftstorm.results.storage.replay_command import NOT_REPLAYED, explicit_options
+from raftstorm.results.storage.store import RunFolder, write_atomically
+from raftstorm.results.storage.untrusted_values import mapping
 
 SCHEDULE: Final = "schedule.toml"
 _SIMULATOR_OPTIONS: Final = frozenset({"steered", *SIMULATOR_OPTIONS})

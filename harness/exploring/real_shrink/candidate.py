@@ -16,7 +16,7 @@ from typing import Final
 from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.schedules import Script, ScriptedFault
-from raftstorm.results.plural import plural
+from raftstorm.results.storage.plural import plural
 
 GAP_S: Final = 3.0
 """The time without faults before, between and after those of a guess."""

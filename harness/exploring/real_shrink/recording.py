@@ -22,11 +22,11 @@ from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.schedules import ScriptedFault, script_from_history
 from raftstorm.harness.schedules.from_history import Roles
 from raftstorm.harness.schedules.timeline import TimedCommand
-from raftstorm.results.cause.circumstances import LAGGING_NODE
-from raftstorm.results.failure_signature import Failure, failure_groups, signatures
-from raftstorm.results.report.untrusted_values import plain, whole
-from raftstorm.results.store import RunFolder
-from raftstorm.results.stored_verdict import StoredAnomaly, decode_verdict
+from raftstorm.results.analysis.cause.circumstances import LAGGING_NODE
+from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
+from raftstorm.results.storage.untrusted_values import plain, whole
 
 AFTERMATH_S: Final = 3.0
 """Suspicion falls by a factor of e for every such period between the end of a fault and an anomalous operation."""

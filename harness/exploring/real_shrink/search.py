@@ -31,7 +31,7 @@ from raftstorm.harness.exploring.real_shrink.candidate import (
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.trials import Outcome, Trial
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.results.plural import plural
+from raftstorm.results.storage.plural import plural
 
 GUESS_ROUNDS: Final = 3
 MAX_ATTEMPTS: Final = 4

@@ -27,11 +27,11 @@ from raftstorm.harness.run.config.plugin_selection import NONE
 from raftstorm.harness.run.interrupts import abort_on_signal
 from raftstorm.harness.run.progress import Progress
 from raftstorm.harness.schedules import Script, write_script
-from raftstorm.results.failure_signature import Failure, failure_groups
+from raftstorm.results.analysis.failure_signature import Failure, failure_groups
 from raftstorm.results.nightly.artifacts import portable_path
-from raftstorm.results.report.untrusted_values import plain
-from raftstorm.results.store import RunFolder, create, write_atomically
-from raftstorm.results.stored_verdict import decode_verdict
+from raftstorm.results.storage.store import RunFolder, create, write_atomically
+from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.storage.untrusted_values import plain
 
 TRIALS: Final = "trials"
 """The directory within the result that holds the trials until the search ends."""

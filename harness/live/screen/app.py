@@ -25,7 +25,7 @@ from raftstorm.harness.live.screen.command_line import CommandLine
 from raftstorm.harness.live.screen.completion import candidates
 from raftstorm.harness.live.screen.connection import Connection
 from raftstorm.harness.live.screen.event_log import FAILURE_LABELS, EventLog
-from raftstorm.results.sanitize import printable
+from raftstorm.results.storage.sanitize import printable
 
 PANELS: Final = ("head", "nodes", "faults", "clients", "alarm", "progress", "keys")
 PAGE: Final = 8

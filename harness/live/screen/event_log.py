@@ -12,8 +12,8 @@ from rich.text import Text
 from textual.events import Resize
 from textual.widgets import RichLog
 
-from raftstorm.results.phase_names import phase_label
-from raftstorm.results.sanitize import for_terminal
+from raftstorm.results.storage.phase_names import phase_label
+from raftstorm.results.storage.sanitize import for_terminal
 
 TIME_WIDTH: Final = 9
 MAX_ENTRIES: Final = 2000

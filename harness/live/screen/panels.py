@@ -10,8 +10,8 @@ from rich.text import Text
 
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.harness.run.steering.event_text import leader_text
-from raftstorm.results.phase_names import phase_label
-from raftstorm.results.sanitize import printable
+from raftstorm.results.storage.phase_names import phase_label
+from raftstorm.results.storage.sanitize import printable
 
 Status = Mapping[str, Any]
 

@@ -18,8 +18,8 @@ from raftstorm.harness.live.time_travel.simulator_connection import SimulatorCon
 from raftstorm.harness.run.config.loading import read_schedule
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.run.runtime_tuning import tune_process
-from raftstorm.results.errors import StoreError
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder
 
 
 def main() -> None:

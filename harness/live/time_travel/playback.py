@@ -18,7 +18,7 @@ from raftstorm.harness.simulation.interactive_client import InteractiveClient
 from raftstorm.harness.simulation.record import keep
 from raftstorm.harness.simulation.simulate import Simulation, Tick
 from raftstorm.harness.world.virtual import NS
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 
 
 def play_back(plan: Plan, folder: RunFolder, tick: Tick) -> None:

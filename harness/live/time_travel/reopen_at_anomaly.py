@@ -14,9 +14,9 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.live.time_travel.checkpoints import NEVER, LoggedCommand, SeekTarget
 from raftstorm.harness.live.time_travel.simulator_connection import StartRequest
 from raftstorm.harness.run.checking.stored_run import parse_options, violation_text, with_node_command
-from raftstorm.results.errors import StoreError
-from raftstorm.results.format_versions import written_by
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.format_versions import written_by
+from raftstorm.results.storage.store import RunFolder
 
 
 class _StoredSimulation(msgspec.Struct):

@@ -27,7 +27,7 @@ from raftstorm.harness.run.progress import Display, Progress
 from raftstorm.harness.run.provenance import identify_system
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.world.real import start_background
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 
 MAX_MESSAGE_BYTES: Final = 64 * 1024 * 1024
 """The response to `messages` can be large."""

@@ -23,9 +23,9 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.checking.history_source import load_model
 from raftstorm.harness.run.checking.time_budgets import TIME_LIMIT_S, budgets
 from raftstorm.harness.run.checking.verdict_json import verdict_object
-from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.verdict_json import with_causes
-from raftstorm.results.sanitize import encodable
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.verdict_json import with_causes
+from raftstorm.results.storage.sanitize import encodable
 
 
 @dataclass(frozen=True, kw_only=True)

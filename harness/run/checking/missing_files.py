@@ -22,9 +22,9 @@ from raftstorm.harness.plugins.system import ReplicaSummary
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.driver.coordinator import Interrupted
 from raftstorm.harness.run.driver.final_restart import READS_PHASE
-from raftstorm.results.recorded_cluster import RecordedBackend
-from raftstorm.results.report.untrusted_values import listing
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.recorded_cluster import RecordedBackend
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.untrusted_values import listing
 
 HISTORY: Final = "history.jsonl"
 TRACE: Final = "trace.jsonl"

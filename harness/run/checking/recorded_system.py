@@ -22,7 +22,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.plugins.workload import Workload, WorkloadOptions
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.results.report.untrusted_values import plain
+from raftstorm.results.storage.untrusted_values import plain
 
 NOT_IMPORTED: Final = "not_imported"
 """Marks the details of a stand-in's result."""

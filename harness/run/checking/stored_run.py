@@ -40,19 +40,19 @@ from raftstorm.harness.run.config.loading import select_plugins
 from raftstorm.harness.run.config.validation import check_isolation_level
 from raftstorm.harness.run.driver.coordinator import Interrupted
 from raftstorm.harness.run.driver.replica_comparison import compare_states
-from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.expected import with_expected
-from raftstorm.results.cause.verdict_json import with_causes
-from raftstorm.results.errors import StoreError
-from raftstorm.results.format_versions import written_by
-from raftstorm.results.junit import write_junit
-from raftstorm.results.logs.files import unchecked_logs
-from raftstorm.results.recorded_cluster import RecordedBackend, recorded_backend
-from raftstorm.results.report import render
-from raftstorm.results.report.formatting import interrupted_text
-from raftstorm.results.report.untrusted_values import plain
-from raftstorm.results.sanitize import encodable
-from raftstorm.results.store import RunFolder
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.expected import with_expected
+from raftstorm.results.analysis.cause.verdict_json import with_causes
+from raftstorm.results.model.logs.files import unchecked_logs
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.format_versions import written_by
+from raftstorm.results.storage.recorded_cluster import RecordedBackend, recorded_backend
+from raftstorm.results.storage.sanitize import encodable
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.formatting import interrupted_text
+from raftstorm.results.views.junit import write_junit
+from raftstorm.results.views.report import render
 
 
 def check_run(

@@ -19,7 +19,7 @@ from raftstorm.harness.plugins.fault import any_declares
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.run.config.experiment import DEFAULT_CONCURRENCY, OPTIONS, Experiment, parse_concurrency
 from raftstorm.harness.run.config.server_binary import check_accepts_binary
-from raftstorm.results.expected_patterns import simulation_pattern_error
+from raftstorm.results.analysis.expected_patterns import simulation_pattern_error
 
 BACKEND_OPTIONS: Final = {
     "compose": "--compose runs containers, so it cannot be combined with --cluster {}.",

@@ -27,7 +27,7 @@ from raftstorm.harness.run.steering.client_stats import ClientStats
 from raftstorm.harness.run.steering.event_text import describe_event, leader_text
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, SIMULATOR_VERBS, help_text, simulator_only
 from raftstorm.harness.world import Future, World
-from raftstorm.results.report.fault_intervals import load_text
+from raftstorm.results.model.fault_intervals import load_text
 
 POLL_S: Final = 0.05
 FAST_POLL_PERIOD_S: Final = 5.0

@@ -9,8 +9,8 @@ from raftstorm.checkers.events import FINAL_RESTART, LOAD, NOTE, Event, EventTyp
 from raftstorm.checkers.fault_effects import Effect, Effects, effects_of
 from raftstorm.checkers.server_exits import FORCED
 from raftstorm.checkers.version_changes import VERSIONS
-from raftstorm.results.report.fault_intervals import load_text
-from raftstorm.results.sanitize import printable
+from raftstorm.results.model.fault_intervals import load_text
+from raftstorm.results.storage.sanitize import printable
 
 
 def describe_event(event: Event) -> str:

@@ -13,7 +13,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.systems.raft.system import RaftSystem
-from raftstorm.results.recorded_cluster import RecordedBackend, recorded_backend
+from raftstorm.results.storage.recorded_cluster import RecordedBackend, recorded_backend
 from tests.command import command
 from tests.paths import ROOT
 from tests.plugin import install

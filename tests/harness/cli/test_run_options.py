@@ -17,7 +17,7 @@ from raftstorm.harness.run.config.experiment import OPTIONS, to_flags
 from raftstorm.harness.run.config.loading import build_experiment, load_file
 from raftstorm.harness.run.config.option import DURATION
 from raftstorm.harness.schedules import Bounds, read_script
-from raftstorm.results.replay_command import documented_options
+from raftstorm.results.storage.replay_command import documented_options
 from raftstorm.testing import _flags
 from tests.command import command
 

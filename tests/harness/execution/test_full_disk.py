@@ -10,7 +10,7 @@ import pytest
 
 import raftstorm
 from raftstorm.harness.errors import CannotRun
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 
 pytestmark = pytest.mark.usefixtures("in_tmp_path")

@@ -18,7 +18,7 @@ from raftstorm.harness.exploring.trial import Trial, run_trial
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.schedules import ScriptedFault
 from raftstorm.harness.simulation.simulate import simulate
-from raftstorm.results.failure_signature import Failure
+from raftstorm.results.analysis.failure_signature import Failure
 from tests.harness.exploring.helpers import experiment
 from tests.harness.simulation.external.test_commands import adapter
 

@@ -19,7 +19,7 @@ from raftstorm.harness.exploring.change_point import (
     initial_fork_times,
     rise_p_value,
 )
-from raftstorm.results.failure_curve import Point, Step
+from raftstorm.results.storage.failure_curve import Point, Step
 
 SHOWED_S = 12.0
 

@@ -19,7 +19,7 @@ from raftstorm.harness.exploring.search_store import open_search
 from raftstorm.harness.exploring.trial import Trial, trial_runner
 from raftstorm.harness.run.checking.stored_run import stored_experiment
 from raftstorm.harness.run.interrupts import interruptible
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.exploring.helpers import experiment, outcome
 from tests.paths import ROOT

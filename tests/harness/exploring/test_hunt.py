@@ -20,7 +20,7 @@ from raftstorm.harness.exploring.bug_detection_benchmark import BugResult, Hunt,
 from raftstorm.harness.exploring.trial import Outcome, Trial
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.exploring.helpers import experiment, outcome
 

@@ -17,7 +17,7 @@ from raftstorm.harness.exploring.forked_replay import ForkableSimulation
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.simulate import simulate
 from raftstorm.harness.world.random_streams import Fork
-from raftstorm.results.failure_curve import Curve, read_curve
+from raftstorm.results.storage.failure_curve import Curve, read_curve
 from tests.command import command
 from tests.harness.exploring.helpers import experiment
 

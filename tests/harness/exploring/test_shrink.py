@@ -30,7 +30,7 @@ from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.simulation.simulate import Simulated, simulate
 from raftstorm.harness.systems.raft import RaftSystem
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.exploring.helpers import BUGGY, FOUND, MAX_SEEDS, experiment, first_finding, outcome
 

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.exploring.pinpoint import load_failed_run
-from raftstorm.results.report.run_data import load_run
-from raftstorm.results.store import RunFolder
+from raftstorm.results.model.run_data import load_run
+from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 
 pytestmark = pytest.mark.usefixtures("in_tmp_path")

@@ -15,7 +15,7 @@ from raftstorm.harness.live import online_checker
 from raftstorm.harness.live.online_checker import HistoryTail, find_anomaly
 from raftstorm.harness.live.online_checker_process import run_online_checker
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 from tests.end_to_end.cleanup.machine import processes_of
 from tests.workloads.runs import OPTIONS, Run
 

@@ -16,7 +16,7 @@ from raftstorm.harness.plugins.topology import Topology, TopologyNode
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.steering import parser
 from raftstorm.harness.systems.raft.system import RaftSystem
-from raftstorm.results.replay_command import replay_command
+from raftstorm.results.storage.replay_command import replay_command
 
 PG, ETCD = ("pg1", "pg2", "pg3"), ("e1", "e2", "e3", "e4", "e5")
 ROLES = {"etcd": ETCD, "pg": PG, "proxy": ("proxy",)}

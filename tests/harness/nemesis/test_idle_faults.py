@@ -5,7 +5,7 @@ from raftstorm.checkers.fault_coverage import FaultCoverage
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.nemesis import Begin, End, ScheduledCommand, generate_schedule, load_kinds
-from raftstorm.results.report.fault_intervals import pair
+from raftstorm.results.model.fault_intervals import pair
 from tests.harness.nemesis.test_nemesis import after, stage
 
 FOLLOWERS = Begin("f1", "partition", exact={"links": [["n2", "n3"], ["n3", "n2"]]})

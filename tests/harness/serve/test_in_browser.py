@@ -7,7 +7,7 @@ from pathlib import Path
 from playwright.sync_api import Browser, Page, Route, expect
 
 from raftstorm.harness.live.control_server import ControlServer
-from raftstorm.results.comments import read_comments
+from raftstorm.results.storage.comments import read_comments
 from tests.browser import opened, steady
 from tests.harness.serve.serving import Served, served
 from tests.results.fake_runs import make

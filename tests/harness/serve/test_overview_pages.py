@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.live.control_server import ControlServer
-from raftstorm.results.comments import read_comments
 from raftstorm.results.nightly.outputs import write_outputs
+from raftstorm.results.storage.comments import read_comments
 from tests.harness.serve.serving import Served, served
 from tests.results.nightly.fake_results import CELLS, STALE, VOTE, write_nightly
 from tests.results.test_index import TWICE, write

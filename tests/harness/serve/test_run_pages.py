@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.results.comments import read_comments
+from raftstorm.results.storage.comments import read_comments
 from tests.harness.serve.serving import Served, served
 from tests.results.fake_runs import HOSTILE, write_hostile
 from tests.results.test_index import write

@@ -11,7 +11,7 @@ import pytest
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness import plugins
 from raftstorm.harness.nemesis.fault_arguments import DELAYED_DETAILS
-from raftstorm.results.store import find
+from raftstorm.results.storage.store import find
 from tests.command import command
 
 NS = 1_000_000_000

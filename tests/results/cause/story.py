@@ -7,7 +7,7 @@ from typing import Any
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.results.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.evidence import Evidence
 
 MS = 1_000_000
 NODES = ["n1", "n2", "n3", "n4", "n5"]

@@ -9,13 +9,19 @@ import pytest
 
 from raftstorm.checkers.history import History
 from raftstorm.checkers.raft_invariants import INVARIANTS, invariant_id, invariant_title
-from raftstorm.results.cause import elections, incorrect_responses, lost_entries, misapplied_commands, stale_reads
-from raftstorm.results.cause.direct_violations import PROPERTIES
-from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.evidence_links import address
-from raftstorm.results.cause.verdict_json import find_causes, with_causes
-from raftstorm.results.stored_verdict import decode_verdict
-from raftstorm.results.summary import summary
+from raftstorm.results.analysis.cause import (
+    elections,
+    incorrect_responses,
+    lost_entries,
+    misapplied_commands,
+    stale_reads,
+)
+from raftstorm.results.analysis.cause.direct_violations import PROPERTIES
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.evidence_links import address
+from raftstorm.results.analysis.cause.verdict_json import find_causes, with_causes
+from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.views.summary import summary
 from tests.paths import manual_page
 from tests.results.cause.story import done, isolated, story, was
 from tests.results.cause.test_stale_reads import NEW, OLD, READ, WRITE

@@ -8,10 +8,10 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
-from raftstorm.results.cause.isolation import find_isolation
-from raftstorm.results.cause.verdict_json import find_causes, with_causes
-from raftstorm.results.failure_signature import failure_groups
-from raftstorm.results.summary import summary
+from raftstorm.results.analysis.cause.verdict_json import find_causes, with_causes
+from raftstorm.results.analysis.failure_signature import failure_groups
+from raftstorm.results.model.isolation import find_isolation
+from raftstorm.results.views.summary import summary
 from tests.results.cause.story import MS, NODES, done, fault, isolated, story
 
 STEADY = {"n1": (0, 99_000)}

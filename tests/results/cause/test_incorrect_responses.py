@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
-from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.incorrect_responses import (
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.incorrect_responses import (
     acknowledged_before_commit,
     read_behind_client,
     read_index_ahead_of_state,
 )
-from raftstorm.results.cause.misapplied_commands import (
+from raftstorm.results.analysis.cause.misapplied_commands import (
     compared_too_early,
     conflicting_retry_responses,
     executed_twice,

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from raftstorm.results.cause.elections import Elections
-from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.lost_entries import Losses
+from raftstorm.results.analysis.cause.elections import Elections
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.lost_entries import Losses
 from tests.results.cause.story import NODES, done, fault, story, was
 
 WRITE = done(100, 120, "write", 51, node="n2", index=9, key="r8")

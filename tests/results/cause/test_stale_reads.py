@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.stale_reads import deposed_leader, new_leader
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.stale_reads import deposed_leader, new_leader
 from tests.results.cause.story import done, isolated, story, was
 
 WRITE = done(100, 120, "write", 7, node="n2", index=12, process=1)

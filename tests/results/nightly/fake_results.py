@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-from raftstorm.results.failure_signature import Failure, ObservedFailure
+from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.reader import JOURNAL
 

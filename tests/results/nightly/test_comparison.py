@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from raftstorm.results.failure_signature import Failure
+from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.nightly.comparison import Comparison, compare_results
 from raftstorm.results.nightly.fix_detection import clean_runs_needed
 from raftstorm.results.nightly.reader import PAIRS, read_result, read_results

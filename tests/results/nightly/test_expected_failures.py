@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftstorm.results.failure_signature import Failure
+from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.nightly.expected_failures import is_expected
 
 LOCK = Failure("etcd", "lock", "fenced-locks", "held-twice")

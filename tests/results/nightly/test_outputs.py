@@ -11,14 +11,14 @@ from xml.etree import ElementTree
 import msgspec
 import pytest
 
-from raftstorm.results.errors import StoreError
-from raftstorm.results.failure_signature import ObservedFailure
+from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.nightly import artifacts
 from raftstorm.results.nightly.comparison import AbsentFailure, CurrentFailure
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import JOURNAL, read_entries
 from raftstorm.results.nightly.regressions import Regression
+from raftstorm.results.storage.errors import StoreError
 from tests.paths import manual_page
 from tests.results.nightly.fake_results import LOST, STALE, TWICE, VOTE, encode_entry, write_nightly
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.failure_signature import Failure, ObservedFailure
+from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
 from raftstorm.results.nightly.comparison import nightly_verdict
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.reader import NightlyResult

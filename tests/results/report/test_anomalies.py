@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftstorm.results.cause.claims import Cause
-from raftstorm.results.report.anomalies import AnomalyView, group_by_cause
+from raftstorm.results.storage.claims import Cause
+from raftstorm.results.views.report.anomalies import AnomalyView, group_by_cause
 
 
 @pytest.mark.parametrize(

@@ -11,8 +11,8 @@ import pytest
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import encode
 from raftstorm.checkers.transactions import ListAppend
-from raftstorm.results.report import render
-from raftstorm.results.report.cycle_diagram import MAX_BOXES, Box, CycleDiagram, draw_cycle
+from raftstorm.results.views.report import render
+from raftstorm.results.views.report.cycle_diagram import MAX_BOXES, Box, CycleDiagram, draw_cycle
 from tests.checkers.transactions.histories import Txn, history
 from tests.results.fake_runs import HOSTILE, write_json
 

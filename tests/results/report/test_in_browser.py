@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Page
 
-from raftstorm.results.report import render
+from raftstorm.results.views.report import render
 from tests.browser import opened
 from tests.results.fake_runs import NODES, make, write_hostile
 from tests.results.report.fake_messages import write_messages

@@ -1,7 +1,7 @@
 """Roles and terms, as the report derives them from status polls."""
 
-from raftstorm.results.report.leadership import samples_from_polls
-from raftstorm.results.report.run_data import RunData
+from raftstorm.results.model.leadership import samples_from_polls
+from raftstorm.results.model.run_data import RunData
 
 
 def test_a_leader_of_a_system_without_terms_has_no_term():

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from raftstorm.results.report import render
+from raftstorm.results.views.report import render
 from tests.browser import opened
 from tests.results.fake_runs import make
 from tests.results.test_logs import stamped

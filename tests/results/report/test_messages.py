@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from raftstorm.results.report import render
-from raftstorm.results.report.messages import (
+from raftstorm.results.views.report import render
+from raftstorm.results.views.report.messages import (
     DELIVERED,
     IN_FLIGHT,
     LOST,

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from raftstorm.checkers.history import HistoryError, decode
-from raftstorm.results.report import render
-from raftstorm.results.summary import summary
+from raftstorm.results.views.report import render
+from raftstorm.results.views.summary import summary
 from tests.results.fake_runs import NODES, make, write_hostile, write_json, write_lines
 
 SECTIONS = [

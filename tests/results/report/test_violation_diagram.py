@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from raftstorm.results.report.anomaly_diagram import Drawing, Scene
-from raftstorm.results.report.violation_diagram import MAX_WIDTH, draw_violation
-from raftstorm.results.stored_verdict import StoredAnomaly, convert
+from raftstorm.results.storage.stored_verdict import StoredAnomaly, convert
+from raftstorm.results.views.report.anomaly_diagram import Drawing, Scene
+from raftstorm.results.views.report.violation_diagram import MAX_WIDTH, draw_violation
 from tests.results.fake_runs import write_lines
 
 NODES = ["n1", "n2", "n3"]

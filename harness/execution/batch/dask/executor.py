@@ -27,7 +27,7 @@ from raftstorm.harness.execution.batch.dask.worker import source_fingerprint
 from raftstorm.harness.execution.batch.local_executors import ThreadExecutor
 from raftstorm.harness.execution.batch.runner import IS_CANCELLED, Executor, R, T, WorkerDied
 from raftstorm.harness.plugins.backend import Backend
-from raftstorm.results.errors import StoreError
+from raftstorm.results.storage.errors import StoreError
 
 try:
     from distributed import Client, KilledWorker, Security, rpc

@@ -23,10 +23,10 @@ from raftstorm.harness.execution.batch.runner import R, T
 from raftstorm.harness.plugins.node.bundle import python_files
 from raftstorm.harness.run.config.experiment import Experiment, run_command
 from raftstorm.harness.run.provenance import identify_system
-from raftstorm.results.errors import StoreError
-from raftstorm.results.junit import write_junit
-from raftstorm.results.report import render
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.views.junit import write_junit
+from raftstorm.results.views.report import render
 
 MB: Final = 1_000_000
 MAX_MB: Final = 500

@@ -9,7 +9,7 @@ import pytest
 from raftstorm.harness.execution.log_collection import collect_logs
 from raftstorm.harness.shell.server import run_beside_server
 from raftstorm.harness.world.real import RealWorld
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 from tests.harness.backends.compose.test_cluster import HttpSystem, create_cluster
 
 pytestmark = [pytest.mark.docker, pytest.mark.usefixtures("compose_installed")]

@@ -15,8 +15,8 @@ from raftstorm.harness.nightly.runners import with_local_paths
 from raftstorm.harness.plugins.node.bundle import node_files, shipped_source
 from raftstorm.harness.run.config.experiment import run_command
 from raftstorm.harness.run.config.plan import create_plan
-from raftstorm.results.errors import StoreError
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder
 from tests.harness.exploring.helpers import experiment
 
 

@@ -12,8 +12,8 @@ import pytest
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.replay import archive
 from raftstorm.harness.execution.replay.locate import locate_run
-from raftstorm.results.errors import StoreError
-from raftstorm.results.store import DEFAULT_ROOT, create
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import DEFAULT_ROOT, create
 
 
 @pytest.fixture(autouse=True)

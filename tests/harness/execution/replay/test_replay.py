@@ -21,8 +21,8 @@ from raftstorm.harness.execution.replay.planning import plan_replay
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.simulation.record import record
-from raftstorm.results.replay_command import explicit_options, replay_command
-from raftstorm.results.store import RunFolder, create
+from raftstorm.results.storage.replay_command import explicit_options, replay_command
+from raftstorm.results.storage.store import RunFolder, create
 from tests.command import command
 from tests.paths import ROOT
 

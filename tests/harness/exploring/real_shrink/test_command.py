@@ -22,8 +22,8 @@ from raftstorm.harness.run.checking.recorded_system import record_system
 from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.run.provenance import describe_run
 from raftstorm.harness.schedules import ScriptedFault, write_script
-from raftstorm.results.failure_signature import Failure
-from raftstorm.results.store import RunFolder
+from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.storage.store import RunFolder
 from tests.command import RUN_NAME, command
 from tests.harness.exploring.real_shrink import forgetful
 

@@ -14,7 +14,7 @@ import msgspec
 
 from raftstorm.harness.live.time_travel.simulator_connection import StartRequest
 from raftstorm.harness.run.config.loading import build_experiment
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 
 
 class Player:

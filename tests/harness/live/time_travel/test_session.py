@@ -18,7 +18,7 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.live.background_run import BackgroundRun
 from raftstorm.harness.run.config.loading import build_experiment
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 from raftstorm.testing import Cluster
 from tests.command import command
 from tests.harness.live.time_travel.test_rewind import descendants, wait_gone

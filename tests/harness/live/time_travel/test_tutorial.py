@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 from textual.events import Key
 
 from raftstorm.harness.live.screen.app import LiveScreen
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 from tests.end_to_end.processes import finish, start, wait
 from tests.harness.live.test_screen import ScreenDriver
 from tests.harness.live.time_travel.simulator_driver import player

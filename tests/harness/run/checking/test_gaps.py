@@ -11,8 +11,8 @@ from raftstorm.checkers.run_outline import SchedulingDelay
 from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.run.scheduling_delay import measure_delay
 from raftstorm.harness.world.real import RealWorld
-from raftstorm.results.store import create
-from raftstorm.results.summary import summary
+from raftstorm.results.storage.store import create
+from raftstorm.results.views.summary import summary
 
 NS = 10**9
 

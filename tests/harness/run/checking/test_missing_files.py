@@ -12,7 +12,7 @@ import pytest
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.checking.stored_run import check_run
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 
 

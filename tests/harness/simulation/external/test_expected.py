@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.harness.execution.replay.comparison import compare_replays
 from raftstorm.harness.live.time_travel.reopen_at_anomaly import reopen_request
-from raftstorm.results.store import RunFolder
+from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.simulation.external.test_commands import SMALL, adapter
 

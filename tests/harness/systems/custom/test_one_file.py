@@ -23,7 +23,7 @@ from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.harness.run.config.experiment import to_flags
 from raftstorm.harness.run.config.loading import read_plan
-from raftstorm.results.replay_command import replay_command
+from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.testing import _flags
 from tests.command import RUN_NAME, command
 from tests.harness.systems.custom import seats

@@ -1,0 +1,1 @@
+"""Conclusions from the model and the verdict: causes, failure signatures and metrics."""

@@ -1,0 +1,349 @@
+"""Explains anomalies by their circumstances, using only what every run records: the history, faults and status polls.
+
+These sentences name no violated invariant, since nothing shows what the servers did internally. Each states facts about
+the nodes that served the anomaly's operations; a fault that hit other nodes at that time explains nothing. A client may
+be forwarded or redirected, so a node is said to acknowledge a write only if it was the leader. Polls are samples, so a
+node "was leader by" a time.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from raftstorm.checkers.canonical_json import canonical
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.history import Operation
+from raftstorm.results.analysis.cause.disruptions import (
+    CRASH_VERBS,
+    NEAR_NS,
+    POLL_NS,
+    REPLICATION_NS,
+    are_connected,
+    confirmed_leaders,
+    crash_effect,
+    crashes,
+    during,
+    fault_claim,
+    first_isolation,
+    isolation_at,
+    last_leaders,
+    pauses,
+    served_elsewhere,
+    serving_leader,
+    successor,
+    targets_of,
+)
+from raftstorm.results.analysis.cause.evidence import OBSERVING, Evidence, index_of, node_of, span_of
+from raftstorm.results.analysis.cause.formatting import (
+    describe_operation,
+    format_duration,
+    format_time,
+    join_names,
+    operation_claim,
+    pluralize,
+    trace_claim,
+)
+from raftstorm.results.analysis.cause.missed_writes import ADDITIONS, Miss, disappearance, find_miss
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.model.isolation import Isolation
+from raftstorm.results.model.node_timelines import Leadership
+from raftstorm.results.storage.claims import Claim
+from raftstorm.results.storage.untrusted_values import plain
+
+DEPOSED_LEADER: Final = "deposed-leader"
+TWO_LEADERS: Final = "two-leaders"
+ISOLATED_NODE: Final = "isolated-node"
+PAUSED_NODE: Final = "paused-node"
+RESTARTED_NODE: Final = "restarted-node"
+LAGGING_NODE: Final = "lagging-node"
+TIMED_OUT: Final = "applied-twice-after-timeout"
+REPEATED: Final = "applied-twice-after-crash"
+_LOSSES: Final = {Effect.CHANGES_VERSION: "lost-in-upgrade", Effect.LOSES_UNSYNCED_DATA: "lost-in-power-loss"}
+_DUPLICATES: Final = ("duplicated", "duplicate-elements", "took-effect-twice")
+"""The kinds of anomaly in which one request had several effects."""
+
+
+class Circumstance(NamedTuple):
+    id: str
+    subject: Operation
+    """The operation that the sentence is about."""
+    claims: Sequence[Claim]
+    nodes: Sequence[str]
+    """The nodes whose logs may show more."""
+    is_loss: bool = False
+
+
+def find_circumstance(kind: str, operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
+    """Returns the circumstance that explains an anomaly, or None if the evidence shows none."""
+    if not operations:
+        return None
+    if kind in _DUPLICATES:
+        return _applied_twice(operations, evidence)
+    if any(served_elsewhere(operation, evidence) for operation in operations):
+        return None
+    if (miss := find_miss(kind, operations, evidence)) is None:
+        return _served_in_split(operations, evidence)
+    if node_of(miss.write) is None or node_of(miss.reader) is None:
+        return None
+    # A cut-off or paused node misses writes whether or not they survive, so its read proves no loss.
+    rules = (_isolated_reader, _paused_reader, _lost_in_failover, _lost_in_crash, _restarted_reader, _lagging_reader)
+    losses = (_lost_in_failover, _lost_in_crash)
+    applicable = losses if miss.is_lost else [rule for rule in rules if not (miss.by_index and rule in losses)]
+    found = next(filter(None, (rule(miss, evidence) for rule in applicable)), None)
+    return found or _during_two_leaders([miss.write, miss.reader], evidence)
+
+
+def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
+    """Detects a write under a leader that was cut off, paused or already replaced, which its successor never showed."""
+    write, (sent, written) = miss.write, span_of(miss.write)
+    old = serving_leader(node_of(write) or "", sent, evidence)
+    new = None if old is None else successor(old, sent, span_of(miss.reader)[1] + POLL_NS, evidence)
+    if old is None or new is None or any(node_of(read) != old.node for read in miss.seen_after(new.begin + NEAR_NS)):
+        return None
+    seen_by_new = any(node_of(read) == new.node for read in miss.seen_after(new.begin))
+    if not miss.is_lost and (seen_by_new or node_of(miss.reader) != new.node):
+        return None
+    if (state := _state_of_leader(old, new, write, evidence)) is None:
+        return None
+    via = "" if node_of(write) == old.node else f" through {node_of(write)}"
+    outcome = "acknowledged" if write.outcome is EventType.OK else "left unanswered"
+    action = f"{old.node} {outcome} {describe_operation(write)} at {format_time(written)}"
+    if via:
+        action = f"{describe_operation(write)} was {outcome}{via} at {format_time(written)} under the leader {old.node}"
+    claims = [operation_claim(action, write), *state]
+    if new.begin > written:
+        claims.append(trace_claim(f". {new.node} was leader by {format_time(new.begin)}", new.elected))
+    return Circumstance(DEPOSED_LEADER, write, [*claims, _gone(miss)], [old.node, new.node], miss.is_lost)
+
+
+def _state_of_leader(old: Leadership, new: Leadership, write: Operation, evidence: Evidence) -> list[Claim] | None:
+    """Describes what kept a leader from replicating a write, or returns None if nothing did or it crashed."""
+    sent, written = span_of(write)
+    replaced = [trace_claim(f", when {new.node} was already leader", new.elected)] if new.begin <= written else []
+    soon = min(written + NEAR_NS, max(written, new.begin))
+    if (cut := first_isolation(old.node, sent, soon, evidence)) is not None:
+        return [_isolation_claim(cut, written, evidence), *replaced]
+    for pause in during(pauses(old.node, evidence), sent, soon, evidence)[:1]:
+        when = f"{format_duration(pause.from_ns - written)} before" if pause.from_ns > written else "around the time"
+        return [fault_claim(f", {when} it was paused", pause, evidence), *replaced]
+    crashed = any(old.node in targets_of(fault) for fault in during(crashes(evidence), sent, soon, evidence))
+    return None if crashed or new.begin > written + NEAR_NS else replaced
+
+
+def _isolation_claim(cut: Isolation, time: int, evidence: Evidence) -> Claim:
+    fault = next((fault for fault in evidence.faults if fault.id == cut.fault), None)
+    if time < cut.since:
+        text = f", {format_duration(cut.since - time)} before it was cut off from {cut.majority}"
+    elif fault is not None and time < fault.surely_ns(evidence.end_ns)[0]:
+        text = f", as it was being cut off from {cut.majority}"
+    else:
+        text = f", while it was cut off from {cut.majority} (since {format_time(cut.since)})"
+    return Claim(text=text, time=cut.since) if fault is None else fault_claim(text, fault, evidence)
+
+
+def _gone(miss: Miss) -> Claim:
+    read = f", and the {miss.reader.f} on {node_of(miss.reader)} at {format_time(span_of(miss.reader)[1])} missed it"
+    return operation_claim(", and the write was gone" if miss.is_lost else read, miss.reader)
+
+
+def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
+    """Detects a write that vanished while the node that held it crashed, lost power or changed its version."""
+    write, (sent, written) = miss.write, span_of(miss.write)
+    if not miss.is_lost and miss.seen_after(miss.reader.invoke.time):
+        return None
+    leader = serving_leader(node_of(write) or "", sent, evidence)
+    holders = {node_of(write) if leader is None else leader.node}
+    holders |= {node_of(read) for read in miss.sightings if read.returned < miss.reader.invoked}
+    reader, (begin, end) = node_of(miss.reader), disappearance(miss, evidence)
+    if miss.is_lost:
+        holders.add(reader)
+    elif all(each.node != reader for each in last_leaders(end, evidence)):
+        holders &= {reader}  # a follower may simply lag, unless it had the write
+    later = [fault for fault in during(crashes(evidence), begin, end, evidence) if fault.surely_ns(end)[0] >= sent]
+    if not (hits := [fault for fault in later if holders & {*targets_of(fault)}]):
+        return None
+    crash = hits[0]
+    others = [fault for fault in during(evidence.disruptions, sent, end, evidence) if fault is not crash]
+    others = [fault for fault in others if fault.to_ns(end) >= begin or fault.from_ns <= written]
+    if crash.from_ns > written + NEAR_NS and any(fault.effects != crash.effects for fault in others):
+        return None  # any of several kinds of fault may have lost it
+    outcome = "acknowledged" if write.outcome is EventType.OK else "left unanswered"
+    via = "by" if leader is not None and leader.node == node_of(write) else "through"
+    when = f"{format_duration(crash.from_ns - written)} before" if crash.from_ns > written else "as"
+    claims = [
+        operation_claim(
+            f"{describe_operation(write)} was {outcome} {via} {node_of(write)} at {format_time(written)}", write
+        ),
+        fault_claim(f", {when} {_describe_crash(crash)}", crash, evidence),
+        _gone(miss),
+        *(fault_claim(f" ({pluralize(len(others), 'other fault')} meanwhile)", one, evidence) for one in others[:1]),
+    ]
+    name = _LOSSES.get(crash_effect(crash) or Effect.STOPS_PROCESS, "lost-in-crash")
+    return Circumstance(name, write, claims, targets_of(crash), miss.is_lost)
+
+
+def _describe_crash(fault: Fault) -> str:
+    nodes = targets_of(fault)
+    verb = CRASH_VERBS[crash_effect(fault) or Effect.STOPS_PROCESS][len(nodes) > 1]
+    return f"{join_names(nodes)} {verb} ({_label(fault)})"
+
+
+def _label(fault: Fault) -> str:
+    return f"{fault.label} {fault.kind}" if fault.id else "the final restart"
+
+
+def _isolated_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
+    """Detects a read on a node that has been cut off since the write that it missed, or was until just before."""
+    node, (begin, end) = node_of(miss.reader) or "", span_of(miss.reader)
+    leaders = [each.node for each in last_leaders(miss.written, evidence)][-1:]
+    if node == node_of(miss.write) or any(
+        are_connected(one, node, miss.written, evidence) for one in leaders if one != node
+    ):
+        return None
+    cut = isolation_at(node, end, evidence) or isolation_at(node, begin, evidence)
+    if cut is not None and cut.since <= miss.written + REPLICATION_NS:
+        return _behind(ISOLATED_NODE, _isolation_claim(cut, end, evidence), miss, evidence)
+    cut = isolation_at(node, miss.written, evidence)
+    healed = [fault for fault in evidence.faults if cut is not None and fault.id == cut.fault]
+    return _after_fault(ISOLATED_NODE, "was reconnected", healed, miss, evidence)
+
+
+def _paused_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
+    faults = pauses(node_of(miss.reader) or "", evidence) if node_of(miss.reader) != node_of(miss.write) else []
+    in_time = [fault for fault in faults if fault.from_ns <= miss.written + REPLICATION_NS]
+    return _after_fault(PAUSED_NODE, "resumed from a pause", in_time, miss, evidence)
+
+
+def _restarted_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
+    """A restart explains a much older write's absence only if the node showed that write again afterwards."""
+    node = node_of(miss.reader)
+    recovered = any(node_of(read) == node for read in miss.seen_after(miss.reader.invoke.time))
+    faults = [fault for fault in crashes(evidence) if node in targets_of(fault)]
+    faults = [fault for fault in faults if recovered or fault.from_ns <= miss.written + NEAR_NS]
+    return _after_fault(RESTARTED_NODE, "restarted", faults, miss, evidence)
+
+
+def _after_fault(name: str, verb: str, faults: Sequence[Fault], miss: Miss, evidence: Evidence) -> Circumstance | None:
+    """Detects a read just after one of the faults ended, which missed a write from before its end."""
+    begin, end = span_of(miss.reader)
+    for fault in reversed(faults):
+        healing, healed = fault.surely_ns(evidence.end_ns)[1], fault.to_ns(evidence.end_ns)
+        if healing <= end and begin <= healed + NEAR_NS and miss.write.invoke.time <= healed + REPLICATION_NS:
+            text = f", {format_duration(end - healing)} after it {verb} ({_label(fault)})"
+            return _behind(name, fault_claim(text, fault, evidence), miss, evidence)
+    return None
+
+
+def _behind(name: str, state: Claim, miss: Miss, evidence: Evidence) -> Circumstance:
+    node = node_of(miss.reader) or ""
+    leaders = [*confirmed_leaders(span_of(miss.reader)[1], evidence)]
+    rivals = [each for each in leaders[1:2] if leaders[0].node == node]
+    rivalry = [trace_claim(f", still as leader though {each.node} led too", each.elected) for each in rivals]
+    return Circumstance(name, miss.reader, [_served(miss.reader), state, *rivalry, _missed(miss)], [node])
+
+
+def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
+    """Detects a read on a follower that soon showed the write, or that reported an older position in the same log."""
+    node, (begin, end) = node_of(miss.reader) or "", span_of(miss.reader)
+    leader = serving_leader(node, begin, evidence)
+    if leader is not None and leader.node == node:
+        return None
+    caught_up = [read for read in miss.seen_after(end) if node_of(read) == node and read.invoke.time <= end + NEAR_NS]
+    own, written = index_of(miss.reader), index_of(miss.write)
+    if caught_up and (leader is not None or node != node_of(miss.write)):
+        lag = operation_claim(
+            f". {node} showed it {format_duration(span_of(caught_up[0])[1] - end)} later", caught_up[0]
+        )
+    elif leader is not None and leader.begin <= miss.write.invoke.time and own is not None and own < (written or 0):
+        if begin > miss.written + NEAR_NS:
+            return None  # it may be following another log
+        lag = operation_claim(f" (index {written:,}; {node} was at {own:,})", miss.reader)
+    else:
+        return None
+    role = [] if leader is None else [trace_claim(f", lagging behind the leader {leader.node}", leader.elected)]
+    quiet = not during(evidence.disruptions, miss.write.invoke.time - NEAR_NS, end, evidence)
+    calm = [Claim(text=". No fault was active", time=miss.write.invoke.time, until=end)] if quiet else []
+    return Circumstance(LAGGING_NODE, miss.reader, [_served(miss.reader), *role, _missed(miss), lag, *calm], [node])
+
+
+def _served(operation: Operation) -> Claim:
+    text = f"{node_of(operation)} served the {plain(operation.f, 20)} at {format_time(span_of(operation)[1])}"
+    return operation_claim(text, operation)
+
+
+def _missed(miss: Miss) -> Claim:
+    write = miss.write
+    what = f"what a {plain(write.f, 20)} saw" if write.f in OBSERVING else describe_operation(write)
+    where = f" on {node_of(write)}" if node_of(write) else ""
+    return operation_claim(f", and missed {what}{where} at {format_time(miss.written)}", write)
+
+
+def _served_in_split(operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
+    """Detects an anomaly of any kind in which one node served while it was certainly cut off, and another did too."""
+    served = [op for op in operations if op.outcome is EventType.OK and node_of(op)]
+    for operation in served if len({*map(node_of, served)}) > 1 else ():
+        node, (begin, end) = node_of(operation) or "", span_of(operation)
+        cut = isolation_at(node, end, evidence)
+        fault = next((fault for fault in evidence.faults if cut is not None and fault.id == cut.fault), None)
+        if cut is not None and fault is not None and fault.surely_ns(end)[0] <= begin:
+            claims, nodes = [_served(operation), _isolation_claim(cut, end, evidence)], [node]
+            old = serving_leader(node, begin, evidence)
+            last = max(span_of(other)[1] for other in served)
+            if old is not None and old.node == node and (new := successor(old, begin, last, evidence)) is not None:
+                claims.append(trace_claim(f". {new.node} was leader by {format_time(new.begin)}", new.elected))
+                return Circumstance(DEPOSED_LEADER, operation, claims, [node, new.node])
+            return Circumstance(ISOLATED_NODE, operation, claims, nodes)
+    return _during_two_leaders(served, evidence)
+
+
+def _during_two_leaders(operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
+    """Detects an operation that the older of two leaders may have served, because it did not go to the newer one."""
+    for operation in operations:
+        leaders = [*confirmed_leaders(span_of(operation)[1], evidence)]
+        # Where terms exist, a deposed leader that has not yet noticed is normal unless it serves.
+        suspect = len(leaders) > 1 and (node_of(operation) == leaders[0].node or leaders[0].term == leaders[1].term)
+        if suspect and operation.outcome is EventType.OK and node_of(operation):
+            nodes = [each.node for each in leaders]
+            text = f"{describe_operation(operation)} was served through {node_of(operation)}"
+            claims = [
+                operation_claim(f"{text} at {format_time(span_of(operation)[1])}", operation),
+                trace_claim(f", while {join_names(nodes)} each reported being the leader", leaders[-1].elected),
+            ]
+            return Circumstance(TWO_LEADERS, operation, claims, nodes)
+    return None
+
+
+def repeated_requests(operations: Sequence[Operation], evidence: Evidence) -> list[Operation]:
+    """Returns the attempts to add the value that an anomaly's last operation saw more than once."""
+    read = operations[-1]
+    counts = Counter(map(canonical, read.value)) if isinstance(read.value, list) else Counter()
+    repeated = {value for value, count in counts.most_common(1) if count > 1}
+    added = (op for op in evidence.on_key(read.key) if op.f in ADDITIONS and op.invoked < read.returned)
+    found = [op for op in added if canonical(op.invoke.value) in repeated and op.outcome is not EventType.FAIL]
+    return found or [op for op in operations[:-1] if op.f in (*ADDITIONS, "txn")]
+
+
+def _applied_twice(operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
+    """Detects a repeated effect of a request that got no definite response, or that closely preceded a crash."""
+    attempts, read = repeated_requests(operations, evidence), operations[-1]
+    repeated = operation_claim(f", and had taken effect more than once by {format_time(span_of(read)[1])}", read)
+    for attempt in attempts:
+        if attempt.outcome is EventType.INFO and attempt.completion is not None and (node := node_of(attempt)):
+            text = f"{describe_operation(attempt)} got no definite response from {node}"
+            why = f" at {format_time(span_of(attempt)[1])} ({plain(attempt.completion.error or 'no reason given', 40)})"
+            return Circumstance(TIMED_OUT, attempt, [operation_claim(text + why, attempt), repeated], [node])
+    for attempt in attempts if len(attempts) == 1 and read.f in OBSERVING else ():
+        done = span_of(attempt)[1]
+        for crash in crashes(evidence):
+            if done < crash.from_ns <= min(done + NEAR_NS, span_of(read)[0]) and node_of(read) in targets_of(crash):
+                claims = [
+                    operation_claim(f"{describe_operation(attempt)} was sent once", attempt),
+                    fault_claim(
+                        f", {format_duration(crash.from_ns - done)} before {_describe_crash(crash)}", crash, evidence
+                    ),
+                ]
+                return Circumstance(REPEATED, attempt, [*claims, repeated], targets_of(crash))
+    return None

@@ -1,0 +1,87 @@
+"""Groups anomalies by their circumstance, and says what those of one group have in common."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+import msgspec
+
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.history import READS, Operation
+from raftstorm.results.analysis.cause.circumstances import DEPOSED_LEADER, LAGGING_NODE, TWO_LEADERS, Circumstance
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS
+from raftstorm.results.analysis.cause.evidence import Evidence, node_of, span_of
+from raftstorm.results.analysis.cause.formatting import format_time
+from raftstorm.results.analysis.cause.log_messages import unusual_lines
+from raftstorm.results.analysis.cause.missed_writes import lost_additions
+from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
+from raftstorm.results.storage.stored_verdict import StoredAnomaly
+
+Explained = Sequence[tuple[int, Circumstance]]
+"""Positions of anomalies, each with its circumstance."""
+
+
+def summarize(explained: Explained, records: Sequence[StoredAnomaly], evidence: Evidence) -> list[Cause]:
+    """Returns one cause for each circumstance: losses first, mere lag last, and otherwise by frequency."""
+    failovers = [{*found.nodes} for _, found in explained if found.id == DEPOSED_LEADER]
+    groups: dict[str, list[tuple[int, Circumstance]]] = {}
+    for position, found in explained:
+        # A deposed leader that goes on serving is also one of two leaders.
+        name = DEPOSED_LEADER if found.id == TWO_LEADERS and {*found.nodes} in failovers else found.id
+        groups.setdefault(name, []).append((position, found))
+
+    def order(name: str) -> tuple[bool, bool, int]:
+        return not any(found.is_loss for _, found in groups[name]), name == LAGGING_NODE, -len(groups[name])
+
+    return [_describe(name, groups[name], records, evidence) for name in sorted(groups, key=order)]
+
+
+def _describe(name: str, group: Explained, records: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
+    """Describes the clearest of the anomalies at the given positions, followed by what the others share with it."""
+    ordered = sorted(group, key=lambda each: _clearness(each[1], records[each[0]]))
+    clearest = ordered[0][1]
+    example = clearest.subject
+    lost = lost_additions(example, evidence) if clearest.is_loss else []
+    if example in lost:
+        shared = _shared(example, lost, "lost writes were acknowledged")
+    else:
+        alike = {found.subject.invoked: found.subject for _, found in group if found.subject.f == example.f}
+        noun = "reads" if example.f in READS else "operations"
+        shared = _shared(example, [*alike.values()], f"such {noun} completed")
+    # The read that reveals a loss may come much later, and an election much earlier.
+    moments = [span_of(example)]
+    moments += [(claim.time, claim.until or claim.time) for claim in clearest.claims if claim.fault and claim.time]
+    return msgspec.structs.replace(
+        cause(UNKNOWN, [*clearest.claims, *shared]),
+        anomalies=tuple(position for position, _ in ordered),
+        circumstance=name,
+        log_lines=unusual_lines(clearest.nodes, moments, evidence),
+    )
+
+
+def _clearness(found: Circumstance, anomaly: StoredAnomaly) -> tuple[bool | int, ...]:
+    """Prefers proven losses, values to log indexes, and small anomalies that contain the operation described."""
+    return (
+        not found.is_loss,
+        "index" in f"{anomaly.kind} {anomaly.checker}",
+        found.subject.outcome is not EventType.OK or found.subject.invoked not in anomaly.operations,
+        node_of(found.subject) not in found.nodes[:1],
+        len(anomaly.operations),
+    )
+
+
+def _shared(example: Operation, operations: Sequence[Operation], what: str) -> Iterator[Claim]:
+    """Yields a claim about the operations that completed in one burst with the example."""
+    bursts: list[list[Operation]] = []
+    for operation in sorted(operations, key=lambda each: span_of(each)[1]):
+        if not bursts or span_of(operation)[1] - span_of(bursts[-1][-1])[1] > NEAR_NS:
+            bursts.append([])
+        bursts[-1].append(operation)
+    burst = next(each for each in bursts if example in each)
+    if len(burst) > 1:
+        begin, end = span_of(burst[0])[1], span_of(burst[-1])[1]
+        count = f"All {len(burst):,}" if len(bursts) == 1 else f"{len(burst):,} of {len(operations):,}"
+        where = f" on {node_of(example)}" if len({*map(node_of, burst)}) == 1 else ""
+        first, last = format_time(begin), format_time(end)
+        when = f"at {first}" if first == last else f"between {first} and {last}"
+        yield Claim(text=f". {count} {what}{where} {when}", time=begin, until=end)

@@ -1,0 +1,62 @@
+"""What can follow from a violated invariant, and so is no evidence of a second bug later in the same run.
+
+Unless an invariant is listed here, it leaves the cluster in a state from which anything can follow.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from raftstorm.results.analysis.cause.direct_violations import CRASH, SIMULATION
+from raftstorm.results.analysis.failure_signature import Failure
+
+HAZARDS: Final[Mapping[str, frozenset[str]]] = {
+    "votes-are-durable-first": frozenset({"terms-are-kept", "votes-are-kept"}),
+    "entries-are-durable-first": frozenset({"entries-are-kept"}),
+    "leaders-count-what-is-durable": frozenset({"leaders-are-complete", "committed-for-good"}),
+    "own-term-is-counted": frozenset({"leaders-are-complete", "committed-for-good"}),
+    "voters-compare-logs": frozenset({"leaders-are-complete"}),
+}
+"""Violations that do no harm until a crash or an election follows, with the invariants that detect the harm.
+
+Those invariants end the run before the harm can spread, so a run can continue past an expected hazard."""
+
+_READS: Final = frozenset(
+    {
+        *("reads-are-confirmed", "reads-wait-for-a-commit", "reads-see-what-is-committed", "reads-tell-their-index"),
+        *("leases-end-in-time", "leases-end-with-a-transfer", "voters-keep-leases", "lease-is-over-first"),
+        "clients-never-go-back",
+    }
+)
+"""These let clients see old values, but leave the nodes' state intact."""
+_DELAYS: Final = frozenset(
+    {
+        *("newer-terms-are-told", "candidates-are-answered", "a-majority-is-enough", "requests-get-responses"),
+        "messages-respect-limits",
+    }
+)
+"""Like all liveness violations, these can only delay progress."""
+_LIVENESS_KINDS: Final = ("liveness", "quiescence")
+
+
+def may_cause(earlier: Failure, later: Failure) -> bool:
+    """Returns True if the later failure of a run can be a mere consequence of the earlier one."""
+    if earlier.rule == CRASH:  # a correct cluster is safe whichever nodes crash
+        return _is_delay(later)
+    if earlier.checker != SIMULATION:  # observed from outside: a symptom, not a cause
+        return False
+    if earlier.rule in HAZARDS:
+        return later.rule in HAZARDS[earlier.rule]
+    if earlier.rule in _READS:
+        return later.rule in _READS or bool(later.workload and not later.rule)
+    return _is_delay(later) if _is_delay(earlier) else True
+
+
+def may_delay(rule: str) -> bool:
+    """Returns True if a violation of this invariant can keep the cluster from making progress."""
+    return rule not in HAZARDS and rule not in _READS
+
+
+def _is_delay(failure: Failure) -> bool:
+    return failure.checker == SIMULATION and (failure.kind in _LIVENESS_KINDS or failure.rule in _DELAYS)

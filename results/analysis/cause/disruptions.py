@@ -1,0 +1,135 @@
+"""Answers what was happening to a node at a given time: the faults that hit it, and who led."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.history import Operation
+from raftstorm.results.analysis.cause.evidence import Evidence, node_of, span_of
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.model.isolation import Isolation, cut_links, find_isolation
+from raftstorm.results.model.node_timelines import LEADER, Leadership
+from raftstorm.results.storage.claims import Claim
+from raftstorm.results.storage.untrusted_values import listing, mapping, plain
+
+NEAR_NS: Final = 2_000_000_000
+"""Events at most this far apart are considered related."""
+REPLICATION_NS: Final = 200_000_000
+"""A write normally reaches every replica within this time, so a later fault does not explain why one lacks it."""
+POLL_NS: Final = 600_000_000
+"""A new leader may serve for this long before a poll shows it."""
+
+CRASH_VERBS: Final = {
+    Effect.CHANGES_VERSION: ("changed its version", "changed their version"),
+    Effect.REPLACES_NODE: ("was replaced by an empty node", "were replaced by empty nodes"),
+    Effect.DAMAGES_FILES: ("had its files damaged", "had their files damaged"),
+    Effect.LOSES_UNSYNCED_DATA: ("lost power", "lost power"),
+    Effect.STOPS_PROCESS: ("was stopped", "were stopped"),
+    Effect.RESTARTS_PROCESS: ("was restarted", "were restarted"),
+}
+"""What to say of one node and of several. The first effect that a fault has describes it."""
+
+
+def targets_of(fault: Fault) -> list[str]:
+    value = mapping(fault.events[0].value) | mapping(fault.begun.value if fault.begun is not None else None)
+    return [plain(node, 40) for node in listing(value.get("targets"))]
+
+
+def crash_effect(fault: Fault) -> Effect | None:
+    return next((effect for effect in CRASH_VERBS if effect in fault.effects), None)
+
+
+def crashes(evidence: Evidence) -> list[Fault]:
+    """Returns the faults that stopped processes or changed their data, and the final restart, in order."""
+    return [fault for fault in evidence.disruptions if fault.effective and crash_effect(fault) is not None]
+
+
+def pauses(node: str, evidence: Evidence) -> list[Fault]:
+    paused = (fault for fault in evidence.faults if fault.effective and Effect.PAUSES_PROCESS in fault.effects)
+    return [fault for fault in paused if node in targets_of(fault)]
+
+
+def during(faults: Sequence[Fault], begin: int, end: int, evidence: Evidence) -> list[Fault]:
+    """Returns the faults that may have been active at any time in a period."""
+    overlapping = (fault for fault in faults if fault.from_ns <= end and fault.to_ns(evidence.end_ns) >= begin)
+    return [fault for fault in overlapping if fault.in_force]
+
+
+def isolation_at(node: str, time: int, evidence: Evidence) -> Isolation | None:
+    return find_isolation(node, time, evidence.faults, evidence.nodes, evidence.roles)
+
+
+def are_connected(one: str, other: str, time: int, evidence: Evidence) -> bool:
+    """Returns True if no partition blocked either direction between two nodes at that time or just after it."""
+    times = (time, time + REPLICATION_NS)
+    return not any({f"{one}->{other}", f"{other}->{one}"} & cut_links(evidence.faults, each) for each in times)
+
+
+def first_isolation(node: str, begin: int, end: int, evidence: Evidence) -> Isolation | None:
+    """Returns the first isolation of a node that lasted into a period."""
+    starts = (fault.from_ns for fault in evidence.faults if begin < fault.from_ns <= end)
+    return next(filter(None, (isolation_at(node, time, evidence) for time in (begin, *starts))), None)
+
+
+def fault_claim(text: str, fault: Fault, evidence: Evidence) -> Claim:
+    return Claim(text=text, time=fault.from_ns, until=fault.to_ns(evidence.end_ns), fault=fault.id or None)
+
+
+def last_leaders(time: int, evidence: Evidence) -> list[Leadership]:
+    """Returns the leaderships of the running nodes that led when they last reported, oldest first."""
+    down = {node for fault in crashes(evidence) if _is_down(fault, time, evidence) for node in targets_of(fault)}
+    latest = {each.node: each for each in _by_start(evidence) if each.begin <= time and each.node not in down}
+    states = ((each, evidence.timelines[node].at(time)) for node, each in latest.items())
+    leading = [each for each, state in states if state is not None and state.role == LEADER]
+    return sorted(leading, key=lambda each: each.begin)
+
+
+def _is_down(fault: Fault, time: int, evidence: Evidence) -> bool:
+    begin, end = fault.surely_ns(evidence.end_ns)
+    return Effect.STOPS_PROCESS in fault.effects and begin < time < end
+
+
+def served_elsewhere(operation: Operation, evidence: Evidence) -> bool:
+    """Returns True if an operation succeeded although its recorded node was certainly stopped throughout."""
+    stops = (fault for fault in crashes(evidence) if node_of(operation) in targets_of(fault))
+    down = any(all(_is_down(fault, time, evidence) for time in span_of(operation)) for fault in stops)
+    return down and operation.outcome is EventType.OK
+
+
+def confirmed_leaders(time: int, evidence: Evidence) -> Iterator[Leadership]:
+    """Yields the leaderships that their nodes reported both before and after a time, with no long silence between."""
+    for each in last_leaders(time, evidence):
+        timeline = evidence.timelines[each.node]
+        before, after = timeline.at(time), timeline.after(time)
+        polled = before is not None and after is not None and after.time - before.time <= NEAR_NS
+        if time <= each.end and (timeline.is_traced or polled):
+            yield each
+
+
+def serving_leader(node: str, time: int, evidence: Evidence) -> Leadership | None:
+    """Returns the leadership under which a client of a node was served: its own, or else the only one."""
+    own = [each for each in last_leaders(time, evidence) if each.node == node]
+    own += [each for each in _by_start(evidence) if each.node == node and time < each.begin <= time + POLL_NS]
+    leaders = own[:1] or last_leaders(time, evidence)
+    return leaders[0] if len(leaders) == 1 else None
+
+
+def successor(old: Leadership, begin: int, end: int, evidence: Evidence) -> Leadership | None:
+    """Returns the first later leadership of another node that lasted into a period."""
+    later = (each for each in _by_start(evidence) if each.node != old.node and each.begin > old.begin)
+    return next((each for each in later if each.term >= old.term and each.begin <= end and each.end >= begin), None)
+
+
+def may_be_lost_unseen(write: Operation, later: Operation, evidence: Evidence) -> bool:
+    """Returns True if an election or crash between two operations may have discarded the write, with no trace to
+    show it."""
+    begin, *_, end = sorted((*span_of(write), *span_of(later)))
+    elected = any(begin < each.begin <= end + POLL_NS for each in _by_start(evidence)[1:])
+    return not evidence.traces and (elected or bool(during(crashes(evidence), begin, end, evidence)))
+
+
+def _by_start(evidence: Evidence) -> list[Leadership]:
+    return sorted(evidence.leaderships, key=lambda each: each.begin)

@@ -1,0 +1,157 @@
+"""Explains anomalies by leaders that should not have been elected (Raft paper, 5.2 and 5.4.1).
+
+This needs traces, which record each vote together with the voter's log. Polled statuses are not enough.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import combinations
+from typing import Final, NamedTuple
+
+from raftstorm.checkers.history import Operation
+from raftstorm.results.analysis.cause.evidence import Evidence, end_of
+from raftstorm.results.analysis.cause.formatting import join_names, trace_claim
+from raftstorm.results.model.node_timelines import Leadership, NodeTimeline, TraceState
+from raftstorm.results.storage.claims import Cause, cause
+
+COMPLETE: Final = "voters-compare-logs"
+ONE_VOTE: Final = "one-vote-a-term"
+KEPT: Final = "votes-are-kept"
+QUORUM: Final = "elected-by-a-quorum"
+
+
+class WrongElection(NamedTuple):
+    """An election that should have failed."""
+
+    time: int
+    why: Cause
+
+
+class Elections:
+    """Finds all invalid elections of a run."""
+
+    def __init__(self, evidence: Evidence) -> None:
+        self._evidence = evidence
+        self._timelines = {name: timeline for name, timeline in evidence.timelines.items() if timeline.is_traced}
+        found = [*self._outdated_winners(), *self._double_votes(), *self._minority_winners()] if self._timelines else []
+        self.found = sorted(found, key=lambda election: election.time)
+
+    def explain(self, operations: Sequence[Operation]) -> Cause | None:
+        """Returns the cause for the first invalid election that happened before the anomaly's operations ended,
+        if any.
+        """
+        end = end_of(operations, self._evidence)
+        return next((election.why for election in self.found if election.time <= end), None)
+
+    def _outdated_winners(self) -> Iterator[WrongElection]:
+        """Yields elections in which a voter's log was more up to date than the winner's."""
+        for leadership in self._evidence.leaderships:
+            candidate = _candidate_state(self._timelines[leadership.node], leadership)
+            votes = (
+                _vote(timeline, leadership) for name, timeline in self._timelines.items() if name != leadership.node
+            )
+            for vote in votes:
+                # A voter that knows the leader may already have its entries.
+                if candidate is None or vote is None or vote.leader is not None or not _is_better(vote, candidate):
+                    continue
+                yield WrongElection(leadership.begin, _outdated_winner_cause(leadership, candidate, vote))
+
+    def _double_votes(self) -> Iterator[WrongElection]:
+        """Yields terms with two leaders and a node that voted for both."""
+        for one, other in combinations(self._evidence.leaderships, 2):
+            if one.term != other.term or one.node == other.node:
+                continue
+            for timeline in self._timelines.values():
+                first, second = _vote(timeline, one), _vote(timeline, other)
+                if first is not None and second is not None:
+                    yield WrongElection(max(one.begin, other.begin), _double_vote_cause(first, second))
+                    break
+
+    def _minority_winners(self) -> Iterator[WrongElection]:
+        """Yields leaders for which a majority cannot have voted."""
+        for leadership in self._evidence.leaderships:
+            voters = leadership.elected.voters
+            if voters is None or leadership.node not in voters or not voters <= self._timelines.keys():
+                continue
+            possible_voters = [
+                name
+                for name in sorted(voters)
+                if name == leadership.node or _may_have_voted(self._timelines[name], leadership)
+            ]
+            if len(possible_voters) <= len(voters) // 2:
+                yield WrongElection(leadership.begin, _minority_cause(leadership, possible_voters, len(voters)))
+
+
+def _vote(timeline: NodeTimeline, leadership: Leadership) -> TraceState | None:
+    """Returns the first trace record that shows the node's vote for the given leader."""
+    return next(
+        (state for state in timeline.states if (state.term, state.vote) == (leadership.term, leadership.node)), None
+    )
+
+
+def _candidate_state(timeline: NodeTimeline, leadership: Leadership) -> TraceState | None:
+    """Returns the leader's state as a candidate, before it appended its first entry."""
+    candidacies = (state for state in timeline.states if (state.term, state.role) == (leadership.term, "candidate"))
+    return next(candidacies, None)
+
+
+def _is_better(voter: TraceState, candidate: TraceState) -> bool:
+    """Compares logs by last term, then by length (Raft paper, 5.4.1)."""
+    if voter.last_term is None or candidate.last_term is None:
+        return False
+    return (voter.last_term, voter.last_index) > (candidate.last_term, candidate.last_index)
+
+
+def _may_have_voted(timeline: NodeTimeline, leadership: Leadership) -> bool:
+    """Returns False only if the node's trace proves that it did not vote for this leader."""
+    later = timeline.after(leadership.begin)
+    if later is None or later.term > leadership.term:
+        return True
+    return later.term == leadership.term and later.vote == leadership.node
+
+
+def _outdated_winner_cause(leadership: Leadership, candidate: TraceState, vote: TraceState) -> Cause:
+    own = f"up to entry {vote.last_index:,} of term {vote.last_term}"
+    its = f"{leadership.node}'s only up to entry {candidate.last_index:,} of term {candidate.last_term}"
+    return cause(
+        COMPLETE,
+        [
+            trace_claim(
+                f"{vote.node} voted for {leadership.node} in term {leadership.term}, though its own log went {own}",
+                vote,
+            ),
+            trace_claim(f" and {its}", candidate),
+            trace_claim(f", and {leadership.node} was elected", leadership.elected),
+        ],
+    )
+
+
+def _double_vote_cause(first: TraceState, second: TraceState) -> Cause:
+    first, second = sorted((first, second), key=lambda vote: vote.time)
+    restarted = first.pid != second.pid
+    then = ", and when it had started again" if restarted else ", and then"
+    return cause(
+        KEPT if restarted else ONE_VOTE,
+        [
+            trace_claim(f"{first.node} voted for {first.vote} in term {first.term}", first),
+            trace_claim(f"{then} for {second.vote} too, so both became leader", second),
+        ],
+    )
+
+
+def _minority_cause(leadership: Leadership, possible_voters: Sequence[str], voters: int) -> Cause:
+    who = (
+        f"nobody but {possible_voters[0]} itself"
+        if len(possible_voters) == 1
+        else f"only {join_names(possible_voters)}"
+    )
+    return cause(
+        QUORUM,
+        [
+            trace_claim(
+                f"{leadership.node} led term {leadership.term}, though of {voters} voters {who} voted for it",
+                leadership.elected,
+            )
+        ],
+    )

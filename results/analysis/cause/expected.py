@@ -1,0 +1,102 @@
+"""Marks the anomalies of a run that `--expected` covers: those that a pattern matches, and their consequences.
+
+Each anomaly is matched on its own, so that a known crash does not cover a different one in the same run. The run stays
+invalid: searches and nightly runs decide what a marked anomaly means for their result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence, Set
+from math import inf
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.checkers.events import EventType
+from raftstorm.results.analysis.cause.consequences import may_cause
+from raftstorm.results.analysis.cause.direct_violations import CRASH, from_simulator
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.verdict_json import find_causes
+from raftstorm.results.analysis.expected_patterns import matching_pattern
+from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
+from raftstorm.results.storage.claims import Cause
+from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
+
+ROUNDING_NS: Final = 1_000_000
+"""The simulator's findings state their time to the millisecond."""
+
+
+def with_expected(verdict: dict[str, Any], patterns: Sequence[str], system: str, evidence: Evidence) -> dict[str, Any]:
+    """Returns a verdict object with causes, in which each covered anomaly has its pattern under `expected`.
+
+    The causes of unexpected anomalies come first."""
+    if not patterns or not verdict["anomalies"]:
+        return verdict
+    stored = decode_verdict(verdict)
+    covered = _covered(stored, patterns, {"options": {"system": system}}, evidence)
+    anomalies = [
+        anomaly | {"expected": covered[position]} if position in covered else anomaly
+        for position, anomaly in enumerate(verdict["anomalies"])
+    ]
+    parts = [part for cause in stored.causes for part in _split(cause, covered.keys(), stored, evidence)]
+    causes = msgspec.to_builtins(sorted(parts, key=lambda cause: covered.keys() >= {*cause.anomalies}))
+    return verdict | {"anomalies": anomalies, "cause": causes[0] if causes else None, "other_causes": causes[1:]}
+
+
+def _split(cause: Cause, covered: Set[int], verdict: StoredVerdict, evidence: Evidence) -> Iterator[Cause]:
+    """Explains the expected and unexpected anomalies of a cause separately, since its text describes only one."""
+    parts = [[position for position in cause.anomalies if (position in covered) is side] for side in (False, True)]
+    if not all(parts):
+        yield cause
+        return
+    for part in parts:
+        anomalies = [verdict.anomalies[position] for position in part]
+        for own in find_causes(StoredVerdict(verdict.verdict, anomalies=anomalies), evidence):
+            yield msgspec.structs.replace(own, anomalies=tuple(part[position] for position in own.anomalies))
+
+
+def _covered(
+    verdict: StoredVerdict, patterns: Sequence[str], run: Mapping[str, Any], evidence: Evidence
+) -> dict[int, str]:
+    """Maps the position of each covered anomaly to its pattern."""
+    failures, anomalies = signatures(run, verdict), verdict.anomalies
+    matched: dict[int, str] = {}
+    covered: dict[int, str] = {}
+    for group in failure_groups(run, verdict):
+        # Only the main symptom counts: expecting stale reads must not hide lost writes that also cause one.
+        main = {
+            position: matching_pattern(failure, anomalies[position].text, patterns)
+            for position, failure in failures.items()
+            if failure == group.primary
+        }
+        matched |= {position: pattern for position, pattern in main.items() if pattern}
+        if all(main.values()):
+            pattern = next(iter(main.values()))
+            covered |= {position: pattern for position, failure in failures.items() if failure in group.symptoms}
+    times = {position: _time_ns(anomalies[position], evidence) for position in failures}
+    for cause, pattern in matched.items():
+        for position, failure in failures.items():
+            if _follows(failures[cause], times[cause], failure, times[position]):
+                covered.setdefault(position, pattern)
+    return covered | matched
+
+
+def _follows(cause: Failure, cause_ns: int | None, failure: Failure, failure_ns: int | None) -> bool:
+    # An unmatched anomaly of the same name is what `containing` sets apart.
+    if failure.group_key == cause.group_key or (failure_ns is None and failure.rule == CRASH):
+        return False
+    is_later = (inf if failure_ns is None else failure_ns + ROUNDING_NS) >= (cause_ns or 0)
+    return is_later and may_cause(cause, failure)
+
+
+def _time_ns(anomaly: StoredAnomaly, evidence: Evidence) -> int | None:
+    """Returns the time by which an anomaly had happened, if that is known."""
+    if (finding := from_simulator(anomaly)) is not None:
+        return finding.claims[0].time
+    return max(
+        (
+            end.time if (end := operation.completion) and end.type is EventType.OK else operation.invoke.time
+            for operation in evidence.operations(anomaly.operations)
+        ),
+        default=None,
+    )

@@ -1,0 +1,62 @@
+"""Formats times, operations and lists for the sentence of a cause."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from raftstorm.checkers.history import Operation
+from raftstorm.results.analysis.cause.evidence import Evidence, span_of
+from raftstorm.results.model.isolation import find_isolation
+from raftstorm.results.model.node_timelines import TraceState
+from raftstorm.results.storage.claims import Claim
+from raftstorm.results.storage.untrusted_values import plain, show
+
+
+def format_duration(nanoseconds: int) -> str:
+    """Formats a duration as "60 ms" or "1.2 s"."""
+    if nanoseconds < 1_000_000_000:
+        return f"{max(1, round(nanoseconds / 1e6))} ms"
+    return f"{nanoseconds / 1e9:.1f} s"
+
+
+def format_time(nanoseconds: int, decimals: int = 1) -> str:
+    """Formats a time in the run as "58.1 s"."""
+    return f"{nanoseconds / 1e9:.{decimals}f} s"
+
+
+def describe_operation(operation: Operation) -> str:
+    """Returns a label such as "write 51 of r8" or "compare-and-set 3→4 of r8"."""
+    value = operation.invoke.value
+    if operation.f == "cas" and isinstance(value, list) and len(value) == 2:
+        what = f"compare-and-set {show(value[0], 40)}→{show(value[1], 40)}"
+    else:
+        what = plain(operation.f, 20) + ("" if value is None else f" {show(value, 40)}")
+    return f"{what}{'' if operation.key is None else f' of {plain(operation.key, 40)}'}"
+
+
+def join_names(names: Sequence[str]) -> str:
+    """Joins names as "n1, n2 and n3"."""
+    return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
+
+
+def pluralize(count: int, what: str) -> str:
+    plural = f"{what[:-1]}ies" if what.endswith("y") else f"{what}s"
+    return f"{count:,} {what if count == 1 else plural}"
+
+
+def operation_claim(text: str, operation: Operation) -> Claim:
+    begin, end = span_of(operation)
+    return Claim(text=text, time=begin, until=end, operation=operation.invoked, key=operation.key)
+
+
+def trace_claim(text: str, state: TraceState) -> Claim:
+    return Claim(text=text, time=state.time, node=state.node, trace_line=state.line)
+
+
+def isolation_claims(node: str, time: int, evidence: Evidence) -> list[Claim]:
+    """Returns a claim such as ", cut off since 58.1 s," if the node was isolated."""
+    cut = find_isolation(node, time, evidence.faults, evidence.nodes, evidence.roles)
+    if cut is None:
+        return []
+    text = f", cut off since {format_time(cut.since)},"
+    return [Claim(text=text, time=cut.since, fault=cut.fault or None)]

@@ -1,0 +1,109 @@
+"""Explains anomalies by nodes that restarted without committed, durable entries (Raft paper, figure 2).
+
+Nodes whose disks were deliberately wiped or corrupted are excluded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+from typing import Final, NamedTuple
+
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.history import Operation
+from raftstorm.results.analysis.cause.evidence import OBSERVING, Evidence, end_of, index_of, span_of
+from raftstorm.results.analysis.cause.formatting import (
+    describe_operation,
+    format_time,
+    operation_claim,
+    pluralize,
+    trace_claim,
+)
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.model.node_timelines import NodeTimeline, TraceState
+from raftstorm.results.storage.claims import Cause, Claim, cause
+from raftstorm.results.storage.untrusted_values import listing, mapping
+
+KEPT: Final = "entries-are-kept"
+_ON_PURPOSE: Final = frozenset({Effect.DAMAGES_FILES, Effect.REPLACES_NODE})
+_KILLS: Final = frozenset({Effect.STOPS_PROCESS, Effect.RESTARTS_PROCESS})
+
+
+class Loss(NamedTuple):
+    last: TraceState
+    """The last state before the restart."""
+    back: TraceState
+    """The first state after the restart."""
+
+    @property
+    def kept(self) -> int:
+        """The index up to which the log should have survived the restart."""
+        return min(self.last.durable or 0, self.last.commit)
+
+
+class Losses:
+    """Finds all restarts of a run that lost entries."""
+
+    def __init__(self, evidence: Evidence) -> None:
+        self._evidence = evidence
+        found = [loss for timeline in evidence.timelines.values() for loss in _losses_of(timeline, evidence.faults)]
+        self.found = sorted(found, key=lambda loss: loss.back.time)
+
+    def explain(self, operations: Sequence[Operation]) -> Cause | None:
+        """Returns the cause for a restart that lost one of the anomaly's operations, or else for the first loss before
+        they ended.
+        """
+        end = end_of(operations, self._evidence)
+        before = [loss for loss in self.found if loss.back.time <= end]
+        taken = (
+            (loss, operation) for loss in before for operation in operations if self._lost_operation(loss, operation)
+        )
+        if (first := next(taken, None)) is not None:
+            return self._operation_cause(*first)
+        return self._general_cause(before[0]) if before else None
+
+    def _lost_operation(self, loss: Loss, operation: Operation) -> bool:
+        """Returns True if the node lost an operation that it had acknowledged as leader."""
+        index = index_of(operation)
+        if operation.outcome is not EventType.OK or operation.f in OBSERVING or index is None:
+            return False
+        leadership = self._evidence.serving_leadership(operation)
+        own = leadership is not None and leadership.node == loss.last.node and span_of(operation)[1] <= loss.back.time
+        return own and loss.back.last_index < index <= loss.kept
+
+    def _operation_cause(self, loss: Loss, operation: Operation) -> Cause:
+        action = f"{loss.last.node} acknowledged {describe_operation(operation)} at index {index_of(operation):,}"
+        without = trace_claim(" and came back without it", loss.back)
+        return cause(KEPT, [operation_claim(action, operation), self._exit_claim(loss, ", "), without])
+
+    def _general_cause(self, loss: Loss) -> Cause:
+        count = loss.kept - loss.back.last_index
+        lost = f" and came back without {pluralize(count, 'entry')} that had been committed and on its disk"
+        return cause(KEPT, [self._exit_claim(loss, f"{loss.last.node} "), trace_claim(lost, loss.back)])
+
+    def _exit_claim(self, loss: Loss, before: str) -> Claim:
+        """Describes how the process ended, naming the responsible fault if there is one."""
+        for fault in self._evidence.faults:
+            overlaps = (
+                fault.effective and fault.from_ns <= loss.back.time and fault.to_ns(loss.back.time) >= loss.last.time
+            )
+            if overlaps and fault.effects & _KILLS and _hit(fault, loss.last.node):
+                how = "lost its power" if Effect.LOSES_UNSYNCED_DATA in fault.effects else "was killed"
+                text = f"{before}{how} at {format_time(loss.last.time)}"
+                return Claim(text=text, time=loss.last.time, fault=fault.id, node=loss.last.node)
+        return trace_claim(f"{before}ended at {format_time(loss.last.time)}", loss.last)
+
+
+def _losses_of(timeline: NodeTimeline, faults: Sequence[Fault]) -> Iterator[Loss]:
+    for last, back in pairwise(timeline.states):
+        loss = Loss(last, back)
+        if last.pid != back.pid and back.event == "start" and back.last_index < loss.kept:
+            touched = (fault for fault in faults if fault.effects & _ON_PURPOSE and fault.from_ns <= back.time)
+            if not any(_hit(fault, timeline.node) for fault in touched):
+                yield loss
+
+
+def _hit(fault: Fault, node: str) -> bool:
+    value = mapping(fault.begun.value if fault.begun is not None else None)
+    return node in listing(value.get("targets"))

@@ -1,0 +1,130 @@
+"""Finds the write that an anomaly's last operation failed to see, and what other reads show about that write.
+
+The kind of an anomaly does not tell a lost write from a stale read: a write that a failover discards is a "stale read"
+if only the leader serves. The other reads of the key do.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from raftstorm.checkers.canonical_json import canonical
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.history import READS, Operation
+from raftstorm.results.analysis.cause.evidence import OBSERVING, Evidence, index_of, node_of, span_of, writes
+
+ADDITIONS: Final = ("send", "add", "enqueue", "append")
+_LOST: Final = "lost"
+"""The kind of anomaly whose checker has established that the value never came back."""
+
+
+@dataclass(frozen=True)
+class Miss:
+    """An operation, `reader`, that did not see the effect of an earlier one."""
+
+    write: Operation
+    reader: Operation
+    sightings: Sequence[Operation] = ()
+    """The reads that returned the written value, in order."""
+    is_lost: bool = False
+    by_index: bool = False
+    """True if only the log indexes of the two show the miss."""
+
+    @property
+    def written(self) -> int:
+        return span_of(self.write)[1]
+
+    def seen_after(self, time: int) -> list[Operation]:
+        return [read for read in self.sightings if read.invoke.time > time]
+
+
+def find_miss(kind: str, operations: Sequence[Operation], evidence: Evidence) -> Miss | None:
+    """Returns the write that the last of an anomaly's operations missed, if their values or log indexes show one."""
+    if len(operations) < 2 or (reader := operations[-1]).outcome is not EventType.OK:
+        return None
+    earlier = [op for op in reversed(operations) if op.outcome is EventType.OK and op.returned < reader.invoked]
+    on_key = evidence.on_key(reader.key)
+    for witness in earlier:
+        if witness.key == reader.key and (write := _missed_write(kind, witness, reader, on_key)) is not None:
+            sightings = [read for read in on_key if read.returned > write.invoked and shows(read, write)]
+            return Miss(write, reader, sightings, is_lost=kind == _LOST)
+    if reader.f in OBSERVING and (index := index_of(reader)) is not None:
+        ahead = next((op for op in earlier if (index_of(op) or 0) > index), None)
+        return None if ahead is None else Miss(ahead, reader, by_index=True)
+    return None
+
+
+def _missed_write(kind: str, witness: Operation, reader: Operation, on_key: Sequence[Operation]) -> Operation | None:
+    """Returns the witness, or the write whose value it read, if the reader did not see that."""
+    if witness.f in ADDITIONS:
+        return witness if kind == _LOST or (_is_listing(reader) and not shows(reader, witness)) else None
+    if _is_listing(witness) and _is_listing(reader):
+        missing = {*map(canonical, witness.value)} - {*map(canonical, reader.value)}
+        added = [op for op in on_key if op.f in ADDITIONS and canonical(op.invoke.value) in missing]
+        return next((op for op in added if op.outcome is EventType.OK), next(iter(added), None))
+    if reader.f not in (*READS, "cas") or witness.f not in (*READS, "write", "put", "cas"):
+        return None
+    if (value := _value_after(witness)) == _value_before(reader):
+        return None
+    if witness.f not in READS and witness.matched:
+        return witness
+    written = [op for op in on_key if op.invoked < witness.returned and op.outcome is not EventType.FAIL]
+    return next((op for op in reversed(written) if writes(op, value) and (op.f != "cas" or _may_match(op))), None)
+
+
+def _may_match(cas: Operation) -> bool:
+    return cas.outcome is EventType.INFO or cas.matched
+
+
+def _value_before(operation: Operation) -> Any:
+    """Returns the value that a register held according to a read or a compare-and-set."""
+    if operation.f != "cas" or operation.completion is None or not isinstance(operation.value, list):
+        return operation.value
+    return operation.value[0] if operation.matched else operation.completion.actual
+
+
+def _value_after(operation: Operation) -> Any:
+    swapped = operation.f == "cas" and operation.matched and isinstance(operation.value, list)
+    return operation.value[-1] if swapped else _value_before(operation)
+
+
+def _is_listing(operation: Operation) -> bool:
+    return operation.f in READS and operation.outcome is EventType.OK and isinstance(operation.value, list)
+
+
+def shows(read: Operation, write: Operation) -> bool:
+    """Returns True if a read returned the value of a write."""
+    if write.f in ADDITIONS:
+        return _is_listing(read) and write.invoke.value in read.value
+    return read.f in READS and read.outcome is EventType.OK and writes(write, read.value)
+
+
+def disappearance(miss: Miss, evidence: Evidence) -> tuple[int, int]:
+    """Returns the period in which the write vanished: from when the reader's node last showed it, or else from its
+    invocation, to the first read there that had to return it and did not."""
+    node, write, reader = node_of(miss.reader), miss.write, miss.reader
+    seen = [read for read in miss.sightings if node_of(read) == node and read.returned < reader.invoked]
+    last = max([write, *seen], key=lambda operation: operation.invoked)
+    later = (op for op in evidence.on_key(reader.key) if last.returned < op.invoked < reader.invoked)
+    strict = (op for op in later if _is_listing(op) and node_of(op) == node and op.invoke.read != "stale")
+    first = next((op for op in strict if write.f in ADDITIONS and not shows(op, write)), reader)
+    return last.invoke.time, span_of(first)[1]
+
+
+def lost_additions(like: Operation, evidence: Evidence) -> list[Operation]:
+    """Returns every acknowledged operation of this kind whose value the last read of its key lacks.
+
+    Checkers describe only the first few. Keys from which elements can be removed are skipped."""
+    lost: list[Operation] = []
+    for key in dict.fromkeys(op.key for op in evidence.all_operations if op.f == like.f):
+        on_key = evidence.on_key(key)
+        final = next((op for op in reversed(on_key) if _is_listing(op)), None)
+        if final is not None and all(op.f in (like.f, *OBSERVING) for op in on_key):
+            kept = {*map(canonical, final.value)}
+            done = (op for op in on_key if op.f == like.f and op.outcome is EventType.OK)
+            # A retried request is one write, which its first acknowledged attempt represents.
+            by_value = {canonical(op.invoke.value): op for op in reversed([*done]) if op.returned < final.invoked}
+            lost += [op for value, op in by_value.items() if value not in kept]
+    return lost

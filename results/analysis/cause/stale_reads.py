@@ -1,0 +1,129 @@
+"""Explains linearizable and lease reads that missed an earlier acknowledged write.
+
+A leader may serve such a read only after a quorum or a lease confirms its leadership, and after it has committed an
+entry of its own term (dissertation, 6.4). Followers get their read index from the leader.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.history import Operation
+from raftstorm.results.analysis.cause.evidence import OBSERVING, Evidence, index_of, node_of, span_of
+from raftstorm.results.analysis.cause.formatting import (
+    format_duration,
+    isolation_claims,
+    operation_claim,
+    pluralize,
+    trace_claim,
+)
+from raftstorm.results.model.node_timelines import Leadership, TraceState
+from raftstorm.results.storage.claims import Cause, Claim, cause
+
+CONFIRMED: Final = "reads-are-confirmed"
+LEASE: Final = "leases-end-in-time"
+OWN_COMMIT: Final = "reads-wait-for-a-commit"
+HOLDS_ALL: Final = "leaders-are-complete"
+
+
+class StaleRead(NamedTuple):
+    """A read that missed a write acknowledged before the read was sent."""
+
+    node: str
+    """The node that served the read."""
+    saw: int
+    """The log index of its state."""
+    missed: int
+    """The highest index that had been acknowledged."""
+    leadership: Leadership
+    """The only leadership that can have authorized the read."""
+
+
+def deposed_leader(operation: Operation, evidence: Evidence) -> Cause | None:
+    """Detects a read that an old leader served while another node was already leader in a later term."""
+    stale = _stale_read(operation, evidence)
+    if stale is None:
+        return None
+    old, lease = stale.leadership, operation.invoke.read == "lease"
+    begin, end = span_of(operation)
+    begin, end = max(begin, old.begin), min(end, old.end)
+    newer = [
+        leadership
+        for leadership in evidence.leaderships
+        if leadership.term > old.term and leadership.begin <= end and leadership.end >= begin
+    ]
+    if not newer or not (lease or _may_be_unconfirmed(old, end, evidence)):
+        return None
+    action = "still answered" if stale.node == old.node else f"still let {stale.node} answer a read"
+    return cause(
+        LEASE if lease else CONFIRMED,
+        [
+            trace_claim(old.node, old.elected),
+            *isolation_claims(old.node, begin, evidence),
+            operation_claim(f" {action}{' by its lease' if lease else ''}", operation),
+            trace_claim(f" as the leader of term {old.term}", old.elected),
+            trace_claim(f" while {newer[-1].node} led term {newer[-1].term}", newer[-1].elected),
+        ],
+    )
+
+
+def _may_be_unconfirmed(leadership: Leadership, time: int, evidence: Evidence) -> bool:
+    """Returns False if the leader's trace shows that a quorum confirmed every read."""
+    later = evidence.timelines[leadership.node].after(time)
+    return later is None or later.unconfirmed != 0
+
+
+def new_leader(operation: Operation, evidence: Evidence) -> Cause | None:
+    """Detects a read at a new leader that lacked committed entries or did not know that they were committed."""
+    stale = _stale_read(operation, evidence)
+    known = evidence.committed_by(operation.invoke.time)
+    if stale is None or known is None or known.commit < stale.missed:
+        return None
+    elected, (begin, end) = stale.leadership.elected, span_of(operation)
+    timeline = evidence.timelines[stale.leadership.node]
+    if not timeline.is_traced or any(state.commit >= stale.missed for state in timeline.within(elected.time, begin)):
+        return None
+    if any(leadership.term > stale.leadership.term and leadership.begin <= end for leadership in evidence.leaderships):
+        return None
+    holds = elected.last_index >= known.commit
+    count = known.commit - stale.saw
+    unconfirmed = _unconfirmed_read(stale.leadership, begin, end, evidence)
+    lacked = f"{' and' if unconfirmed else ','} {'before it knew' if holds else 'without'} {pluralize(count, 'entry')}"
+    answered = "answered a read" if stale.node == elected.node else f"let {stale.node} answer a read"
+    claims: list[Claim] = [
+        operation_claim(f"{elected.node} {answered}", operation),
+        trace_claim(f" {format_duration(end - elected.time)} after it was elected", elected),
+        *([trace_claim(", without asking anybody", unconfirmed)] if unconfirmed else []),
+        trace_claim(f"{lacked} that {_were(count)} committed", known),
+    ]
+    return cause((CONFIRMED if unconfirmed else OWN_COMMIT) if holds else HOLDS_ALL, claims)
+
+
+def _unconfirmed_read(leadership: Leadership, begin: int, end: int, evidence: Evidence) -> TraceState | None:
+    """Returns the trace record that shows an unconfirmed read in this period, if any."""
+    before, later = evidence.timelines[leadership.node].at(begin), evidence.timelines[leadership.node].after(end)
+    if later is None or before is None or not later.unconfirmed:
+        return None
+    counted_before = before.unconfirmed or 0 if before.pid == later.pid else 0
+    return later if later.unconfirmed > counted_before else None
+
+
+def _were(count: int) -> str:
+    return "was" if count == 1 else "were"
+
+
+def _stale_read(operation: Operation, evidence: Evidence) -> StaleRead | None:
+    """Returns the details of a stale read, or None unless the read missed a write and exactly one leader can have
+    served it.
+    """
+    node, index = node_of(operation), index_of(operation)
+    asks = operation.f in OBSERVING and operation.outcome is EventType.OK
+    if not asks or operation.invoke.read not in (None, "linearizable", "lease") or node is None or index is None:
+        return None
+    newest = evidence.newest_before(operation.invoked)
+    missed = None if newest is None else index_of(newest)
+    if missed is None or missed <= index:
+        return None
+    leadership = evidence.serving_leadership(operation)
+    return None if leadership is None else StaleRead(node, index, missed, leadership)

@@ -1,0 +1,65 @@
+"""Describes an anomaly that nothing explains, listing the faults that were active during any of its operations."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from raftstorm.checkers.history import Operation
+from raftstorm.results.analysis.cause.circumstances import repeated_requests
+from raftstorm.results.analysis.cause.disruptions import during, fault_claim, isolation_at, served_elsewhere
+from raftstorm.results.analysis.cause.evidence import Evidence, node_of, span_of
+from raftstorm.results.analysis.cause.formatting import format_duration, format_time
+from raftstorm.results.analysis.cause.log_messages import logged
+from raftstorm.results.analysis.cause.missed_writes import find_miss
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
+
+MAX_FAULTS: Final = 3
+
+
+def unknown(operations: Sequence[Operation], evidence: Evidence, kind: str = "") -> Cause:
+    if not evidence.nodes:
+        return cause(UNKNOWN, [Claim(text="not known: the history alone does not show what the nodes did")])
+    sources = "the nodes' traces" if evidence.traces else "the history, faults and leader changes"
+    claims = [Claim(text=f"not known: {sources} do not explain it")]
+    if not operations:
+        return cause(UNKNOWN, claims)
+    last = max(operations, key=lambda operation: operation.invoked)
+    # An anomaly may consist of reads alone, though what went wrong is the write that they disagree about.
+    miss = find_miss(kind, operations, evidence)
+    involved = [*operations, *([miss.write] if miss else repeated_requests(operations, evidence))]
+    return cause(
+        UNKNOWN, [*claims, *_fault_claims(involved, evidence), *(() if evidence.traces else logged(last, evidence))]
+    )
+
+
+def _fault_claims(operations: Sequence[Operation], evidence: Evidence) -> Iterator[Claim]:
+    """Yields claims about the faults from the first of the operations to the last."""
+    for operation in sorted(operations, key=lambda each: -each.invoked):
+        node, end = node_of(operation), span_of(operation)[1]
+        cut = None if node is None or served_elsewhere(operation, evidence) else isolation_at(node, end, evidence)
+        if cut is not None:
+            text = f". {node} served the {operation.f} while partitioned from {cut.majority}"
+            text += f", since {format_time(cut.since)}"
+            yield Claim(text=text, time=cut.since, until=end, fault=cut.fault or None, operation=operation.invoked)
+            return
+    begin, end = min(span_of(each)[0] for each in operations), max(span_of(each)[1] for each in operations)
+    if active := during(evidence.disruptions, begin, end, evidence):
+        yield Claim(text=". Faults during or between these operations: ")
+        for number, fault in enumerate(active[:MAX_FAULTS]):
+            yield fault_claim(f"{', ' if number else ''}{fault.name}", fault, evidence)
+        if len(active) > MAX_FAULTS:
+            yield Claim(text=f" and {len(active) - MAX_FAULTS} more")
+    else:
+        yield Claim(text=". No fault was active", time=begin, until=end)
+        yield _last_fault(during(evidence.disruptions, 0, begin, evidence), begin, evidence)
+
+
+def _last_fault(earlier: Sequence[Fault], time: int, evidence: Evidence) -> Claim:
+    if not earlier:
+        return Claim(text=", and none had been injected")
+    last = max(earlier, key=lambda fault: fault.to_ns(time))
+    return fault_claim(
+        f"; the last, {last.name}, ended {format_duration(time - last.to_ns(time))} earlier", last, evidence
+    )

@@ -1,0 +1,89 @@
+"""Patterns for known failures, as given to `--expected`: a name, and optionally a text of the failure's message.
+
+votes-are-durable-first
+etcd: lock held twice
+Crash freedom containing progress.c:213
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable
+from difflib import get_close_matches
+from typing import Final
+
+from raftstorm.checkers.raft_invariants import INVARIANTS, invariant_title
+from raftstorm.results.analysis.cause.direct_violations import CRASH, SIMULATION
+from raftstorm.results.analysis.failure_signature import Failure
+
+_WORD: Final = re.compile(r"[^\W_]+")
+_CONTAINING: Final = re.compile(r"\s+containing(?:\s+|$)")
+
+
+def split_pattern(pattern: str) -> tuple[str, str | None]:
+    """Returns a pattern's name, and the text that the message must contain, if there is one."""
+    name, *text = _CONTAINING.split(pattern, maxsplit=1)
+    return name, " ".join(text[0].split()) if text else None
+
+
+def matching_pattern(failure: Failure, message: str, patterns: Iterable[str]) -> str:
+    """Returns the first pattern that matches a failure with this message, or else an empty string."""
+    for pattern in patterns:
+        name, text = split_pattern(pattern)
+        if is_named(failure, name) and (text is None or _contains(message, text)):
+            return pattern
+    return ""
+
+
+def is_named(failure: Failure, name: str) -> bool:
+    """Returns True if the signature contains all the words of `name`, in any order.
+
+    An invariant may also be named by its whole title."""
+    words, title = _words(name), _words(invariant_title(failure.rule))
+    if name.strip() in INVARIANTS:  # same-state is not same-log-same-state
+        return name.strip() == failure.rule
+    signature = _words(" ".join((failure.system, failure.workload, failure.checker, failure.kind, failure.rule)))
+    return bool(words) and words <= (signature | title | {"violated"} if title and title <= words else signature)
+
+
+def _contains(message: str, text: str) -> bool:
+    """Searches for whole words, so that log.rs:7 is not found in log.rs:71."""
+    before, after = (r"\b" if _WORD.match(edge) else "" for edge in (text[:1], text[-1:]))
+    return bool(text) and re.search(before + re.escape(text) + after, " ".join(message.split())) is not None
+
+
+def simulation_pattern_error(pattern: str, workloads: Collection[str]) -> str | None:
+    """Explains why a pattern cannot match in the simulator, or would hide unrelated bugs there.
+
+    Kinds of anomaly are not checked, because any checker can define its own."""
+    name, text = split_pattern(pattern)
+    rule = _named_invariant(name)
+    if text == "":
+        return f"{pattern!r} lacks the text after 'containing'."
+    if rule == CRASH and text is None:
+        return f"{pattern!r} would hide every crash: add 'containing' and a part of the message, such as FILE:LINE."
+    if rule is not None or any(_words(workload) < _words(name) for workload in workloads):
+        return None
+    return misspelling(pattern) or (
+        f"There is no invariant named {name!r}: `raftstorm docs invariants` lists them. Name any other anomaly with "
+        "its workload, as in 'register: stale read'."
+    )
+
+
+def misspelling(pattern: str) -> str | None:
+    """Returns a suggestion if the pattern's name is close to an invariant's id or title, but is neither."""
+    name, _ = split_pattern(pattern)
+    if _named_invariant(name) is not None:
+        return None
+    names = {each.lower(): each for rule in INVARIANTS for each in (rule, invariant_title(rule))}
+    nearest = get_close_matches(name.lower().strip(), names, n=1, cutoff=0.75)
+    return f"There is no invariant named {name!r}: did you mean {names[nearest[0]]!r}?" if nearest else None
+
+
+def _named_invariant(name: str) -> str | None:
+    words = _words(name) - {"raft", SIMULATION, "violated"}
+    return next((rule for rule in INVARIANTS if words in (_words(rule), _words(invariant_title(rule)))), None)
+
+
+def _words(text: str) -> set[str]:
+    return set(_WORD.findall(text.lower()))

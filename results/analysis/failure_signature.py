@@ -1,0 +1,287 @@
+"""Failure signatures, and the grouping of anomalies by root cause.
+
+One bug usually trips several checkers. A `Failure` is the signature of one such symptom. It never contains a seed, key
+or time, so it can be compared across runs. A `FailureGroup` holds all symptoms of one bug, and is what users see as
+"one failure".
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from raftstorm.checkers.raft_invariants import invariant_title
+from raftstorm.results.analysis.cause.direct_violations import CRASH, SIMULATION, first_words
+from raftstorm.results.storage.stored_verdict import (
+    AnyVerdict,
+    StoredAnomaly,
+    StoredVerdict,
+    decode_verdict,
+)
+from raftstorm.results.storage.untrusted_values import mapping, plain
+
+SMALL_QUORUM: Final = "committed-by-a-quorum"
+MISCOUNTS: Final = ("leaders-count-what-is-durable", "only-voters-count")
+"""A quorum that is simply too small looks like one of these miscounts in some runs, but not the other way round."""
+
+
+class Failure(msgspec.Struct, frozen=True, order=True):
+    system: str
+    workload: str
+    """Empty for checkers that examine the whole run."""
+    checker: str
+    kind: str
+    """The kind of anomaly, such as stale-read."""
+    rule: str = ""
+    """The id of the violated invariant, if the root cause is known."""
+    pattern: str = ""
+    """The `--expected` pattern that covered the failure in its run. Unexpected failures are never merged with it."""
+
+    def may_be(self, other: Failure) -> bool:
+        """Compares two signatures, treating an unknown root cause as compatible with any other."""
+        same_symptom = msgspec.structs.astuple(self)[:4] == msgspec.structs.astuple(other)[:4]
+        return same_symptom and (self.rule == other.rule or not self.rule or not other.rule)
+
+    @property
+    def name_key(self) -> tuple[str, ...]:
+        """The root cause, or else the kind of anomaly, regardless of the checker."""
+        return (self.system, self.rule) if self.rule else (self.system, self.workload, self.kind)
+
+    @property
+    def group_key(self) -> tuple[str, ...]:
+        """The key that identifies a bug."""
+        return (*self.name_key, self.pattern) if self.pattern else self.name_key
+
+    def __str__(self) -> str:
+        what = f"{invariant_title(self.rule)} ({self.kind})" if self.rule else self.kind
+        return f"{what}, {self.workload or self.checker}"
+
+
+class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One symptom in a run, with the text of its clearest anomaly."""
+
+    failure: Failure
+    text: str
+    group: int = 0
+    """Symptoms of the same bug in a run share this number. 0 means that they were stored without grouping."""
+    cause: str = ""
+    """The explanation of the root cause, if it is known. Only the first symptom of a group has it."""
+
+
+@dataclass(frozen=True)
+class FailureGroup:
+    """The symptoms of one bug. The clearest symptom comes first and gives the group its name."""
+
+    evidence: tuple[ObservedFailure, ...]
+
+    @property
+    def primary(self) -> Failure:
+        return self.evidence[0].failure
+
+    @property
+    def symptoms(self) -> tuple[Failure, ...]:
+        return tuple(observed.failure for observed in self.evidence)
+
+    @property
+    def text(self) -> str:
+        return self.evidence[0].text
+
+    @property
+    def cause(self) -> str:
+        return self.evidence[0].cause
+
+    @property
+    def title(self) -> str:
+        return failure_title(self.primary)
+
+    def matches(self, other: FailureGroup) -> bool:
+        """Returns True if two groups, usually from different runs, can be the same bug."""
+        return (
+            self.primary.name_key == other.primary.name_key
+            or self.includes(other.primary)
+            or other.includes(self.primary)
+        )
+
+    def is_same(self, other: FailureGroup) -> bool:
+        """Like `matches`, for runs with the same `--expected` patterns."""
+        return self.primary.pattern == other.primary.pattern and self.matches(other)
+
+    def includes(self, symptom: Failure) -> bool:
+        return any(map(symptom.may_be, self.symptoms))
+
+
+def failure_title(signature: Failure) -> str:
+    """Returns a short name such as `stale read` or `"Vote persistence" violated`."""
+    if signature.rule:
+        return f'"{plain(invariant_title(signature.rule), 60)}" violated'
+    return plain(signature.kind, 60).replace("-", " ")
+
+
+def failure(system: str, anomaly: StoredAnomaly, rule: str = "") -> Failure:
+    """Returns the signature of an anomaly from verdict.json, where checkers are named "workload: checker"."""
+    workload, _, name = plain(anomaly.checker, 200).rpartition(": ")
+    rule = plain(anomaly.details.get("rule") or rule, 80)
+    if not rule and anomaly.checker == SIMULATION:
+        rule = first_words(plain(anomaly.text, 400))
+    return Failure(system, workload, name, plain(anomaly.kind or "invalid", 80), rule, anomaly.expected)
+
+
+def failure_groups(run: Mapping[str, Any], verdict: AnyVerdict) -> list[FailureGroup]:
+    """Groups the anomalies of one run by root cause, or else by shared operations and circumstances.
+
+    Expected failures come last."""
+    by_pattern: dict[str, list[_Anomaly]] = {"": []}
+    for anomaly in _anomalies(run, decode_verdict(verdict)):
+        by_pattern.setdefault(anomaly.observed.failure.pattern, []).append(anomaly)
+    return [group for anomalies in by_pattern.values() for group in _group(anomalies)]
+
+
+def _group(anomalies: Iterable[_Anomaly]) -> list[FailureGroup]:
+    explained, unexplained = [], []
+    for observed, operations, circumstance, _ in anomalies:
+        if observed.failure.rule:
+            explained.append(FailureGroup((observed,)))
+        else:
+            unexplained.append((observed, operations, circumstance))
+    # Anomalies in values are easier to understand than anomalies in log indexes, so they name a group.
+    unexplained.sort(key=lambda anomaly: "index" in anomaly[0].failure.checker)
+    components = _connected([each[1] for each in unexplained], [each[2] for each in unexplained])
+    groups = [*explained, *(FailureGroup(tuple(unexplained[i][0] for i in part)) for part in components)]
+    return _fold_consequences(merge_groups(groups))
+
+
+def is_stall(symptom: Failure) -> bool:
+    """Returns True if the simulator found that the cluster made no progress."""
+    return symptom.checker == SIMULATION and symptom.kind == "liveness"
+
+
+def _fold_consequences(groups: Sequence[FailureGroup]) -> list[FailureGroup]:
+    """Folds the stalls and failed final checks of one run into its crash, or else into its first stall.
+
+    A node that cannot restart keeps the cluster from healing, and a cluster that is stuck fails every later check."""
+    stalls = [group for group in groups if is_stall(group.primary)]
+    root = next(iter([*(group for group in groups if group.primary.rule == CRASH), *stalls]), None)
+    if root is None:
+        return [*groups]
+    late = [group for group in groups if group in stalls or group.primary.kind == "quiescence"]
+    return _fold(groups, root, late)
+
+
+def _fold(groups: Sequence[FailureGroup], root: FailureGroup, others: Sequence[FailureGroup]) -> list[FailureGroup]:
+    """Moves the symptoms of `others` into `root`, unless only one of the two is expected."""
+    others = [group for group in others if group is not root and group.primary.pattern == root.primary.pattern]
+    return [combine_groups([root, *others]) if group is root else group for group in groups if group not in others]
+
+
+def combine_groups(groups: Iterable[FailureGroup]) -> FailureGroup:
+    """Returns a group with all the symptoms, named after the first."""
+    evidence: dict[Failure, ObservedFailure] = {}
+    for group in groups:
+        for observed in group.evidence:
+            evidence.setdefault(observed.failure, observed)
+    return FailureGroup(tuple(evidence.values()))
+
+
+def _connected(counterexamples: Sequence[Sequence[int]], circumstances: Sequence[str]) -> Iterator[list[int]]:
+    """Yields the indexes of counterexamples that overlap or share a circumstance, directly or through others.
+
+    Two overlap if one contains the other's last operation, which is the one that went wrong. The earlier operations are
+    only witnesses: one acknowledged write can be the witness for two unrelated bugs.
+    """
+    ending_with = {max(operations): index for index, operations in enumerate(counterexamples) if operations}
+    neighbours = defaultdict(set)
+    for index, operations in enumerate(counterexamples):
+        alike = [circumstances.index(circumstances[index])] if circumstances[index] else []
+        for other in (*alike, *(ending_with[operation] for operation in operations if operation in ending_with)):
+            neighbours[index].add(other)
+            neighbours[other].add(index)
+    visited: set[int] = set()
+    for start in range(len(counterexamples)):
+        if start not in visited:
+            visited.add(start)
+            component = [start]
+            for index in component:
+                component.extend(neighbours[index] - visited)
+                visited |= neighbours[index]
+            yield sorted(component)
+
+
+def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
+    """Merges the groups that describe the same bug, in order of first appearance.
+
+    An unexplained group is dropped if another group has all its symptoms. Groups that merely share a symptom stay
+    separate: stale reads and lost writes both make log indexes go back.
+    """
+    by_key: dict[tuple[str, ...], list[FailureGroup]] = {}
+    for group in groups:
+        by_key.setdefault(group.primary.group_key, []).append(group)
+    merged = [*map(combine_groups, by_key.values())]
+    for root in [group for group in merged if group.primary.rule == SMALL_QUORUM]:
+        same_system = [group for group in merged if group.primary.system == root.primary.system]
+        merged = _fold(merged, root, [group for group in same_system if group.primary.rule in MISCOUNTS])
+    for group in [group for group in reversed(merged) if not group.primary.rule]:
+        others = [other for other in merged if other is not group and other.primary.pattern == group.primary.pattern]
+        if any(all(map(other.includes, group.symptoms)) for other in others):
+            merged.remove(group)
+    return merged
+
+
+def flatten_groups(groups: Iterable[FailureGroup]) -> tuple[ObservedFailure, ...]:
+    """Converts the groups of one run to the list of symptoms that journals store."""
+    return tuple(
+        msgspec.structs.replace(observed, group=number, cause="" if position else observed.cause)
+        for number, group in enumerate(groups, start=1)
+        for position, observed in enumerate(group.evidence)
+    )
+
+
+def restore_groups(symptoms: Iterable[ObservedFailure]) -> list[FailureGroup]:
+    """Undoes `flatten_groups`. Symptoms that were stored without a group number are grouped by signature, and
+    consequences that a release stored as failures of their own are folded."""
+    groups: dict[object, list[ObservedFailure]] = {}
+    for observed in symptoms:
+        groups.setdefault(observed.group or observed.failure.group_key, []).append(observed)
+    return _fold_consequences([FailureGroup(tuple(evidence)) for evidence in groups.values()])
+
+
+def texts_by_failure(run: Mapping[str, Any], verdict: AnyVerdict) -> dict[Failure, list[str]]:
+    """Maps each symptom of a stored run to the texts of all its anomalies, clearest first."""
+    texts: dict[Failure, list[str]] = {}
+    for observed, *_ in _anomalies(run, decode_verdict(verdict)):
+        texts.setdefault(observed.failure, []).append(observed.text)
+    return texts
+
+
+def signatures(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[int, Failure]:
+    """Maps the position of each anomaly in a verdict to its signature."""
+    return {anomaly.position: anomaly.observed.failure for anomaly in _anomalies(run, verdict)}
+
+
+class _Anomaly(NamedTuple):
+    observed: ObservedFailure
+    operations: list[int]
+    circumstance: str
+    position: int
+
+
+def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anomaly]:
+    """Yields every anomaly, starting with the clearest example of each cause."""
+    system = plain(mapping(run.get("options")).get("system") or "raft", 80)
+    explained = {index: cause for cause in verdict.causes if cause.is_known for index in cause.anomalies}
+    positions = range(len(verdict.anomalies))
+    clearest = [index for cause in verdict.causes for index in cause.anomalies[:1] if index in positions]
+    for index in dict.fromkeys([*clearest, *positions]):
+        anomaly, cause = verdict.anomalies[index], explained.get(index)
+        rule, explanation = ("", "") if cause is None else (cause.rule, plain(cause.text, 1200))
+        signature = failure(system, anomaly, rule)
+        observed = ObservedFailure(signature, plain(anomaly.text, 1200), cause=explanation)
+        yield _Anomaly(observed, anomaly.operations, "" if cause is None else cause.circumstance, index)
+
+
+def causes_by_failure(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[Failure, str]:
+    """Maps each symptom whose root cause is known to its explanation."""
+    return {observed.failure: observed.cause for observed, *_ in _anomalies(run, verdict) if observed.cause}

@@ -1,0 +1,201 @@
+"""Extracts consistency levels and staleness from the read-consistency checker, for the report and the terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec import Struct, field
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.results.storage.stored_verdict import (
+    StoredVerdict,
+    convert,
+)
+from raftstorm.results.storage.untrusted_values import listing, plain
+
+MARKS: Final = {"yes": "✓", "no": "✗", "unknown": "?"}
+_BAR_WIDTH: Final = 58
+_BAR_HEIGHT: Final = 120
+
+
+@dataclass(frozen=True)
+class LevelRow:
+    name: str
+    holds: str
+    promised: bool
+    how: str
+    why: str
+    jump: str
+    """The event indexes of the counterexample, for links to the timeline."""
+
+    @property
+    def mark(self) -> str:
+        return MARKS.get(self.holds, "?")
+
+
+@dataclass(frozen=True)
+class Bar:
+    """A histogram bar, with `label` below it and `count` above it."""
+
+    x: float
+    height: float
+    label: str
+    count: int
+
+
+@dataclass(frozen=True)
+class Explanation:
+    """A titled explanation that links to the operations whose event indexes are in `jump`."""
+
+    title: str
+    text: str
+    jump: str
+
+
+@dataclass(frozen=True)
+class Mode:
+    """The consistency and staleness results for one read mode of one workload."""
+
+    name: str
+    verdict: str
+    promised: Sequence[str]
+    reached: Sequence[str]
+    more: bool
+    levels: Sequence[LevelRow]
+    reads: int | None
+    stale: int | None
+    milliseconds: Mapping[str, float]
+    versions: Mapping[str, float]
+    bars: Sequence[Bar]
+    worst: Sequence[Explanation]
+
+    @property
+    def stale_text(self) -> str:
+        return "" if self.stale is None or self.reads is None else f"{self.stale:,} of {self.reads:,}"
+
+    @property
+    def sentence(self) -> str:
+        """Compares the levels that were reached with those that are guaranteed."""
+        reached = ", ".join(self.reached) or "none"
+        promised = ", ".join(self.promised)
+        if not promised:
+            return f"{reached} (no guarantee)"
+        if self.verdict == Verdict.INVALID:
+            return f"{reached} (weaker than the guarantee: {promised})"
+        if self.verdict == Verdict.UNKNOWN:
+            return f"{reached} (the guarantee is undecided: {promised})"
+        return f"{reached} (stronger than the guarantee: {promised})" if self.more else f"{reached} (as guaranteed)"
+
+    @property
+    def width(self) -> int:
+        return _BAR_WIDTH * len(self.bars)
+
+    @property
+    def explanations(self) -> Sequence[Explanation]:
+        """Explains why levels were not reached. Levels that share a counterexample are listed together."""
+        rows: dict[str, list[LevelRow]] = {}
+        for level in self.levels:
+            if level.why:
+                rows.setdefault(level.why, []).append(level)
+        return [Explanation(_violated_title(levels), why, levels[0].jump) for why, levels in rows.items()]
+
+
+class _StoredLevel(Struct):
+    level: str = ""
+    holds: str = "unknown"
+    how: str = ""
+    why: str = ""
+    operations: list[int] = []
+
+
+class _StaleRead(Struct):
+    text: str = ""
+    operations: list[int] = []
+
+
+class _Staleness(Struct):
+    reads: int | None = None
+    stale: int | None = None
+    milliseconds: dict[str, float] = {}
+    versions: dict[str, float] = {}
+    histogram_ms: list[tuple[float | None, int]] = []
+    worst: _StaleRead | None = None
+    most_versions: _StaleRead | None = None
+
+
+class _StoredMode(Struct):
+    mode: str = "no mode"
+    verdict: str = ""
+    promised: list[str] = []
+    reached: list[str] = []
+    more: bool = False
+    levels: list[_StoredLevel] = []
+    staleness: _Staleness = field(default_factory=_Staleness)
+
+
+def modes(verdict: StoredVerdict) -> list[Mode]:
+    """Returns all checked read modes, in the order of verdict.json."""
+    return [
+        _mode(plain(result.checker), row)
+        for result in verdict.checkers
+        if result.checker.endswith("read-consistency")
+        for row in convert(listing(result.details.get("modes")), list[_StoredMode])
+    ]
+
+
+def _mode(checker: str, row: _StoredMode) -> Mode:
+    staleness = row.staleness
+    return Mode(
+        name=f"{checker.removesuffix('read-consistency')}{plain(row.mode, 40)}",
+        verdict=plain(row.verdict, 20),
+        promised=[plain(level, 60) for level in row.promised],
+        reached=[plain(level, 60) for level in row.reached],
+        more=row.more,
+        levels=[_level(level, row.promised) for level in row.levels],
+        reads=staleness.reads,
+        stale=staleness.stale,
+        milliseconds=staleness.milliseconds,
+        versions=staleness.versions,
+        bars=_bars([(end, count) for end, count in staleness.histogram_ms if count >= 0]),
+        worst=_worst(staleness),
+    )
+
+
+def _level(row: _StoredLevel, promised: Sequence[str]) -> LevelRow:
+    texts = plain(row.how, 400), plain(row.why, 2000)
+    return LevelRow(plain(row.level, 60), plain(row.holds, 20), row.level in promised, *texts, _jump(row.operations))
+
+
+def _jump(operations: Sequence[int]) -> str:
+    return ",".join(map(str, operations))
+
+
+def _worst(staleness: _Staleness) -> list[Explanation]:
+    """Returns the stalest read by time and, if it is a different one, by versions."""
+    other = staleness.most_versions if staleness.most_versions != staleness.worst else None
+    rows = {"Longest": staleness.worst, "Most versions": other}
+    return [Explanation(title, plain(row.text, 1000), _jump(row.operations)) for title, row in rows.items() if row]
+
+
+def _violated_title(levels: Sequence[LevelRow]) -> str:
+    violated = all(level.holds == "no" for level in levels)
+    return f"{'Not' if violated else 'Possibly not'} {', '.join(level.name for level in levels)}"
+
+
+def _bars(counts: Sequence[tuple[float | None, int]]) -> list[Bar]:
+    highest = max((count for _, count in counts), default=0)
+    return [
+        Bar(
+            x=at * _BAR_WIDTH,
+            height=_BAR_HEIGHT * count / highest if highest else 0.0,
+            label="more" if end is None else _milliseconds(end),
+            count=count,
+        )
+        for at, (end, count) in enumerate(counts)
+    ]
+
+
+def _milliseconds(end: float) -> str:
+    return f"≤{end / 1000:g} s" if end >= 1000 else f"≤{end:g} ms"

@@ -1,0 +1,73 @@
+"""Determines from the active partitions whether a node was isolated from a quorum, and since when."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from raftstorm.checkers.fault_effects import Effect
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.storage.untrusted_values import listing, mapping
+
+
+class Isolation(NamedTuple):
+    fault: str
+    """The id of the partition that completed the isolation."""
+    since: int
+    majority: str = "the majority"
+    """Names the nodes that it could not reach."""
+
+
+def find_isolation(
+    node: str, time: int, faults: Sequence[Fault], nodes: Sequence[str], roles: Mapping[str, str] | None = None
+) -> Isolation | None:
+    """Returns the node's isolation at the given time, or None if it could reach a majority of every role.
+
+    Its own role is considered first. Another one matters if it elects the leader, as a lock service does."""
+    tiers: dict[str | None, list[str]] = {(roles or {}).get(node): []}
+    for name in nodes:
+        tiers.setdefault((roles or {}).get(name), []).append(name)
+    for role, members in tiers.items():
+        if (cut := _isolation_from(members, node, time, faults)) is not None:
+            links = cut_links(faults, time)
+            one_way = any((f"{node}->{other}" in links) != (f"{other}->{node}" in links) for other in members)
+            majority = f"the {role} majority" if len(tiers) > 1 else cut.majority
+            return cut._replace(majority=majority + (" in one direction" if one_way else ""))
+    return None
+
+
+def _isolation_from(nodes: Sequence[str], node: str, time: int, faults: Sequence[Fault]) -> Isolation | None:
+    partitions = [fault for fault in faults if Effect.CUTS_LINKS in fault.effects and fault.effective]
+    if not _is_isolated(node, time, partitions, nodes):
+        return None
+    begins = {fault.from_ns: fault.id for fault in partitions}
+    ends = {fault.end.time for fault in partitions if fault.end is not None}
+    since = time
+    for change in sorted((moment for moment in {*begins, *ends} if moment <= time), reverse=True):
+        if not _is_isolated(node, change, partitions, nodes):
+            break
+        since = change
+    return Isolation(begins.get(since, ""), since)
+
+
+def in_force(fault: Fault, time: int) -> bool:
+    """Returns True if the time lies between a fault's injection request and the start of its removal."""
+    return fault.effective and fault.from_ns <= time and (fault.end is None or time < fault.end.time)
+
+
+def cut_links(faults: Sequence[Fault], time: int) -> set[str]:
+    """Returns the links that were cut at a time, in the form "n1->n2"."""
+    partitions = (fault for fault in faults if in_force(fault, time) and Effect.CUTS_LINKS in fault.effects)
+    return {link for fault in partitions for link in _links(fault)}
+
+
+def _is_isolated(node: str, time: int, partitions: Sequence[Fault], nodes: Sequence[str]) -> bool:
+    links = cut_links(partitions, time)
+    others = [other for other in nodes if other != node]
+    reached = [other for other in others if not {f"{node}->{other}", f"{other}->{node}"} & links]
+    return bool(others) and len(reached) + (node in nodes) <= len(nodes) // 2
+
+
+def _links(fault: Fault) -> Iterator[str]:
+    value = mapping(fault.begun.value if fault.begun is not None else None)
+    yield from (link for link in listing(value.get("cut")) if isinstance(link, str))

@@ -1,0 +1,178 @@
+"""Works out when a node's wall clock showed a given time.
+
+The history does not say exactly how wrong a clock was: a jump happens somewhere between its request and its
+confirmation, and the steps of a strobe or a drift are not recorded. A clock is therefore described by pieces, each with
+the offsets that were possible in it. One reading can have several true times, for example after a jump back.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import cached_property
+from itertools import pairwise
+from statistics import median_low
+from typing import Any, Final, NamedTuple
+
+from raftstorm.checkers.fault_effects import Effect
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.storage.recorded_cluster import recorded_backend
+from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, number, whole
+
+NS: Final = 10**9
+SLACK_NS: Final = 900 * NS
+"""Servers log for up to this long before the history begins and after it ends."""
+COLLECTION_NS: Final = 10 * NS
+"""Logs are collected at most this long after the last recorded phase."""
+UNBOUNDED_NS: Final = 10**18
+MAX_OFFSETS: Final = 16
+"""More alternatives than this, from overlapping faults, are merged into one range."""
+MAX_DRIFT_PIECES: Final = 60
+_BUCKET_NS: Final = 10 * NS
+_MAX_BUCKETS: Final = 1000
+
+Range = tuple[int, int]
+_CORRECT: Final[Range] = (0, 0)
+_UNKNOWN: Final[Range] = (-UNBOUNDED_NS, UNBOUNDED_NS)
+
+
+class Piece(NamedTuple):
+    """From `begin` to `end`, the clock was ahead by an amount in one of the ranges `offsets`."""
+
+    begin: int
+    end: int
+    offsets: Sequence[Range]
+
+
+@dataclass(frozen=True)
+class Clock:
+    """One node's wall clock. Times are nanoseconds since the run began."""
+
+    base_ns: int | None
+    """The harness's wall clock when the run began, if that was recorded."""
+    pieces: Sequence[Piece]
+    simulated: bool = False
+    skewed: bool = False
+    """True if a fault changed the clock."""
+    measured: bool = False
+    """True if the clock differs from the harness's by an amount that the status polls measured."""
+    foreign: bool = False
+    """True if the clock differs from the harness's by an amount that nobody measured."""
+
+    @cached_property
+    def year(self) -> int:
+        return datetime.fromtimestamp(min(max(self.base_ns or 0, 0) // NS, 2**33), UTC).year
+
+    def true_times(self, reading: int, resolution: int) -> list[Range]:
+        """Returns the periods in which the clock may have shown `reading`, in order."""
+        found = []
+        for begin, end, low, high in (*self._buckets.get(reading // _BUCKET_NS, ()), *self._buckets.get(None, ())):
+            earliest, latest = max(begin, reading - high), min(end, reading + resolution - low)
+            if earliest <= latest:
+                found.append((earliest, latest))
+        return sorted(found)
+
+    @cached_property
+    def _buckets(self) -> dict[int | None, list[tuple[int, int, int, int]]]:
+        """Indexes the pieces by the readings that they allow. Those that allow too many are under None."""
+        buckets: dict[int | None, list[tuple[int, int, int, int]]] = {}
+        for begin, end, offsets in self.pieces:
+            for low, high in offsets:
+                keys = range((begin + low - NS) // _BUCKET_NS, (end + high) // _BUCKET_NS + 1)
+                for key in keys if keys.stop - keys.start <= _MAX_BUCKETS else [None]:
+                    buckets.setdefault(key, []).append((begin, end, low, high))
+        return buckets
+
+
+def node_clock(
+    node: str | None,
+    run: Mapping[str, Any],
+    faults: Sequence[Fault],
+    statuses: Sequence[Mapping[str, Any]],
+    end_ns: int,
+) -> Clock:
+    """Returns the clock of a node or supporting service, or that of the harness if `node` is None."""
+    backend, base_ns = recorded_backend(run), whole(run.get("wall_base_ns"))
+    whole_run = Piece(-SLACK_NS, end_ns + SLACK_NS, [_CORRECT])
+    if node is None or backend.simulated:
+        return Clock(base_ns, [whole_run], simulated=node is not None)
+    skews = [fault for fault in faults if fault.in_force and Effect.SKEWS_CLOCK in fault.effects and _hits(fault, node)]
+    if skews:
+        # A reading from a clock that was ahead must not be mistaken for a time long after the logs were collected.
+        ends = [whole(phase.get("end")) or 0 for phase in mappings(run.get("phases"))]
+        whole_run = whole_run._replace(end=max([end_ns, *ends]) + COLLECTION_NS)
+    drifts = node in mapping(run.get("clock_rates"))
+    differs = drifts or not backend.shares_clock
+    polls = _polled_offsets(node, statuses, skews, end_ns) if differs else []
+    sources = [[whole_run], *([*_injected(fault, whole_run.end)] for fault in skews)]
+    if polls:
+        constant = median_low(offset for _, offset in polls)
+        sources.append([*_drifting(polls)] if drifts else [whole_run._replace(offsets=[(constant, constant)])])
+    return Clock(base_ns, _sum(sources), skewed=bool(skews), measured=bool(polls), foreign=differs and not polls)
+
+
+def _value(fault: Fault) -> dict[str, Any]:
+    return mapping(fault.events[0].value) | mapping(fault.begun.value if fault.begun is not None else None)
+
+
+def _hits(fault: Fault, node: str) -> bool:
+    return node in (listing(_value(fault).get("targets")) or [node])
+
+
+def _injected(fault: Fault, end_ns: int) -> Iterator[Piece]:
+    """Yields the offsets that one fault added to a clock."""
+    value, begin, end = _value(fault), fault.from_ns, fault.to_ns(end_ns)
+    offset, step, period = (_nanoseconds(value.get(name)) for name in ("offset_s", "step_s", "period_s"))
+    sure_begin, sure_end = fault.surely_ns(end_ns) if fault.effective else (end, end)
+    length = max(NS, (end - begin) // MAX_DRIFT_PIECES) if step else UNBOUNDED_NS
+    for since, until in pairwise(sorted({sure_begin, sure_end, end, *range(begin, end, length)})):
+        certain = sure_begin <= since and until <= sure_end
+        if step and period and period > 0:
+            # Steps are at least one period apart, and further on a busy machine.
+            most = step * (1 + (until - begin) // period)
+            offsets = (min(step, most), max(step, most))
+        elif offset is not None:
+            offsets, certain = (offset, offset), certain and period is None
+        else:
+            offsets = _UNKNOWN
+        yield Piece(since, until, [offsets] if certain else [_CORRECT, offsets])
+
+
+def _nanoseconds(seconds: Any) -> int | None:
+    return None if (found := number(seconds)) is None or abs(found) > UNBOUNDED_NS / NS else round(found * NS)
+
+
+def _polled_offsets(
+    node: str, statuses: Sequence[Mapping[str, Any]], skews: Sequence[Fault], end_ns: int
+) -> list[tuple[int, int]]:
+    """Returns the times and offsets that were measured while no fault skewed the clock."""
+    polls = ((whole(each.get("time")), whole(each.get("offset_ns"))) for each in statuses if each.get("node") == node)
+    return sorted(
+        (time, offset)
+        for time, offset in polls
+        if time is not None and offset is not None
+        if not any(fault.from_ns <= time <= fault.to_ns(end_ns) + NS for fault in skews)
+    )
+
+
+def _drifting(polls: Sequence[tuple[int, int]]) -> Iterator[Piece]:
+    """Yields the offsets of a clock that runs at the wrong rate, and is correct whenever its server starts."""
+    steps = [(-SLACK_NS, 0), *polls]
+    for (begin, before), (end, after) in pairwise(steps):
+        bounds = (before, after, 0) if abs(after) < abs(before) else (before, after)
+        yield Piece(begin, end, [(min(bounds), max(bounds))])
+    time, last = polls[-1]
+    yield Piece(time, time + SLACK_NS, [(min(0, 2 * last), max(0, 2 * last))])
+
+
+def _sum(sources: Sequence[Sequence[Piece]]) -> list[Piece]:
+    """Adds up independent offsets. The pieces of one source are in order and do not overlap."""
+    edges = sorted({time for source in sources for piece in source for time in piece[:2]})
+    totals: list[list[Range]] = [[_CORRECT] for _ in edges[1:]]
+    for piece in (piece for source in sources for piece in source):
+        for position in range(bisect_right(edges, piece.begin) - 1, bisect_right(edges, piece.end) - 1):
+            sums = sorted({(low + a, high + b) for low, high in totals[position] for a, b in piece.offsets})
+            totals[position] = sums if len(sums) <= MAX_OFFSETS else [(sums[0][0], max(high for _, high in sums))]
+    return [Piece(begin, end, offsets) for (begin, end), offsets in zip(pairwise(edges), totals, strict=True)]

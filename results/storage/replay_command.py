@@ -1,0 +1,84 @@
+"""Builds the `raftstorm replay` command that reports, summaries and test failures print.
+
+A run directory may come from anywhere, so `replay` never takes code, commands or hosts from it. The printed command
+spells those options out, where the user sees them before running it.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder
+
+NOT_REPLAYED: Final = frozenset({"name", "results", "runs", "keep", "schedule", "opens", "unattended"})
+"""Options that a replay does not inherit."""
+_DATA_OPTIONS: Final = frozenset(
+    {"cluster", "concurrency", "fork", "read-mode", "judge-reads", "schedule-shape", "services", "node-settings"}
+    | {"param", "expect", "expected", "focus"}
+)
+_NAME_OPTIONS: Final = frozenset({"system", "workload", "nemesis", "checker", "bug"})
+"""Options that are safe when they select something installed by its plain name, rather than a file or a module."""
+_DOCUMENTED_NAMES: Final = {
+    "judge-reads": "check-reads-as",
+    "judge-time-limit": "check-timeout",
+    "least-served": "min-availability",
+    "longest-gap": "max-outage",
+    "longest-recovery": "max-recovery",
+    "steered": "interactive",
+    "unattended": "idle-timeout",
+}
+"""Repeats the names that `Experiment` declares, which this package cannot import. A test compares them."""
+
+
+def documented_options(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns run.json's options under the names of their flags."""
+    return {_DOCUMENTED_NAMES.get(key, key): value for key, value in options.items()}
+
+
+def replay_command(directory: Path, run: Mapping[str, Any] | None = None) -> str:
+    """Returns the shell command that replays a run. `run` is its run.json, read from `directory` by default.
+
+    Paths are relative to the working directory if possible, so that they also fit another checkout.
+    """
+    if run is None:
+        with suppress(StoreError):
+            run = RunFolder(directory).run()
+    options = (run or {}).get("options")
+    explicit = explicit_options(options) if isinstance(options, Mapping) else {}
+    if Path(explicit.get("node-source", "")).is_absolute():
+        explicit["node-source"] = _portable(Path(explicit["node-source"]))
+    flags = [word for name, value in explicit.items() for word in (f"--{name}", value)]
+    return shlex.join(["raftstorm", "replay", _portable(directory), *flags])
+
+
+def command_for(verb: str, directory: Path) -> str:
+    """Returns a command such as `raftstorm check DIRECTORY`. A run's name alone is found only in results/runs."""
+    return shlex.join(["raftstorm", verb, _portable(directory)])
+
+
+def _portable(path: Path) -> str:
+    with suppress(ValueError, OSError):
+        path = path.relative_to(Path.cwd())
+    return f"./{path}" if str(path).startswith("-") else str(path)
+
+
+def explicit_options(options: Mapping[str, Any]) -> dict[str, str]:
+    """Returns the recorded options that the user must pass again to replay a run, with their values.
+
+    For safety, this includes every string option that is not known to be plain data.
+    """
+    explicit = {}
+    for name, value in options.items():
+        if not value or isinstance(value, int | float) or name in NOT_REPLAYED | _DATA_OPTIONS:
+            continue
+        text = ",".join(map(str, value)) if isinstance(value, list | tuple) else str(value)
+        selected = re.sub(r"@[\w.-]+", "", text) if name == "nemesis" else text  # a role, as in kill@etcd, is data
+        if name not in _NAME_OPTIONS or not re.fullmatch(r"[\w,-]+", selected):
+            explicit[name] = text
+    return explicit

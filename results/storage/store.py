@@ -1,0 +1,322 @@
+"""The run store: one directory per run, with everything needed to review or replay it.
+
+    run.json       options, seed, versions, nodes and phases; `format` is the version of the whole directory
+    schedule.toml  the fault schedule, if the run had one (docs/guides/schedules.md)
+    history.jsonl  every event, appended as it happened (docs/reference/history-format.md)
+    status.jsonl   the monitor's polls of each node: term, role, leader, indexes, clock offset
+    messages.jsonl messages between the nodes, if they were recorded (docs/reference/messages-format.md)
+    nodes/NAME/    each node's logs and trace.jsonl
+    verdict.json   the checkers' results: the object that --json prints
+    report.html    the report; junit.xml is for CI systems, and harness.log lists harness errors
+
+A directory is readable at any moment: the history is appended line by line, and all other files are replaced
+atomically. A killed run therefore only lacks verdict.json, and can still be checked. A simulation writes its history
+at the end, and until then saves its position in run.json, from which it can be repeated.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import re
+import shutil
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from raftstorm.checkers.assertions import Output
+from raftstorm.results.storage.errors import StoreError, TooNew
+from raftstorm.results.storage.format_versions import unsupported_format
+from raftstorm.results.storage.sanitize import to_json
+
+if TYPE_CHECKING:
+    from raftstorm.checkers.history import History
+
+DEFAULT_ROOT: Final = Path("results/runs")
+LATEST: Final = "latest"
+FORMAT: Final = 1
+"""The format version of run directories (see format_versions.py)."""
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}")
+
+
+@dataclass(frozen=True)
+class RunFolder:
+    """The paths and contents of one run."""
+
+    path: Path
+
+    @property
+    def name(self) -> str:
+        return self.path.name
+
+    @property
+    def history_path(self) -> Path:
+        return self.path / "history.jsonl"
+
+    @property
+    def status_path(self) -> Path:
+        return self.path / "status.jsonl"
+
+    @property
+    def messages_path(self) -> Path:
+        return self.path / "messages.jsonl"
+
+    @property
+    def report_path(self) -> Path:
+        return self.path / "report.html"
+
+    @property
+    def junit_path(self) -> Path:
+        return self.path / "junit.xml"
+
+    @property
+    def log_path(self) -> Path:
+        return self.path / "harness.log"
+
+    def node_folder(self, node: str) -> Path:
+        return self.path / "nodes" / node
+
+    def run(self) -> dict[str, Any]:
+        """Reads run.json. Raises StoreError, or TooNew if the format is unsupported."""
+        run = _read_object(self.path / "run.json")
+        if message := unsupported_format(f"The run {self.name}", run.get("format"), FORMAT, run.get("version")):
+            raise TooNew(message)
+        return run
+
+    def verdict(self) -> dict[str, Any] | None:
+        """Reads verdict.json, or returns None if the run was not checked. Raises StoreError."""
+        path = self.path / "verdict.json"
+        return _read_object(path) if path.exists() else None
+
+    def history(self) -> History:
+        """Reads the run's history. Raises StoreError if it is missing, and HistoryError if it is malformed."""
+        try:
+            data = self.history_path.read_bytes()
+        except OSError as error:
+            raise StoreError(f"{self.history_path} cannot be read: {error.strerror}.") from error
+        from raftstorm.checkers.history import decode  # imports numpy, which most commands do not need
+
+        return decode(data)
+
+    def statuses(self) -> list[dict[str, Any]]:
+        return list(_read_lines(self.status_path))
+
+    def traces(self) -> dict[str, list[dict[str, Any]]]:
+        """Returns each node's trace records in the order written, without incomplete lines."""
+        files = sorted(self.path.glob("nodes/*/trace.jsonl"))
+        return {file.parent.name: list(_read_lines(file)) for file in files}
+
+    def logs(self) -> dict[str, str]:
+        """Maps each node to the text of its server log."""
+        files = sorted(self.path.glob("nodes/*/node.log"))
+        return {file.parent.name: file.read_text("utf-8", "replace") for file in files}
+
+    def assertions(self) -> list[Output]:
+        """Returns what the servers wrote through an Antithesis SDK, earliest starts first."""
+        files = [(file, file.stem.rpartition("-")[2]) for file in self.path.glob("nodes/*/assertions-*.jsonl")]
+        ordered = sorted((int(start), file) for file, start in files if start.isdecimal())
+        return [Output(file.parent.name, start, file.read_text("utf-8", "replace")) for start, file in ordered]
+
+    def save_run(self, run: Mapping[str, Any]) -> None:
+        self._save("run.json", {"format": FORMAT, **run})
+
+    def save_verdict(self, verdict: Mapping[str, Any]) -> None:
+        self._save("verdict.json", verdict)
+
+    @contextmanager
+    def mark_in_progress(self) -> Iterator[None]:
+        """Locks the directory while its run executes. The kernel releases the lock even if the process is killed."""
+        with ExitStack() as stack:
+            with suppress(OSError):  # some network file systems cannot lock directories
+                stack.enter_context(_locked(self.path, fcntl.LOCK_EX))
+            yield
+
+    def is_in_progress(self) -> bool:
+        try:
+            with _locked(self.path, fcntl.LOCK_SH | fcntl.LOCK_NB):
+                return False
+        except OSError as error:
+            return isinstance(error, BlockingIOError)
+
+    def is_unfinished_simulation(self) -> bool:
+        """Returns True for a simulation that is running or was killed. It stores its history only when it ends."""
+        simulation = None if self.history_path.exists() else self.run().get("simulation")
+        return isinstance(simulation, dict) and "stood_ns" in simulation
+
+    def discard_if_empty(self) -> None:
+        """Deletes the run directory if nothing was recorded, so that the run's name can be reused."""
+        if not self.history_path.exists() and not any((self.path / "nodes").iterdir()):
+            self.discard()
+
+    def discard(self) -> None:
+        """Deletes the run directory."""
+        shutil.rmtree(self.path, ignore_errors=True)
+        latest = self.path.parent / LATEST
+        if latest.is_symlink() and os.readlink(latest) == self.name:
+            latest.unlink()
+
+    def schedule(self) -> str:
+        """Reads schedule.toml. Raises StoreError if there is none."""
+        path = self.path / "schedule.toml"
+        try:
+            return path.read_text("utf-8")
+        except (OSError, UnicodeDecodeError) as error:
+            raise StoreError(f"{path} cannot be read: {error}.") from error
+
+    def save_schedule(self, text: str) -> None:
+        write_atomically(self.path / "schedule.toml", text.encode())
+
+    def _save(self, name: str, content: Mapping[str, Any]) -> None:
+        write_atomically(self.path / name, msgspec.json.format(to_json(content), indent=1) + b"\n")
+
+
+@contextmanager
+def _locked(directory: Path, operation: int) -> Iterator[None]:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        fcntl.flock(descriptor, operation)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def write_atomically(path: Path, data: bytes) -> None:
+    """Replaces a file so that readers never see partial content. Raises StoreError.
+
+    A symbolic link is followed, and a pipe or device is written to directly.
+    """
+    path = path.resolve()
+    temporary = path.with_name(f".{path.name}.{os.getpid()}.part")
+    try:
+        if path.exists() and not path.is_file() and not path.is_dir():
+            path.write_bytes(data)
+            return
+        temporary.write_bytes(data)
+        temporary.replace(path)
+    except OSError as error:
+        with suppress(OSError):
+            temporary.unlink(missing_ok=True)
+        raise StoreError(f"{path} cannot be written: {error.strerror}.") from error
+
+
+def make_folder(path: Path) -> None:
+    """Creates a directory and its parents. Raises StoreError."""
+    try:
+        path.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise StoreError(f"{path} cannot be created: {error.strerror}.") from error
+
+
+def create(root: Path, name: str) -> RunFolder:
+    """Creates the directory of a new run. Raises StoreError if the name is taken or `root` is not writable."""
+    if not _NAME.fullmatch(name) or name == LATEST:
+        raise StoreError(
+            f"{name!r} is not a valid run name: use letters, digits, dots, dashes and underscores, but not {LATEST!r}."
+        )
+    path = root / name
+    try:
+        if root.exists() and not root.is_dir():
+            raise StoreError(f"The results directory {root} cannot be written: it is a file.")
+        root.mkdir(parents=True, exist_ok=True)
+        path.mkdir()
+    except FileExistsError as error:
+        raise StoreError(f"A run named {name!r} already exists in {root}: choose another --name.") from error
+    except OSError as error:
+        raise StoreError(f"The results directory {root} cannot be written: {error.strerror}.") from error
+    try:
+        (path / "nodes").mkdir()
+    except OSError as error:
+        path.rmdir()
+        raise StoreError(f"The results directory {root} cannot be written: {error.strerror}.") from error
+    point_latest(root, name)
+    return RunFolder(path)
+
+
+def point_latest(root: Path, name: str) -> None:
+    """Updates the `latest` convenience link, unless the user has put something else under that name."""
+    latest, temporary = root / LATEST, root / f".{LATEST}.{os.getpid()}"
+    if os.path.lexists(latest) and not _is_ours(latest):
+        return
+    with suppress(OSError):  # the file system may not support links
+        temporary.symlink_to(name)
+        temporary.replace(latest)
+
+
+def _is_ours(latest: Path) -> bool:
+    """Returns True for a link to a sibling directory, as `point_latest` creates."""
+    return latest.is_symlink() and _NAME.fullmatch(os.readlink(latest)) is not None
+
+
+def find(root: Path, run: str) -> RunFolder:
+    """Finds a run by its path or name. Raises StoreError or TooNew."""
+    for path in (Path(run), root / run):
+        if is_run(path):
+            return _readable(path)
+    runs = list_runs(root)
+    if run == LATEST and runs:
+        return _readable(runs[-1].path)
+    if run and os.path.isdir(run):
+        raise StoreError(f"{run} is not a run directory: it contains neither run.json nor history.jsonl.")
+    known = f"the newest there is {runs[-1].name!r}; `raftstorm runs` lists them" if runs else "there are no runs yet"
+    here = "" if run == LATEST or os.path.exists(run) else ", and no such file or directory"
+    raise StoreError(f"No run named {run!r} in {root}{here}: {known}.")
+
+
+def _readable(path: Path) -> RunFolder:
+    """Validates the run's format version up front, because some commands never read run.json.
+
+    Other errors are raised on use.
+    """
+    folder = RunFolder(path.resolve())
+    try:
+        folder.run()
+    except TooNew:
+        raise
+    except StoreError:
+        pass
+    return folder
+
+
+def list_runs(root: Path) -> Sequence[RunFolder]:
+    """Returns the runs in `root`, oldest first."""
+    if not root.is_dir():
+        return []
+    folders = [path for path in root.iterdir() if path.is_dir() and not path.is_symlink()]
+    return [RunFolder(path) for path in sorted(filter(is_run, folders), key=created_ns)]
+
+
+def is_run(path: Path) -> bool:
+    return any(os.path.isfile(path / file) for file in ("run.json", "history.jsonl"))
+
+
+def created_ns(path: Path) -> int:
+    """Returns when a run directory was created."""
+    for candidate in (path / "nodes", path):  # copies and CI artefacts may lack empty folders
+        with suppress(OSError):  # the run may be deleted concurrently
+            return candidate.stat().st_ctime_ns
+    return 0
+
+
+def _read_object(path: Path) -> dict[str, Any]:
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+    except OSError as error:
+        raise StoreError(f"{path} cannot be read: {error.strerror}.") from error
+    except msgspec.MsgspecError as error:
+        raise StoreError(f"{path} is malformed: {error}.") from error
+
+
+def _read_lines(path: Path) -> Iterator[dict[str, Any]]:
+    if not path.exists():
+        return
+    decoder = msgspec.json.Decoder(dict[str, Any])
+    with path.open("rb") as file:
+        for line in file:
+            try:
+                yield decoder.decode(line)
+            except msgspec.MsgspecError:
+                continue  # truncated because the writer was killed

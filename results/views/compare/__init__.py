@@ -1,0 +1,7 @@
+"""Compares two runs. The result is a list of sections with rows, which both the terminal and the web page display."""
+
+from raftstorm.results.views.compare.compared_run import ComparedRun, load_compared_run
+from raftstorm.results.views.compare.rows import Row
+from raftstorm.results.views.compare.sections import Section, compare
+
+__all__ = ["ComparedRun", "Row", "Section", "compare", "load_compared_run"]

@@ -1,0 +1,181 @@
+"""Builds the sections of a comparison, most important first. Identical values are omitted, except for metrics."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from raftstorm.results.analysis.failure_signature import failure_groups
+from raftstorm.results.analysis.metrics import THROUGHPUT, extract_metrics
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.storage.replay_command import documented_options
+from raftstorm.results.storage.stored_verdict import (
+    Recovery,
+)
+from raftstorm.results.storage.untrusted_values import mapping, option, plain
+from raftstorm.results.views.availability_text import (
+    FAILOVER_DEFINITION,
+    RECOVERY,
+    RECOVERY_DEFINITION,
+    time_text,
+)
+from raftstorm.results.views.compare.compared_run import ComparedRun
+from raftstorm.results.views.compare.fault_alignment import align_faults
+from raftstorm.results.views.compare.rows import NOTHING, Row, Tone, metric_row, text_row
+
+Sides = tuple[ComparedRun, ComparedRun]
+T = TypeVar("T")
+
+_HEADINGS: Final = {
+    "served": "availability",
+    "failover time": f"failover time ({FAILOVER_DEFINITION})",
+    "first write after": f"recovery time ({RECOVERY_DEFINITION})",
+}
+
+
+class Section(msgspec.Struct, frozen=True):
+    title: str
+    rows: tuple[Row, ...]
+
+    @property
+    def heading(self) -> str:
+        """The section's display title.
+
+        It is separate from `title`, which is part of the JSON output and must stay stable.
+        """
+        return _HEADINGS.get(self.title, self.title)
+
+
+def compare(one: ComparedRun, other: ComparedRun) -> list[Section]:
+    """Returns the sections that have rows."""
+    sides = (one, other)
+    sections = [
+        Section("verdict", tuple(_verdicts(sides))),
+        Section("options", tuple(_options(sides))),
+        Section("versions", tuple(_versions(sides))),
+        Section("served", tuple(_served(sides))),
+        Section("latency", tuple(_latencies(sides))),
+        Section("failover time", tuple(_failover(sides))),
+        Section("first write after", tuple(_recovery(sides))),
+        Section("fault by fault", tuple(_faults(sides))),
+    ]
+    return [part for part in sections if part.rows]
+
+
+def _both(sides: Sides, extract: Callable[[ComparedRun], T]) -> tuple[T, T]:
+    return extract(sides[0]), extract(sides[1])
+
+
+def _names(maps: tuple[Mapping[str, Any], Mapping[str, Any]]) -> list[str]:
+    return [*dict.fromkeys([*maps[0], *maps[1]])]
+
+
+def _verdicts(sides: Sides) -> Iterable[Row]:
+    yield text_row("verdict", _both(sides, lambda side: plain(side.verdict.verdict or "not checked", 20)))
+    yield from _differing("why", _both(sides, lambda side: side.why))
+    found = _both(
+        sides, lambda side: {str(group.primary): group.text for group in failure_groups(side.run, side.verdict)}
+    )
+    for name in _names(found):
+        yield text_row(name, (found[0].get(name, ""), found[1].get(name, "")))
+    outcomes = _both(sides, _outcomes)
+    for name in _names(outcomes) if all(outcomes) else ():
+        yield from _differing(name, (outcomes[0].get(name, ""), outcomes[1].get(name, "")))
+
+
+def _outcomes(side: ComparedRun) -> dict[str, str]:
+    return {plain(row.checker, 60): plain(row.outcome, 20) for row in side.verdict.checkers}
+
+
+def _options(sides: Sides) -> Iterable[Row]:
+    yield from _differing("seed", _both(sides, lambda side: option(side.run.get("seed"))))
+    yield from _differing_fields(
+        _both(sides, lambda side: documented_options(mapping(side.run.get("options")))), ignore=("seed", "name")
+    )
+
+
+def _versions(sides: Sides) -> Iterable[Row]:
+    yield from _differing_fields(_both(sides, lambda side: mapping(side.run.get("tested"))), ignore=("raftstorm",))
+    written_by = {"version": "raftstorm", "python": "python", "engine": "engine"}
+    yield from _differing_fields(
+        _both(sides, lambda side: {title: side.run.get(name) for name, title in written_by.items()})
+    )
+
+
+def _differing_fields(maps: tuple[Mapping[str, Any], Mapping[str, Any]], ignore: Sequence[str] = ()) -> Iterable[Row]:
+    for name in _names(maps):
+        if name not in ignore:
+            yield from _differing(plain(name, 60), (option(maps[0].get(name)), option(maps[1].get(name))))
+
+
+def _differing(what: str, values: tuple[str, str]) -> Iterable[Row]:
+    if values[0] != values[1]:
+        yield text_row(what, values)
+
+
+def _served(sides: Sides) -> Iterable[Row]:
+    throughput = _both(sides, lambda side: extract_metrics(side.verdict).get(THROUGHPUT))
+    if throughput != (None, None):
+        yield metric_row("throughput", throughput, "ops/s", more_is_better=True)
+    rows = _both(sides, lambda side: {plain(row.name, 40): row for row in side.verdict.availability.workloads})
+    for name in _names(rows):
+        yield metric_row(f"{name}: share", _values(rows, name, "share", 100), "%", more_is_better=True)
+        yield metric_row(f"{name}: longest gap", _values(rows, name, "longest_gap_s"), "s")
+
+
+def _latencies(sides: Sides) -> Iterable[Row]:
+    rows = _both(sides, lambda side: {plain(row.name, 80): row for row in side.verdict.latencies})
+    for name in _names(rows):
+        for quantile in ("p50", "p99"):
+            yield metric_row(f"{name}, {quantile}", _values(rows, name, f"{quantile}_ms"), "ms")
+
+
+def _failover(sides: Sides) -> Iterable[Row]:
+    one, other = _both(sides, lambda side: side.verdict.availability.failover_ms)
+    if (one.p50, other.p50) != (None, None):
+        yield metric_row("median", (one.p50, other.p50), "ms")
+        yield metric_row("max", (one.max, other.max), "ms")
+
+
+def _recovery(sides: Sides) -> Iterable[Row]:
+    """Compares the median recovery time for each kind of fault."""
+    rows = _both(
+        sides, lambda side: {row.kind: row.first_write_ms for row in side.verdict.availability.recovery_by_kind}
+    )
+    for kind in _names(rows):
+        yield metric_row(plain(kind, 40), _values(rows, kind, "p50"), "ms")
+
+
+def _values(
+    rows: tuple[Mapping[str, object], Mapping[str, object]], name: str, field: str, scale: float = 1
+) -> tuple[float | None, float | None]:
+    one, other = (getattr(side[name], field) if name in side else None for side in rows)
+    return None if one is None else one * scale, None if other is None else other * scale
+
+
+def _faults(sides: Sides) -> Iterable[Row]:
+    """Compares when each fault was active, and the recovery times after it."""
+    active = _both(sides, lambda side: [fault for fault in side.faults if fault.in_force])
+    recovery = _both(sides, lambda side: {row.fault: row for row in side.verdict.availability.recovery})
+    for one, other in align_faults(*active):
+        known = one or other
+        assert known is not None
+        began_s = None if one is None or other is None else (one.from_ns / 1e9, other.from_ns / 1e9)
+        tone = Tone.OTHER if began_s is None else Tone.SAME
+        what = f"{known.kind} {known.variant}".strip()
+        yield Row(
+            what, _describe_fault(one, recovery[0]), _describe_fault(other, recovery[1]), tone=tone, began_s=began_s
+        )
+
+
+def _describe_fault(fault: Fault | None, recovery: Mapping[str, Recovery]) -> str:
+    """Formats a fault as "12.3–17.4 s, n3: first response 32 ms, first write 62 ms"."""
+    if fault is None:
+        return NOTHING
+    until = f"–{fault.ended.time / 1e9:.1f} s" if fault.lifted and fault.ended is not None else " s on"
+    row = recovery.get(fault.id, Recovery())
+    times = [f"{title} {time_text(ms)}" for name, title in RECOVERY[:2] if (ms := getattr(row, name)) is not None]
+    when = ", ".join(part for part in (f"{fault.from_ns / 1e9:.1f}{until}", fault.targets) if part)
+    return f"{when}: {', '.join(times)}" if times else when

@@ -1,0 +1,104 @@
+"""Describes a failure for the top of a summary or report: the anomaly first, then its cause."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec.structs import replace
+
+from raftstorm.results.analysis.cause.direct_violations import SIMULATION
+from raftstorm.results.analysis.failure_signature import failure, failure_groups, failure_title
+from raftstorm.results.storage.claims import Cause, Claim
+from raftstorm.results.storage.stored_verdict import (
+    AnyVerdict,
+    StoredAnomaly,
+    decode_verdict,
+)
+from raftstorm.results.storage.untrusted_values import plain
+
+_VIOLATION_TITLES: Final = {
+    "safety": "Safety violation",
+    "liveness": "Liveness violation",
+    "quiescence": "Quiescence violation",
+    "promise": "Invariant violation",
+}
+_SESSION_GUARANTEES: Final = (
+    "not-read-your-writes",
+    "not-monotonic-reads",
+    "not-monotonic-writes",
+    "not-writes-follow-reads",
+)
+
+
+@dataclass(frozen=True)
+class Headline:
+    title: str
+    """The kind of anomaly and its key, such as "Stale read on r0"."""
+    text: str
+    circumstances: Sequence[Claim] = ()
+    """Continues `text` with the faults that were active, if the root cause is unknown."""
+    cause: Sequence[Claim] = ()
+    """The root cause, or the reason why it is unknown. Empty if it would only repeat `text`."""
+    log_lines: Sequence[Claim] = ()
+
+    @property
+    def sentence(self) -> str:
+        return f"{self.title}: {self.text}{_join(self.circumstances)}"
+
+    @property
+    def cause_text(self) -> str:
+        return _join(self.cause)
+
+    def logged(self, most: int | None = None) -> list[Claim]:
+        """Returns the most telling log lines in order of time, each prefixed with its node and time."""
+        return [
+            replace(line, text=plain(f"{line.node} at {(line.time or 0) / 1e9:.1f} s: {line.text}", 200))
+            for line in sorted(self.log_lines[:most], key=lambda line: line.time or 0)
+        ]
+
+
+def headlines(checked: AnyVerdict) -> list[Headline]:
+    """Returns one headline for each distinct failure of a run, however many checkers detected it."""
+    verdict = decode_verdict(checked)
+    positions = {plain(anomaly.text, 1200): i for i, anomaly in reversed([*enumerate(verdict.anomalies)])}
+    return [headline(verdict.anomalies, positions[group.text], verdict.causes) for group in failure_groups({}, verdict)]
+
+
+def headline(anomalies: Sequence[StoredAnomaly], position: int, causes: Sequence[Cause]) -> Headline:
+    """Describes the anomaly at `position` in a verdict's list of anomalies."""
+    anomaly = anomalies[position]
+    key = "" if anomaly.key is None else f" on {plain(anomaly.key, 40)}"
+    expected = " (expected)" if anomaly.expected else ""
+    title, text = _headline_title(anomaly) + key + expected, plain(anomaly.text, 1200)
+    cause = next((cause for cause in causes if position in cause.anomalies), None)
+    if cause is None or cause.text == anomaly.text:
+        return Headline(title, text)
+    if cause.is_known:
+        return Headline(title, text, cause=cause.claims, log_lines=cause.log_lines)
+    # An unknown cause gives its reason first, and then the circumstances of its clearest anomaly.
+    if position != cause.anomalies[0]:
+        return Headline(title, text, cause=cause.claims[:1])
+    return Headline(title, text, cause.claims[1:], cause.claims[:1], cause.log_lines)
+
+
+def _headline_title(anomaly: StoredAnomaly) -> str:
+    """Names a violated invariant as searches do, and as `--expected` takes it."""
+    if anomaly.checker == SIMULATION and anomaly.details.get("rule"):
+        return failure_title(failure("", anomaly))
+    return anomaly_title(anomaly)
+
+
+def anomaly_title(anomaly: StoredAnomaly) -> str:
+    """Returns a name such as "Stale read". Established names such as "G-single" keep their spelling."""
+    kind = plain(anomaly.kind or "anomaly", 60)
+    if anomaly.checker == SIMULATION and kind in _VIOLATION_TITLES:
+        return _VIOLATION_TITLES[kind]
+    if kind in _SESSION_GUARANTEES:
+        return f"{kind.removeprefix('not-').capitalize()} violation"
+    return kind if kind[:1].isupper() else kind.replace("-", " ").capitalize()
+
+
+def _join(claims: Sequence[Claim]) -> str:
+    return plain("".join(claim.text for claim in claims), 1200)

@@ -1,0 +1,140 @@
+"""Writes junit.xml, with one test case for each checker.
+
+CI systems identify a test by its name and class name, to detect new, fixed and flaky tests. Both therefore stay the
+same between runs, and whatever varies goes into the properties.
+
+An invalid result is a failure. An unknown result is an error rather than a skip, so that an inconclusive run is not
+green.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+from xml.etree import ElementTree
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.replay_command import replay_command
+from raftstorm.results.storage.store import RunFolder, write_atomically
+from raftstorm.results.storage.stored_verdict import (
+    NOT_APPLICABLE,
+    AnyVerdict,
+    CheckerResult,
+    StoredAnomaly,
+    StoredVerdict,
+    decode_verdict,
+)
+from raftstorm.results.storage.untrusted_values import mapping, plain
+
+MAX_ANOMALIES: Final = 50
+_NOT_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+
+
+def write_junit(run_folder: Path) -> Path:
+    """Converts a run's verdict.json to junit.xml. An unchecked run gets a single test case with an error."""
+    folder = RunFolder(Path(run_folder))
+    try:
+        verdict = folder.verdict()
+    except StoreError as error:
+        verdict = _unchecked(str(error))
+    name = suite_name(folder)
+    write_atomically(folder.junit_path, junit(name, verdict or _unchecked("The run was not checked.")))
+    return folder.junit_path
+
+
+def suite_name(folder: RunFolder) -> str:
+    """Returns a suite name that is stable between runs: the run's explicit name, or else that of its system."""
+    try:
+        options = mapping(folder.run().get("options"))
+    except StoreError:
+        options = {}
+    return folder.name if options.get("name") else plain(options.get("system") or "run", 80)
+
+
+def junit(name: str, checked: AnyVerdict) -> bytes:
+    """Returns the XML document for a suite called `name`."""
+    verdict = decode_verdict(checked)
+    results = verdict.checkers
+    verdicts = [result.verdict for result in results]
+    suite = ElementTree.Element(
+        "testsuite",
+        name=clean(f"raftstorm {name}"),
+        tests=str(len(results)),
+        failures=str(verdicts.count(Verdict.INVALID)),
+        errors=str(sum(word not in (Verdict.INVALID, Verdict.VALID) for word in verdicts)),
+        skipped=str(sum(result.outcome == NOT_APPLICABLE for result in results)),
+        time=str(verdict.seconds),
+    )
+    _properties(suite, verdict)
+    causes = _causes_by_checker(verdict)
+    for result in results:
+        _case(suite, name, result, causes)
+    if lines := [*verdict.tested, *(f"Warning: {gap.text}" for gap in verdict.warnings)]:
+        ElementTree.SubElement(suite, "system-out").text = clean("\n".join(lines))
+    suites = ElementTree.Element("testsuites")
+    suites.append(suite)
+    ElementTree.indent(suites)
+    text: bytes = ElementTree.tostring(suites, encoding="utf-8", xml_declaration=True)
+    return text + b"\n"
+
+
+def _unchecked(reason: str) -> dict[str, Any]:
+    return {"checkers": [{"checker": "verdict", "verdict": Verdict.UNKNOWN, "reason": reason}]}
+
+
+def _properties(suite: ElementTree.Element, verdict: StoredVerdict) -> None:
+    optional = {
+        "replay": verdict.run and replay_command(Path(verdict.run)),
+        "interrupted": verdict.interrupted,
+        "cause": verdict.causes and verdict.causes[0].text,
+        "tested": " ".join(verdict.tested),
+    }
+    values = [
+        *{"verdict": verdict.verdict or None, "seed": verdict.seed, "run": verdict.run}.items(),
+        *((name, value) for name, value in optional.items() if value),
+        *((f"gap.{gap.kind}", gap.text) for gap in verdict.gaps),
+    ]
+    properties = ElementTree.SubElement(suite, "properties")
+    for name, value in values:
+        ElementTree.SubElement(properties, "property", name=clean(name), value=clean(value))
+
+
+def _causes_by_checker(verdict: StoredVerdict) -> dict[str, str]:
+    """Maps each checker to the first known cause among its anomalies."""
+    found: dict[str, str] = {}
+    for cause in verdict.causes:
+        for position in cause.anomalies:
+            if cause.is_known and position < len(verdict.anomalies):
+                found.setdefault(verdict.anomalies[position].checker, cause.text)
+    return found
+
+
+def _case(suite: ElementTree.Element, name: str, result: CheckerResult, causes: Mapping[str, str]) -> None:
+    attributes = {"classname": f"raftstorm.{name}", "name": result.checker, "time": result.seconds or 0}
+    case = ElementTree.SubElement(suite, "testcase", {key: clean(value) for key, value in attributes.items()})
+    if result.verdict == Verdict.INVALID:
+        first = result.anomalies[0] if result.anomalies else StoredAnomaly("invalid", "invalid")
+        lines = [f"Cause: {causes[result.checker]}"] if result.checker in causes else []
+        lines += map(_anomaly, result.anomalies[:MAX_ANOMALIES])
+        if len(result.anomalies) > MAX_ANOMALIES:
+            lines.append(f"... and {len(result.anomalies) - MAX_ANOMALIES} more")
+        failure = ElementTree.SubElement(case, "failure", type=clean(first.kind), message=clean(first.text))
+        failure.text = clean("\n".join(lines))
+    elif result.verdict != Verdict.VALID:
+        reason = clean(result.reason or "unknown, without a reason")
+        ElementTree.SubElement(case, "error", type="unknown", message=reason).text = reason
+    elif result.outcome == NOT_APPLICABLE:
+        ElementTree.SubElement(case, "skipped", message="not applicable: there was nothing to check")
+
+
+def _anomaly(anomaly: StoredAnomaly) -> str:
+    events = f" (events {', '.join(map(str, anomaly.operations))})" if anomaly.operations else ""
+    return f"{anomaly.kind}: {anomaly.text}{events}"
+
+
+def clean(value: Any) -> str:
+    """Replaces the characters that XML cannot represent."""
+    return _NOT_XML.sub("\ufffd", str(value))

@@ -1,0 +1,192 @@
+"""Prepares anomalies for the report: their operations, their diagrams, and the faults and leaders at the time."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, Final
+
+from raftstorm.checkers.events import NEMESIS
+from raftstorm.checkers.history import Operation
+from raftstorm.checkers.raft_invariants import INVARIANTS
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.verdict_json import find_causes
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.model.leadership import Span
+from raftstorm.results.model.run_data import RunData
+from raftstorm.results.storage.claims import Cause
+from raftstorm.results.storage.stored_verdict import (
+    StoredAnomaly,
+    decode_verdict,
+)
+from raftstorm.results.storage.untrusted_values import is_flat, plain, whole
+from raftstorm.results.views.headline import anomaly_title
+from raftstorm.results.views.report.anomaly_diagram import Drawing, Scene, draw, faults_within, leaders_within, window
+from raftstorm.results.views.report.cycle_diagram import CycleDiagram, draw_cycle
+
+MAX_QUOTED_LOG_BYTES: Final = 1 << 20
+MAX_DRAWN: Final = 20
+"""Further anomalies get no diagram, since one lost write can invalidate hundreds of reads."""
+MAX_LISTED: Final = 500
+MAX_LEADERS: Final = 8
+
+
+@dataclass(frozen=True)
+class AnomalyView:
+    """An anomaly as the report shows it. `number` counts from 1 in the order of verdict.json."""
+
+    number: int
+    kind: str
+    text: str
+    key: str | None
+    checker: str
+    details: Mapping[str, Any]
+    operations: Sequence[Operation]
+    unknown_operations: int
+    """The number of operations that the verdict names but the history lacks."""
+    drawing: Drawing | None = None
+    cycle: CycleDiagram | None = None
+    """The dependency cycle of a transactional anomaly."""
+    faults: Sequence[Fault] = ()
+    leaders: Sequence[Span] = ()
+
+    @property
+    def jump(self) -> str:
+        return ",".join(str(operation.invoked) for operation in self.operations)
+
+
+class OperationIndex:
+    """Finds operations by their event index, and those on the same key or by the same processes."""
+
+    def __init__(self, data: RunData, scene: Scene) -> None:
+        self.scene = scene
+        self._operations = data.operations
+
+    @cached_property
+    def by_index(self) -> Mapping[int, Operation]:
+        """Maps both the invocation index and the completion index to the operation, since checkers may name either."""
+        found = {op.completion.index: op for op in self._operations if op.completion is not None}
+        return found | {op.invoked: op for op in self._operations}
+
+    @cached_property
+    def by_key(self) -> Mapping[str | None, Sequence[Operation]]:
+        groups: dict[str | None, list[Operation]] = defaultdict(list)
+        for operation in self._operations:
+            groups[operation.key].append(operation)
+        return groups
+
+    def neighbours(self, operations: Sequence[Operation]) -> Iterable[Operation]:
+        """Returns the other operations on the anomaly's key or, if several keys are involved, by the same processes."""
+        keys = {operation.key for operation in operations}
+        if len(keys) == 1:
+            return self.by_key.get(keys.pop(), ())
+        processes = {operation.process for operation in operations}
+        return (operation for operation in self._operations if operation.process in processes)
+
+
+@dataclass(frozen=True)
+class Group:
+    """Anomalies with the same cause."""
+
+    clearest: AnomalyView
+    rest: Sequence[AnomalyView] = ()
+    cause: Cause | None = None
+    """None if the cause is unknown, in which case the anomalies share their kind and checker."""
+
+    @property
+    def invariant_text(self) -> str:
+        """The title and statement of the violated invariant, or an empty string."""
+        invariant = None if self.cause is None else INVARIANTS.get(self.cause.rule)
+        return "" if invariant is None else f"{invariant.title} ({invariant.text})"
+
+    @property
+    def illustrated(self) -> AnomalyView:
+        """The anomaly whose diagram illustrates the cause. A violation detected by the simulator is its own cause."""
+        text = None if self.cause is None else self.cause.text
+        return next((item for item in self.rest if item.text == text), self.clearest)
+
+
+def causes_of(data: RunData) -> Sequence[Cause]:
+    """Returns the causes in verdict.json, or computes them if an older version wrote the file."""
+    verdict = decode_verdict(data.verdict)
+    if verdict.causes or not verdict.anomalies:
+        return verdict.causes
+    nemesis = [event for event in data.events if event.process == NEMESIS]
+    logs = {}
+    for log in data.logs:
+        with suppress(OSError):  # the log panel reports it
+            if log.node is not None and log.size <= MAX_QUOTED_LOG_BYTES:
+                logs[log.name] = log.path.read_text("utf-8", "replace")
+    evidence = Evidence(data.operations, nemesis, data.end_ns, data.traces, data.run, data.statuses, logs)
+    return find_causes(verdict, evidence)
+
+
+def describe_anomalies(data: RunData, scene: Scene, causes: Sequence[Cause] = ()) -> list[AnomalyView]:
+    """Returns the anomalies in the order of verdict.json. The clearest one of each cause always has a diagram."""
+    context = OperationIndex(data, scene)
+    listed = decode_verdict(data.verdict).anomalies[:MAX_LISTED]
+    drawn = {*range(MAX_DRAWN), *(position for cause in causes for position in cause.anomalies[:1])}
+    return [_describe(position + 1, anomaly, context, position in drawn) for position, anomaly in enumerate(listed)]
+
+
+def group_by_cause(views: Sequence[AnomalyView], causes: Sequence[Cause]) -> list[Group]:
+    """Groups anomalies by cause. Unexplained ones come last, grouped by checker and kind."""
+    groups, remaining = [], dict(enumerate(views))
+    for cause in causes:
+        members = [remaining.pop(position) for position in cause.anomalies if cause.is_known and position in remaining]
+        groups += [Group(members[0], members[1:], cause)] if members else []
+    kinds: dict[tuple[str, str], list[AnomalyView]] = defaultdict(list)
+    clearest = [
+        remaining.pop(position) for cause in causes for position in cause.anomalies[:1] if position in remaining
+    ]
+    for item in (*clearest, *remaining.values()):
+        kinds[item.checker, item.kind].append(item)
+    return [*groups, *(Group(members[0], members[1:]) for members in kinds.values())]
+
+
+def _describe(number: int, anomaly: StoredAnomaly, context: OperationIndex, drawn: bool) -> AnomalyView:
+    indexes, details = anomaly.operations, anomaly.details
+    found = {op.invoked: op for index in indexes if (op := context.by_index.get(index)) is not None}
+    operations = sorted(found.values(), key=lambda operation: operation.invoked)
+    moments = _moments(details, context.scene) if not operations else []
+    faults, leaders = _faults_and_leaders(operations, moments, context.scene)
+    return AnomalyView(
+        number=number,
+        kind=anomaly_title(anomaly),
+        text=plain(anomaly.text, 4000),
+        key=None if anomaly.key is None else plain(anomaly.key, 80),
+        checker=plain(anomaly.checker, 80),
+        details={plain(name, 60): value for name, value in details.items() if is_flat(value)},
+        operations=operations,
+        unknown_operations=sum(index not in context.by_index for index in indexes),
+        drawing=_drawing(operations, moments, context) if drawn else None,
+        cycle=draw_cycle(details) if drawn else None,
+        faults=faults,
+        leaders=leaders[:MAX_LEADERS],
+    )
+
+
+def _moments(details: Mapping[str, Any], scene: Scene) -> list[int]:
+    """Returns the times to draw for an anomaly that refers to a Raft term rather than to operations."""
+    term = whole(details.get("term"))
+    spans = [span for span in scene.leaders if term is not None and span.term == term]
+    return sorted({moment for span in spans for moment in (span.begin_ns, span.end_ns)})
+
+
+def _faults_and_leaders(
+    operations: Sequence[Operation], moments: Sequence[int], scene: Scene
+) -> tuple[list[Fault], list[Span]]:
+    if not operations and not moments:
+        return [], []
+    begin, end = window(operations) if operations else (moments[0], moments[-1])
+    return faults_within(scene, begin, end), leaders_within(scene, begin, end)
+
+
+def _drawing(operations: Sequence[Operation], moments: Sequence[int], context: OperationIndex) -> Drawing | None:
+    if not operations and not moments:
+        return None
+    neighbours = context.neighbours(operations) if operations else ()
+    return draw(operations, neighbours, context.scene, moments)

@@ -1,0 +1,393 @@
+"""Lays out an anomaly's operations for an SVG diagram. Positions are in pixels; style.css sets the appearance.
+
+From top to bottom, the diagram has the active faults, a row for each process involved, dimmed rows for other operations
+on the same key, a row for each leader, and the time axis. An operation is a bar from invocation to response, open to
+the right if no response arrived.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+from typing import Final
+
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operation_text import seconds
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.model.leadership import Span
+from raftstorm.results.storage.plural import plural
+from raftstorm.results.storage.untrusted_values import display_width, plain, shorten
+from raftstorm.results.views.formatting import duration_text, label, outcome_text, seconds_text
+from raftstorm.results.views.report.time_scale import Scale, fit
+
+GUTTER: Final = 118.0
+LANE: Final = 22.0
+ROW: Final = 54.0
+DIM_ROW: Final = 24.0
+LEADER_ROW: Final = 22.0
+LABEL_PX: Final = 7.3
+"""The width in pixels of a character of a label (12 px, fixed width)."""
+SMALL_PX: Final = 6.3
+"""The width in pixels of a character in the small font."""
+MAX_OPERATIONS: Final = 40
+MAX_NEIGHBOURS: Final = 200
+MAX_DIM_ROWS: Final = 4
+MAX_LANES: Final = 4
+"""The limit on fault lanes. Simulated runs have many concurrent faults, which would push the operations down."""
+
+
+@dataclass
+class Bar:
+    x: float
+    y: float
+    width: float
+    height: float
+    text: str
+    caption: str
+    title: str
+    f: str
+    outcome: str
+    open: bool
+    index: int
+    number: int = 0
+    """Its number in the anomaly, from 1; 0 for a neighbour."""
+
+
+@dataclass
+class Band:
+    """A fault in the diagram, drawn as a labelled bar at the top and a shaded area over the rows."""
+
+    x: float
+    width: float
+    y: float
+    text: str
+    text_x: float
+    anchor: str
+    colour: int
+    id: str
+    title: str
+
+
+@dataclass
+class Label:
+    x: float
+    y: float
+    text: str
+    dim: bool = False
+
+
+@dataclass
+class Gap:
+    """An idle interval between operations, which is drawn compressed."""
+
+    x: float
+    right: float
+    y: float
+    text: str
+    text_width: float
+
+
+@dataclass
+class Arrow:
+    """An arrow for a message between two rows. The arrow of a lost message stops short of its target."""
+
+    x: float
+    y: float
+    end_x: float
+    end_y: float
+    text: str
+    text_x: float
+    text_y: float
+    title: str
+    kind: str
+    lost: bool
+
+    @property
+    def head(self) -> str:
+        """The corners of the arrowhead."""
+        length = math.hypot(self.end_x - self.x, self.end_y - self.y) or 1.0
+        along, across = (self.end_x - self.x) / length, (self.end_y - self.y) / length
+        back_x, back_y = self.end_x - 8 * along, self.end_y - 8 * across
+        wings = [(back_x + side * across, back_y - side * along) for side in (-3.5, 3.5)]
+        return " ".join(f"{x:.1f},{y:.1f}" for x, y in [(self.end_x, self.end_y), *wings])
+
+
+@dataclass
+class Drawing:
+    width: float = 0.0
+    height: float = 0.0
+    left: float = GUTTER
+    right: float = 0.0
+    rows_top: float = 0.0
+    rows_bottom: float = 0.0
+    axis_y: float = 0.0
+    bands: list[Band] = field(default_factory=list)
+    bars: list[Bar] = field(default_factory=list)
+    leaders: list[Bar] = field(default_factory=list)
+    rows: list[Label] = field(default_factory=list)
+    ticks: list[Label] = field(default_factory=list)
+    gaps: list[Gap] = field(default_factory=list)
+    arrows: list[Arrow] = field(default_factory=list)
+    """Messages between nodes, in diagrams whose rows are nodes (violation_diagram.py)."""
+    found: list[Label] = field(default_factory=list)
+    """Marks where an invariant violation was detected."""
+    left_out: int = 0
+    """The number of operations beyond MAX_OPERATIONS, which are not drawn."""
+
+
+@dataclass(frozen=True)
+class Scene:
+    """The faults and leaders of a run, which form the background of every diagram."""
+
+    faults: Sequence[Fault]
+    colours: Mapping[str, int]
+    leaders: Sequence[Span]
+    end_ns: int
+
+
+def draw(
+    operations: Sequence[Operation], neighbours: Iterable[Operation], scene: Scene, moments: Sequence[int] = ()
+) -> Drawing:
+    """Lays out an anomaly's `operations`, given in invocation order, and further relevant `moments` in nanoseconds.
+
+    At least one of the two must be non-empty.
+    """
+    drawn = operations[:MAX_OPERATIONS]
+    scale = _scale(drawn, moments)
+    picture = Drawing(right=scale.positions[-1], left_out=len(operations) - len(drawn))
+    picture.width = picture.right + 8
+    draw_faults(picture, scene, scale)
+    _draw_operations(picture, drawn, scale)
+    _draw_neighbours(picture, _nearest(neighbours, drawn, scale), scale)
+    picture.rows_bottom = picture.height
+    _draw_leaders(picture, scene, scale)
+    draw_axis(picture, drawn, scale)
+    return picture
+
+
+def response_ns(operation: Operation) -> int | None:
+    """Returns the time of a definite response, or None if the outcome is unknown."""
+    completion = operation.completion
+    known = completion is not None and completion.type is not EventType.INFO
+    return completion.time if known and completion is not None else None
+
+
+def window(operations: Sequence[Operation]) -> tuple[int, int]:
+    """Returns the time interval from the operations' first invocation to their last invocation or definite response."""
+    begins = [operation.invoke.time for operation in operations]
+    ends = [end for operation in operations if (end := response_ns(operation)) is not None]
+    return min(begins), max([*begins, *ends])
+
+
+def _moments(operation: Operation) -> list[int]:
+    end = response_ns(operation)
+    return [operation.invoke.time] if end is None else [operation.invoke.time, end]
+
+
+def _scale(operations: Sequence[Operation], more: Sequence[int]) -> Scale:
+    moments = [*more, *(moment for operation in operations for moment in _moments(operation))]
+    needs = []
+    for operation in operations:
+        end = response_ns(operation)
+        if end is not None and end > operation.invoke.time:
+            needs.append((operation.invoke.time, end, _required_width(operation)))
+    return fit(moments, needs, GUTTER)
+
+
+def _required_width(operation: Operation) -> float:
+    text, caption = shorten(label(operation), 28), _caption(operation)
+    return max(34 + LABEL_PX * display_width(text), 4 + SMALL_PX * display_width(caption))
+
+
+def _caption(operation: Operation) -> str:
+    completion = operation.completion
+    node = (completion.node if completion is not None else None) or operation.invoke.node
+    parts = [plain(operation.key, 14) if operation.key is not None else "", plain(node, 12) if node else ""]
+    if completion is not None and completion.log_index is not None:
+        parts.append(f"log {completion.log_index}")
+    return " · ".join(involved for involved in parts if involved)
+
+
+def title(operation: Operation) -> str:
+    """Describes an operation in one line, for its tooltip."""
+    end = response_ns(operation)
+    until = f"{seconds_text(end, 6)} s ({duration_text(end - operation.invoke.time)})" if end is not None else "…"
+    return (
+        f"process {operation.process}: {label(operation)} {_caption(operation)}, from "
+        f"{seconds_text(operation.invoke.time, 6)} s to {until}, {outcome_text(operation)}, event {operation.invoked}"
+    )
+
+
+def _bar(operation: Operation, scale: Scale, y: float, height: float, number: int = 0) -> Bar:
+    x = scale.at(operation.invoke.time)
+    end = response_ns(operation)
+    right = scale.positions[-1] if end is None else scale.at(end)
+    width = max(right - x, 3.0)
+    text = shorten(label(operation), 28)
+    available = width - (34 if number else 6)
+    fits = LABEL_PX * (1 if number else 0.86) * display_width(text) <= available or bool(number)
+    return Bar(
+        x=x,
+        y=y,
+        width=width,
+        height=height,
+        text=text if fits else "",
+        caption=_caption(operation) if number else "",
+        title=title(operation),
+        f=operation.f,
+        outcome=operation.outcome.value,
+        open=end is None,
+        index=operation.invoked,
+        number=number,
+    )
+
+
+def _draw_operations(picture: Drawing, operations: Sequence[Operation], scale: Scale) -> None:
+    picture.rows_top = picture.height
+    row_tops: dict[int, float] = {}
+    for number, operation in enumerate(operations, 1):
+        if operation.process not in row_tops:
+            row_tops[operation.process] = picture.height
+            picture.rows.append(Label(GUTTER - 12, picture.height + 24, shorten(f"process {operation.process}", 14)))
+            picture.height += ROW
+        picture.bars.append(_bar(operation, scale, row_tops[operation.process] + 6, 28, number))
+
+
+def _nearest(neighbours: Iterable[Operation], operations: Sequence[Operation], scale: Scale) -> list[Operation]:
+    """Selects the surrounding operations to draw, preferring those closest to the anomaly's last operation."""
+    involved = {operation.invoked for operation in operations}
+    last = operations[-1].invoke.time if operations else scale.begin_ns
+    inside = [
+        other
+        for other in neighbours
+        if other.invoked not in involved
+        and other.invoke.time <= scale.end_ns
+        and (response_ns(other) or scale.end_ns) >= scale.begin_ns
+        and not (response_ns(other) is None and other.invoke.time < scale.begin_ns)
+    ]
+    nearest = sorted(inside, key=lambda other: abs(other.invoke.time - last))[:MAX_NEIGHBOURS]
+    return sorted(nearest, key=lambda other: other.invoked)
+
+
+def _draw_neighbours(picture: Drawing, neighbours: Sequence[Operation], scale: Scale) -> None:
+    """Draws the surrounding operations. Those of processes not involved in the anomaly get separate, dimmed rows."""
+    own = {row.text: row.y - 24 for row in picture.rows}
+    row_tops: dict[int, float] = {}
+    for other in neighbours:
+        name = shorten(f"process {other.process}", 14)
+        if name in own:
+            picture.bars.append(_bar(other, scale, own[name] + 12, 16))
+            continue
+        if other.process not in row_tops:
+            if len(row_tops) == MAX_DIM_ROWS:
+                continue
+            row_tops[other.process] = picture.height
+            picture.rows.append(Label(GUTTER - 12, picture.height + 16, name, dim=True))
+            picture.height += DIM_ROW
+        picture.bars.append(_bar(other, scale, row_tops[other.process] + 4, 16))
+
+
+def draw_faults(picture: Drawing, scene: Scene, scale: Scale) -> None:
+    """Packs faults into lanes of labelled bars without overlap. Faults that do not fit are only counted."""
+    free = [0.0] * MAX_LANES
+    left_out = 0
+    for fault in faults_within(scene, scale.begin_ns, scale.end_ns):
+        x, right = scale.at(fault.from_ns), scale.at(fault.to_ns(scene.end_ns))
+        for text in (fault.name, f"{fault.label} {fault.kind}", fault.label):
+            wide = 12 + SMALL_PX * display_width(text)
+            at_end = x + wide > scale.positions[-1]
+            begin, end = (min(x, right - wide), right) if at_end else (x, max(right, x + wide))
+            lane = next((number for number, limit in enumerate(free) if limit <= begin), None)
+            if lane is not None:
+                break
+        else:
+            left_out += 1
+            continue
+        free[lane] = end + 6
+        picture.bands.append(
+            Band(
+                x=x,
+                width=max(right - x, 2.0),
+                y=4 + lane * LANE,
+                text=text,
+                text_x=max(right - 6, GUTTER + wide) if at_end else x + 6,
+                anchor="end" if at_end else "start",
+                colour=scene.colours[fault.kind],
+                id=fault.id,
+                title=_fault_title(fault, scene.end_ns),
+            )
+        )
+    used = sum(limit > 0 for limit in free)
+    picture.height = 4 + used * LANE + (6 if used else 0)
+    if left_out:
+        picture.rows.append(Label(GUTTER - 12, 17, plural(left_out, "more fault"), dim=True))
+
+
+def _fault_title(fault: Fault, end_ns: int) -> str:
+    lifted = f"to {seconds_text(fault.to_ns(end_ns))} s" if fault.lifted else "and never confirmed healed"
+    return f"{fault.name}, active from {seconds_text(fault.from_ns)} s {lifted}"
+
+
+def faults_within(scene: Scene, begin_ns: int, end_ns: int) -> list[Fault]:
+    return [
+        fault
+        for fault in scene.faults
+        if fault.in_force and fault.from_ns <= end_ns and fault.to_ns(scene.end_ns) >= begin_ns
+    ]
+
+
+def leaders_within(scene: Scene, begin_ns: int, end_ns: int) -> list[Span]:
+    return [span for span in scene.leaders if span.begin_ns <= end_ns and span.end_ns >= begin_ns]
+
+
+def _draw_leaders(picture: Drawing, scene: Scene, scale: Scale) -> None:
+    spans = leaders_within(scene, scale.begin_ns, scale.end_ns)
+    for node in dict.fromkeys(span.node for span in spans):
+        picture.rows.append(Label(GUTTER - 12, picture.height + 19, shorten(node, 15), dim=True))
+        for span in spans:
+            if span.node == node:
+                picture.leaders.append(leader_bar(span, scale, picture.height + 7))
+        picture.height += LEADER_ROW
+    picture.height += 8 if spans else 0
+
+
+def leader_bar(span: Span, scale: Scale, y: float) -> Bar:
+    x = scale.at(span.begin_ns)
+    width = max(scale.at(span.end_ns) - x, 2.0)
+    term = span.term
+    texts = ("leader", "") if term is None else (f"leader, term {term}", f"term {term}", f"{term}", "")
+    text = next(text for text in texts if SMALL_PX * len(text) + 8 <= width or not text)
+    about = f"{span.node} believed it was the leader" + ("" if term is None else f" of term {term}")
+    times = f"from {seconds_text(span.begin_ns)} s to {seconds_text(span.end_ns)} s"
+    return Bar(x, y, width, 16, text, "", f"{about} {times}", "leader", "ok", False, -1)
+
+
+def draw_axis(picture: Drawing, operations: Sequence[Operation], scale: Scale) -> None:
+    """Labels the start and end times of the operations, in two rows, and the lengths of the gaps between them."""
+    picture.axis_y = picture.height + 4
+    moments = scale.moments[1:-1]
+    decimals = 3 if all(after - before >= 1_000_000 for before, after in pairwise(moments)) else 6
+    limits = [0.0, 0.0]
+    for moment in moments:
+        # Rounded as in the anomaly's text, where the moments are far enough apart to keep their order.
+        text = seconds(moment) if decimals == 3 else f"{seconds_text(moment, decimals)} s"
+        x, half = scale.at(moment), SMALL_PX * len(text) / 2 + 4
+        row = next((row for row, limit in enumerate(limits) if x - half >= limit), None)
+        if row is not None:
+            limits[row] = x + half
+        picture.ticks.append(Label(x, picture.axis_y + 16 + 14 * (row or 0), text if row is not None else ""))
+    _draw_gaps(picture, operations, scale, picture.axis_y + (44 if limits[1] else 30))
+    picture.height = picture.axis_y + (52 if limits[1] else 38)
+
+
+def _draw_gaps(picture: Drawing, operations: Sequence[Operation], scale: Scale, y: float) -> None:
+    ends = [(operation.invoke.time, response_ns(operation)) for operation in operations]
+    for before, after in pairwise(scale.moments[1:-1]):
+        busy = any(begin <= before and end is not None and end >= after for begin, end in ends)
+        text = duration_text(after - before)
+        x, right, text_width = scale.at(before), scale.at(after), SMALL_PX * len(text)
+        if not busy and text_width + 24 <= right - x:
+            picture.gaps.append(Gap(x, right, y, text, text_width))

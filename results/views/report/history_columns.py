@@ -1,0 +1,124 @@
+"""Encodes a history as columns for the report's timeline.
+
+An operation takes about 50 bytes, so a browser parses 100,000 of them in a fraction of a second. Repeated strings are
+interned, with -1 for none. Invocation times and event indexes are delta-encoded, and times are in microseconds. Values
+are sent as text, since JavaScript numbers cannot represent every integer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final
+
+from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.history import Operation
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.storage.untrusted_values import LARGEST_INTEGER, microseconds, plain
+from raftstorm.results.views.formatting import value_text
+
+NO_COMPLETION: Final = 3
+OUTCOMES: Final = {EventType.OK: 0, EventType.FAIL: 1, EventType.INFO: 2}
+OUTCOME_NAMES: Final = ("ok", "fail", "info", "open")
+
+
+class StringTable:
+    """Interns strings, numbering them from 0 in order of first occurrence."""
+
+    def __init__(self) -> None:
+        self.numbers: dict[str, int] = {}
+        self._known: dict[str, int] = {}
+        """Caches the numbers by unsanitized text, since a history repeats a few strings many times."""
+
+    def number(self, text: str | None) -> int:
+        if text is None:
+            return -1
+        if text not in self._known:
+            self._known[text] = self.numbers.setdefault(plain(text), len(self.numbers))
+        return self._known[text]
+
+    @property
+    def listed(self) -> list[str]:
+        return list(self.numbers)
+
+
+def columns(operations: Sequence[Operation]) -> dict[str, Any]:
+    """Encodes the operations as parallel lists in invocation order. `words` contains the string tables."""
+    words = {name: StringTable() for name in ("f", "key", "node", "error", "read", "session")}
+    return {
+        "count": len(operations),
+        "process": [operation.process for operation in operations],
+        "index": delta_encode([operation.invoked for operation in operations]),
+        "completed": [_completed(operation) for operation in operations],
+        "call": delta_encode([microseconds(operation.invoke.time) for operation in operations]),
+        "took": [_latency_us(operation) for operation in operations],
+        "outcome": [NO_COMPLETION if op.completion is None else OUTCOMES[op.outcome] for op in operations],
+        "value": [value_text(operation) for operation in operations],
+        "log": [_number(operation.completion, "log_index") for operation in operations],
+        "min": [_number(operation.completion, "min_index") for operation in operations],
+        "f": [words["f"].number(operation.f) for operation in operations],
+        "key": [words["key"].number(operation.key) for operation in operations],
+        "node": _intern_field(operations, words["node"], lambda event: event.node),
+        "error": _intern_field(operations, words["error"], lambda event: event.error),
+        "read": _intern_field(operations, words["read"], lambda event: event.read),
+        "session": _intern_field(operations, words["session"], lambda event: event.session),
+        "words": {name: numbered.listed for name, numbered in words.items()},
+    }
+
+
+def delta_encode(values: Sequence[int]) -> list[int]:
+    """Replaces each value with its difference from the previous value."""
+    before = 0
+    result = []
+    for value in values:
+        result.append(value - before)
+        before = value
+    return result
+
+
+def _completed(operation: Operation) -> int:
+    """Returns the number of events from invocation to completion, or -1 if there is no completion."""
+    return -1 if operation.completion is None else operation.completion.index - operation.invoked
+
+
+def _latency_us(operation: Operation) -> int:
+    """Returns the microseconds from invocation to completion, or -1 if there is no completion."""
+    if operation.completion is None:
+        return -1
+    return max(0, microseconds(operation.completion.time) - microseconds(operation.invoke.time))
+
+
+def _number(event: Event | None, name: str) -> int:
+    value = None if event is None else getattr(event, name)
+    return -1 if value is None else min(value, LARGEST_INTEGER)
+
+
+def _intern_field(
+    operations: Sequence[Operation], words: StringTable, field: Callable[[Event], str | None]
+) -> list[int]:
+    """Interns a field of each completion, falling back to the invocation."""
+    numbers = []
+    for operation in operations:
+        text = None if operation.completion is None else field(operation.completion)
+        numbers.append(words.number(field(operation.invoke) if text is None else text))
+    return numbers
+
+
+def fault_rows(faults: Sequence[Fault], colours: Mapping[str, int], end_ns: int) -> list[dict[str, Any]]:
+    """Returns the faults that were or may have been active, with times in microseconds."""
+    return [
+        {
+            "id": fault.id,
+            "label": fault.label,
+            "kind": fault.kind,
+            "name": fault.name,
+            "brief": " ".join(part for part in (fault.label, fault.kind, fault.variant) if part),
+            "colour": colours[fault.kind],
+            "from": microseconds(fault.from_ns),
+            "to": microseconds(fault.to_ns(end_ns)),
+            "sure": [microseconds(moment) for moment in fault.surely_ns(end_ns)],
+            "lifted": fault.lifted,
+            "indexes": [event.index for event in fault.events],
+        }
+        for fault in faults
+        if fault.in_force
+    ]

@@ -1,0 +1,137 @@
+"""Merges the logs of a run into columns for the panel beside the timeline (logs.js). Times are in microseconds."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from itertools import accumulate
+from typing import Any, Final, NamedTuple
+
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.model.logs.clocks import NS, UNBOUNDED_NS, Clock, node_clock
+from raftstorm.results.model.logs.excerpts import LINE_COST, Moment, read_excerpt
+from raftstorm.results.model.logs.lines import DISORDER_NS, Line
+from raftstorm.results.model.logs.timestamps import WARNING
+from raftstorm.results.model.run_data import Log, RunData
+from raftstorm.results.storage.claims import Cause
+from raftstorm.results.storage.untrusted_values import microseconds, plain
+from raftstorm.results.views.report.anomalies import AnomalyView
+
+BUDGET_BYTES: Final = 1_500_000
+"""The limit for all logs together. What a small log does not need goes to the larger ones."""
+MAX_CHARACTERS: Final = 2000
+MAX_MOMENTS: Final = 40
+ANOMALY_WEIGHT, FAULT_WEIGHT = 1, 4
+PLAIN, WARNS, OMITTED = range(3)
+_COLOUR: Final = re.compile(r"\x1b\[[\d;]*m")
+_JSON_MESSAGE: Final = re.compile(r'"(?:msg|message)": ?"')
+
+
+class _Row(NamedTuple):
+    source: int
+    line: Line
+    kind: int
+
+
+def log_panel(
+    data: RunData, faults: Sequence[Fault], views: Sequence[AnomalyView], causes: Sequence[Cause]
+) -> dict[str, Any]:
+    """Returns the lines in order of time. Those of logs without timestamps come last."""
+    moments = _moments(faults, views, causes)
+    claims = [claim for cause in causes for claim in (*cause.claims, *cause.log_lines)]
+    rows: list[tuple[int, _Row]] = []
+    notes: dict[str, list[str]] = {}
+    remaining = BUDGET_BYTES
+    for done, (source, log) in enumerate(sorted(enumerate(data.logs), key=lambda each: each[1].size)):
+        clock = node_clock(log.node, data.run, faults, data.statuses, data.end_ns)
+        quoted = [claim.log_line for claim in claims if claim.node == log.name and claim.log_line]
+        try:
+            timed, count = read_excerpt(log.path, clock, remaining // (len(data.logs) - done), moments, quoted)
+        except OSError as error:
+            notes.setdefault(f"the log cannot be read: {error.strerror}", []).append(log.name)
+            continue
+        remaining -= sum(len(line.text) + LINE_COST for line in timed.lines)
+        own = [*_rows(source, log, timed.lines, count)]
+        # A log keeps its own order, even where its timestamps disagree with that.
+        order = accumulate((UNBOUNDED_NS if row.line.time is None else row.line.time for row in own), max)
+        rows += zip(order, own, strict=True)
+        for note in _notes(timed.lines, count, timed.zone_ns, clock):
+            notes.setdefault(note, []).append(log.name)
+    merged = [row for _, row in sorted(rows, key=lambda each: (each[0], each[1].source))]
+    return {
+        "sources": [
+            {"name": plain(log.name, 60), "file": plain(log.file, 160), "server": log.node is not None}
+            for log in data.logs
+        ],
+        "notes": [plain(f"{', '.join(sorted(names))}: {note}.", 600) for note, names in notes.items()],
+        **_columns(merged),
+    }
+
+
+def _moments(faults: Sequence[Fault], views: Sequence[AnomalyView], causes: Sequence[Cause]) -> list[Moment]:
+    cited = [claim.time for cause in causes for claim in cause.claims if claim.time is not None]
+    cited += [operation.invoke.time for view in views for operation in view.operations[-3:]]
+    begins = [fault.from_ns for fault in faults if fault.in_force]
+    return [
+        *(Moment(time, ANOMALY_WEIGHT) for time in cited[:MAX_MOMENTS]),
+        *(Moment(time, FAULT_WEIGHT) for time in begins[:MAX_MOMENTS]),
+    ]
+
+
+def _rows(source: int, log: Log, lines: Sequence[Line], count: int) -> Iterator[_Row]:
+    """Yields the lines that are not blank, and a notice for each stretch that is left out."""
+    previous = Line(0, "", lines[0].time if lines else None, -UNBOUNDED_NS, UNBOUNDED_NS, None)
+    for line in (*lines, previous._replace(number=count + 1)):
+        if (first := previous.number + 1) < line.number:
+            text = f"Lines {first:,} to {line.number - 1:,} are omitted: see {log.file}"
+            yield _Row(source, previous._replace(number=first, text=text, timestamp=None), OMITTED)
+        if line.text.strip():
+            yield _Row(source, line, WARNS if WARNING.search(line.text, 0, 200) else PLAIN)
+        previous = line
+
+
+def _notes(lines: Sequence[Line], count: int, zone_ns: int, clock: Clock) -> Iterator[str]:
+    """Yields what a reader must know to trust the times of a log."""
+    if len(lines) < count:
+        yield "too large to include in full, so only the lines near anomalies, faults and the end are here"
+    if not any(line.timestamp for line in lines):
+        if any(line.text.strip() for line in lines):
+            yield "no timestamp could be placed in the run, so the lines are listed last"
+        return
+    if clock.foreign:
+        yield "the times are those of the node's own clock, whose difference from the run's clock is unknown"
+    if clock.measured:
+        yield "the times are corrected by the clock offset that the status polls measured"
+    if clock.skewed:
+        yield "the times are corrected for the injected clock skew, and given as bounds (≥, ≤) where that is ambiguous"
+    if zone_ns:
+        yield f"the timestamps are taken to be in UTC{zone_ns / (3600 * NS):+g}"
+
+
+def _columns(rows: Sequence[_Row]) -> dict[str, Any]:
+    """`bounds` has the earliest and latest time of each line whose time is uncertain, with null for no bound."""
+    texts = [plain(_COLOUR.sub("", row.line.text).rstrip().replace("\t", "    "), MAX_CHARACTERS) for row in rows]
+    return {
+        "source": [row.source for row in rows],
+        "number": [row.line.number for row in rows],
+        "time": [None if row.line.time is None else microseconds(row.line.time) for row in rows],
+        "stamped": [int(row.line.timestamp is not None) for row in rows],
+        "bounds": {
+            position: [None if abs(time) >= UNBOUNDED_NS else microseconds(time) for time in bounds]
+            for position, row in enumerate(rows)
+            for bounds in [(row.line.earliest, row.line.latest)]
+            if row.line.timestamp is None or bounds[1] - bounds[0] > DISORDER_NS
+        },
+        "kind": [row.kind for row in rows],
+        "text": texts,
+        "skip": [_message_start(row.line, text) for row, text in zip(rows, texts, strict=True)],
+    }
+
+
+def _message_start(line: Line, text: str) -> int:
+    """Returns the length of the prefix that a collapsed row hides, because it mostly repeats the time."""
+    if text.startswith("{"):
+        start = found.end() if (found := _JSON_MESSAGE.search(text)) else 0
+    else:
+        start = line.timestamp.end if line.timestamp and text.startswith(line.text[: line.timestamp.end]) else 0
+    return start if text[:start].isascii() else 0  # JavaScript counts other characters differently

@@ -1,0 +1,392 @@
+"""Reads messages.jsonl (docs/reference/messages-format.md) for the Lamport diagram that messages.js draws.
+
+The file may contain millions of messages, but a page only a few thousand. The first pass collects all send times, to
+choose the interval to embed. The second pass reads that interval, and derives the nodes' initial states from the
+records before it.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.checkers.operation_text import fault_label
+from raftstorm.results.model.fault_intervals import COLOURS
+from raftstorm.results.storage.untrusted_values import microseconds, plain, whole
+from raftstorm.results.views.report.anomaly_diagram import Scene
+from raftstorm.results.views.report.history_columns import StringTable, delta_encode, fault_rows
+
+MAX_MESSAGES: Final = 4_000
+MAX_COMMITS: Final = 6_000
+MAX_NODES: Final = 30
+INITIAL_VIEW_NS: Final = 2_000_000_000
+MAX_INITIAL_MESSAGES: Final = 250
+"""The limit on messages in the initial view, beyond which they become indistinguishable."""
+IN_FLIGHT, DELIVERED, LOST = range(3)
+
+
+class Record(msgspec.Struct, gc=False):
+    """One line of messages.jsonl, before validation."""
+
+    time: Any = None
+    event: Any = None
+    node: Any = None
+    peer: Any = None
+    message: Any = None
+    text: Any = None
+    term: Any = None
+    role: Any = None
+    commit: Any = None
+    fault: Any = None
+
+
+@dataclass(frozen=True)
+class Interval:
+    """A time interval, in nanoseconds since the start of the run."""
+
+    begin_ns: int
+    end_ns: int
+
+
+@dataclass(frozen=True)
+class Outline:
+    """The result of the first pass over messages.jsonl: the sorted send times, the nodes, and the interval covered."""
+
+    sends: Sequence[int]
+    nodes: Sequence[str]
+    whole: Interval
+
+
+@dataclass
+class Message:
+    sent_ns: int
+    sender: int
+    receiver: int
+    number: str
+    text: str
+    term: int | None
+    status: int = IN_FLIGHT
+    until_ns: int = 0
+    """When it was delivered or lost."""
+    reason: str = ""
+    duplicate: bool = False
+    """True for a duplicate delivery."""
+
+
+@dataclass
+class NodeState:
+    """A node's current state while messages.jsonl is being read."""
+
+    role: str | None = None
+    term: int | None = None
+    role_ns: int = 0
+    commit: int | None = None
+    down: str | None = None
+    down_ns: int = 0
+    paused_as: tuple[str | None, int | None] = (None, None)
+    """The role and term in which a paused node will continue."""
+
+
+@dataclass
+class MessageDiagram:
+    """The part of messages.jsonl that is embedded in the report."""
+
+    nodes: Sequence[str]
+    interval: Interval
+    first: Interval
+    """The interval of the initial view."""
+    focused: bool
+    """True if the initial view shows the anomaly."""
+    total: int
+    """The number of messages in the file."""
+    messages: list[Message] = field(default_factory=list)
+    roles: list[tuple[int, int, int, str, int | None]] = field(default_factory=list)
+    """Node, from, to, role, term."""
+    downs: list[tuple[int, int, int, str]] = field(default_factory=list)
+    """Node, from, to, "crashed" or "paused"."""
+    commits: list[tuple[int, int, int]] = field(default_factory=list)
+    """Node, time, index."""
+    faults: dict[str, tuple[str, int, int | None]] = field(default_factory=dict)
+    """Maps a fault id to its description, start and end."""
+
+    @property
+    def lost(self) -> int:
+        return sum(message.status == LOST for message in self.messages)
+
+
+def read_messages(path: Path, listed: Sequence[str], focus: tuple[int, int] | None) -> MessageDiagram | None:
+    """Reads the messages around `focus`, an anomaly's interval in nanoseconds. `listed` gives the order of the nodes.
+
+    Returns None if the file has no valid record. Raises OSError.
+    """
+    outline = _outline(path, listed)
+    if outline is None:
+        return None
+    if focus is not None and not outline.whole.begin_ns <= focus[1] <= outline.whole.end_ns:
+        focus = None
+    first = _initial_view(outline, focus)
+    embedded = _embedded_interval(outline, first)
+    diagram = MessageDiagram(
+        outline.nodes, embedded, _narrow(outline, first, focus), focus is not None, len(outline.sends)
+    )
+    _Reader(diagram).read(path)
+    return diagram
+
+
+def records(path: Path) -> Iterator[tuple[int, str, Record]]:
+    """Yields the time, event type and content of each valid record."""
+    decoder = msgspec.json.Decoder(Record)
+    with path.open("rb") as file:
+        for line in file:
+            try:
+                record = decoder.decode(line)
+            except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+                continue
+            time = record.time if type(record.time) is int else whole(record.time)
+            if time is not None and type(record.event) is str:
+                yield time, record.event, record
+
+
+def _outline(path: Path, listed: Sequence[str]) -> Outline | None:
+    sends: list[int] = []
+    seen: dict[str, None] = {}
+    begin: int | None = None
+    end = 0
+    for time, event, record in records(path):
+        if begin is None or time < begin:
+            begin = time
+        if time > end:
+            end = time
+        if event == "send":
+            sends.append(time)
+        if type(record.node) is str:
+            seen[record.node] = None
+        if type(record.peer) is str:
+            seen[record.peer] = None
+    if begin is None:
+        return None
+    others = sorted({plain(name, 40) for name in seen} - set(listed))
+    return Outline(sorted(sends), [*listed, *others][:MAX_NODES], Interval(begin, max(end, begin + 1000)))
+
+
+def _initial_view(outline: Outline, focus: tuple[int, int] | None) -> Interval:
+    """Returns the interval that leads up to the end of the anomaly, or else to the end of the file."""
+    everything = outline.whole
+    if focus is None:
+        return Interval(max(everything.begin_ns, everything.end_ns - INITIAL_VIEW_NS), everything.end_ns)
+    end_ns = min(focus[1] + INITIAL_VIEW_NS // 10, everything.end_ns)
+    begin_ns = max(focus[0] - INITIAL_VIEW_NS // 10, end_ns - INITIAL_VIEW_NS, everything.begin_ns)
+    return Interval(min(begin_ns, end_ns - 1000), end_ns)
+
+
+def _narrow(outline: Outline, first: Interval, focus: tuple[int, int] | None) -> Interval:
+    """Shrinks the initial view to a legible number of messages, most of them before the anomaly's end."""
+    sends, end_ns = outline.sends, first.end_ns
+    if focus is not None:
+        soon = bisect_right(sends, focus[1]) + MAX_INITIAL_MESSAGES // 5
+        end_ns = min([end_ns, *sends[soon : soon + 1]])
+    after = bisect_right(sends, end_ns)
+    begin_ns = (
+        max(first.begin_ns, sends[after - MAX_INITIAL_MESSAGES]) if after > MAX_INITIAL_MESSAGES else first.begin_ns
+    )
+    return Interval(min(begin_ns, end_ns - 1000), end_ns)
+
+
+def _embedded_interval(outline: Outline, first: Interval) -> Interval:
+    """Returns the largest interval around the initial view that stays within the message limit."""
+    sends = outline.sends
+    if len(sends) <= MAX_MESSAGES:
+        return outline.whole
+    before, after = bisect_left(sends, first.begin_ns), bisect_right(sends, first.end_ns)
+    spare = MAX_MESSAGES - (after - before)
+    if spare <= 0:
+        return Interval(sends[after - MAX_MESSAGES], first.end_ns)
+    low = max(0, before - spare // 2)
+    high = min(len(sends), low + MAX_MESSAGES)
+    low = max(0, high - MAX_MESSAGES)
+    end_ns = outline.whole.end_ns if high == len(sends) else sends[high - 1]
+    return Interval(outline.whole.begin_ns if low == 0 else sends[low], max(end_ns, first.end_ns))
+
+
+class _Reader:
+    """The second pass over messages.jsonl, which builds a MessageDiagram."""
+
+    def __init__(self, diagram: MessageDiagram) -> None:
+        self._diagram = diagram
+        self._interval = diagram.interval
+        self._node_index = {name: number for number, name in enumerate(diagram.nodes)}
+        self._states = [NodeState() for _ in diagram.nodes]
+        self._sent: dict[str | int, Message] = {}
+
+    def read(self, path: Path) -> None:
+        for time, event, record in records(path):
+            if event == "send" and time < self._interval.begin_ns:
+                continue  # most of a long run precedes the embedded interval
+            if event in ("deliver", "drop"):
+                if self._diagram.messages:
+                    self._arrive(time, event, record)
+            elif event in ("fault-begin", "fault-end"):
+                self._fault(time, event, record)
+            elif time <= self._interval.end_ns and (node := self._node(record.node)) is not None:
+                self._apply(max(time, self._interval.begin_ns), time, event, node, record)
+        for node in range(len(self._diagram.nodes)):
+            self._end_role(node, self._interval.end_ns)
+            self._end_down(node, self._interval.end_ns)
+        self._diagram.messages.sort(key=lambda message: message.sent_ns)
+
+    def _node(self, name: Any) -> int | None:
+        if not isinstance(name, str):
+            return None
+        index = self._node_index.get(name)
+        return self._node_index.get(plain(name, 40)) if index is None else index
+
+    def _apply(self, drawn_ns: int, time: int, event: str, node: int, record: Record) -> None:
+        """Applies a node's event. `drawn_ns` is its time, clamped to the start of the embedded interval."""
+        state = self._states[node]
+        inside = time >= self._interval.begin_ns
+        if event in ("commit", "role"):
+            self._commit(time, node, whole(record.commit), inside)
+        if event == "send":
+            if inside and len(self._diagram.messages) < MAX_MESSAGES:
+                self._send(time, node, record)
+        elif event in ("role", "start"):
+            if event == "start":
+                self._end_down(node, drawn_ns)
+            self._begin_role(node, drawn_ns, record, restarted=event == "start")
+        elif event == "crash":
+            self._end_role(node, drawn_ns)
+            self._end_down(node, drawn_ns)
+            state.down, state.down_ns = "crashed", drawn_ns
+        elif event == "pause" and state.down is None:
+            paused_as = (state.role, state.term)
+            self._end_role(node, drawn_ns)
+            state.down, state.down_ns, state.paused_as = "paused", drawn_ns, paused_as
+        elif event == "resume" and state.down == "paused":
+            self._end_down(node, drawn_ns)
+            (state.role, state.term), state.role_ns = state.paused_as, drawn_ns
+
+    def _begin_role(self, node: int, time: int, record: Record, *, restarted: bool) -> None:
+        """Starts a new role period for a node, unless the record repeats its current role and term."""
+        state = self._states[node]
+        role, term = None if record.role is None else plain(record.role, 24), whole(record.term)
+        if not restarted and (role, term) == (state.role, state.term):
+            return
+        self._end_role(node, time)
+        state.role, state.term, state.role_ns = role, term, time
+
+    def _commit(self, time: int, node: int, index: int | None, inside: bool) -> None:
+        state = self._states[node]
+        if index is None or index <= 0 or index == state.commit:
+            return
+        state.commit = index
+        if inside and len(self._diagram.commits) < MAX_COMMITS:
+            self._diagram.commits.append((node, time, index))
+
+    def _send(self, time: int, node: int, record: Record) -> None:
+        peer = self._node(record.peer)
+        if peer is None:
+            return
+        text = "" if record.text is None else plain(record.text, 300)
+        message = Message(time, node, peer, plain(record.message, 30), text, whole(record.term))
+        self._sent[_number(record.message)] = message
+        self._diagram.messages.append(message)
+
+    def _arrive(self, time: int, event: str, record: Record) -> None:
+        message = self._sent.get(_number(record.message))
+        if message is None or time < message.sent_ns:
+            return
+        status = DELIVERED if event == "deliver" else LOST
+        if message.status != IN_FLIGHT:
+            if status == LOST or len(self._diagram.messages) >= MAX_MESSAGES:
+                return
+            message = replace(message, status=IN_FLIGHT, duplicate=True)
+            self._diagram.messages.append(message)
+        message.status, message.until_ns = status, time
+        message.reason = "" if record.text is None or status == DELIVERED else plain(record.text, 200)
+
+    def _fault(self, time: int, event: str, record: Record) -> None:
+        name = plain(record.fault if record.fault is not None else record.text, 40)
+        description, from_ns, to_ns = self._diagram.faults.get(name, (plain(record.text or name, 80), time, None))
+        self._diagram.faults[name] = (description, from_ns, to_ns if event == "fault-begin" else time)
+
+    def _end_role(self, node: int, time: int) -> None:
+        state = self._states[node]
+        if state.role is not None and time > state.role_ns:
+            self._diagram.roles.append((node, state.role_ns, time, state.role, state.term))
+        state.role = None
+
+    def _end_down(self, node: int, time: int) -> None:
+        state = self._states[node]
+        if state.down is not None and time > state.down_ns:
+            self._diagram.downs.append((node, state.down_ns, time, state.down))
+        state.down = None
+
+
+def _number(value: Any) -> str | int:
+    return value if isinstance(value, int) else plain(value, 30)
+
+
+def message_columns(diagram: MessageDiagram) -> dict[str, Any]:
+    """Encodes the messages as parallel lists in send order, with times in microseconds."""
+    words = {name: StringTable() for name in ("text", "why")}
+    messages = diagram.messages
+    return {
+        "nodes": list(diagram.nodes),
+        "from": microseconds(diagram.interval.begin_ns),
+        "to": microseconds(diagram.interval.end_ns),
+        "first": [microseconds(diagram.first.begin_ns), microseconds(diagram.first.end_ns)],
+        "count": len(messages),
+        "sent": delta_encode([microseconds(message.sent_ns) for message in messages]),
+        "took": [_transit_us(message) for message in messages],
+        "fate": [message.status for message in messages],
+        "again": [int(message.duplicate) for message in messages],
+        "sender": [message.sender for message in messages],
+        "receiver": [message.receiver for message in messages],
+        "number": [message.number for message in messages],
+        "term": [message.term if message.term is None else str(message.term) for message in messages],
+        "text": [words["text"].number(message.text) for message in messages],
+        "why": [words["why"].number(message.reason) for message in messages],
+        "words": {name: numbered.listed for name, numbered in words.items()},
+        "roles": [
+            [node, microseconds(begin), microseconds(end), role, None if term is None else str(term)]
+            for node, begin, end, role, term in diagram.roles
+        ],
+        "downs": [[node, microseconds(begin), microseconds(end), reason] for node, begin, end, reason in diagram.downs],
+        "commits": [[node, microseconds(time), str(index)] for node, time, index in diagram.commits],
+    }
+
+
+def fault_bars(diagram: MessageDiagram, scene: Scene) -> list[dict[str, Any]]:
+    """Returns the history's faults, plus those recorded only in messages.jsonl."""
+    rows = fault_rows(scene.faults, scene.colours, scene.end_ns)
+    known = {fault.id for fault in scene.faults}
+    for name, (description, from_ns, to_ns) in diagram.faults.items():
+        if name in known:
+            continue
+        kind = description.split(" ")[0]
+        rows.append(
+            {
+                "id": name,
+                "label": fault_label(name),
+                "kind": kind,
+                "name": f"{fault_label(name)} {description}",
+                "brief": f"{fault_label(name)} {kind}",
+                "colour": scene.colours.get(kind, COLOURS - 1),
+                "from": microseconds(from_ns),
+                "to": microseconds(diagram.interval.end_ns if to_ns is None else to_ns),
+                "lifted": to_ns is not None,
+            }
+        )
+    return sorted(rows, key=lambda row: int(row["from"]))
+
+
+def _transit_us(message: Message) -> int:
+    """Returns the microseconds from sending to delivery or loss, or -1 if the message was still in flight."""
+    if message.status == IN_FLIGHT:
+        return -1
+    return microseconds(message.until_ns) - microseconds(message.sent_ns)

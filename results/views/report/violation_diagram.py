@@ -1,0 +1,217 @@
+"""Lays out the messages that led to an invariant violation in the simulator, as a static Lamport diagram.
+
+Each node is a row and each message an arrow. Only the last messages of the offending node are drawn: that term's votes
+for an election invariant, and otherwise everything except routine traffic such as heartbeats.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Final
+
+from raftstorm.results.model.leadership import LEADER, Span
+from raftstorm.results.storage.stored_verdict import (
+    StoredAnomaly,
+)
+from raftstorm.results.storage.untrusted_values import listing, plain, shorten, whole
+from raftstorm.results.views.report.anomaly_diagram import (
+    GUTTER,
+    SMALL_PX,
+    Arrow,
+    Bar,
+    Drawing,
+    Label,
+    Scene,
+    draw_axis,
+    draw_faults,
+    leader_bar,
+)
+from raftstorm.results.views.report.messages import Record, records
+from raftstorm.results.views.report.time_scale import Scale, fit
+
+MAX_MESSAGES: Final = 12
+MAX_NODES: Final = 9
+MAX_WIDTH: Final = 1130.0
+"""The pixels available at the top of the page. The oldest messages are dropped to fit."""
+MIN_MESSAGES: Final = 4
+ROW: Final = 44.0
+FEW_NODES: Final = 3
+TALL_ROW: Final = 78.0
+"""Diagrams with few nodes get taller rows, so that labels cover less of the arrows."""
+_FOUND_AT: Final = re.compile(r"at (\d+\.\d+) s: ")
+_ABOUT_ELECTIONS: Final = re.compile("vote|elect|leader-a-term|lease|depose|terms")
+_VOTES: Final = ("RequestVote", "VoteResponse")
+_ROUTINE: Final = ("Heartbeat", "Forward", "ReadIndex", "RequestPreVote", "PreVote")
+
+
+_Down = tuple[str, int, int | None]
+"""A node, when it crashed, and when it started again."""
+
+
+_OPEN_NS: Final = 2**63
+"""The end time of an interval that has not ended."""
+
+
+@dataclass
+class _Message:
+    sent_ns: int
+    sender: str
+    receiver: str
+    text: str
+    term: int | None
+    until_ns: int | None = None
+    """When the message was delivered or lost, or None if it was still in flight."""
+    lost: bool = False
+
+
+def draw_violation(path: Path, nodes: Sequence[str], anomaly: StoredAnomaly, scene: Scene) -> Drawing | None:
+    """Draws an anomaly from verdict.json. Returns None if there are no relevant messages. Raises OSError."""
+    details = anomaly.details
+    at = _FOUND_AT.match(anomaly.text)
+    found_ns = round(float(at[1]) * 1e9) if at else scene.end_ns
+    named = {name for value in details.values() for name in (value, *listing(value)) if isinstance(name, str)}
+    reader = _Reader({*nodes} & named or {*nodes}, plain(details.get("rule") or ""), whole(details.get("term")))
+    reader.read(path, found_ns + 500_000)  # the time was rounded to milliseconds
+    messages = sorted(reader.votes or reader.others, key=lambda message: message.sent_ns)
+    found_ns = max([found_ns, *(message.until_ns or 0 for message in messages)])
+    return _draw(messages, reader, nodes, found_ns, details.get("node"), scene) if messages else None
+
+
+class _Reader:
+    """A reader that collects the last messages of the nodes involved in a violation, node downtimes, and leaders."""
+
+    def __init__(self, offender: set[str], rule: str, term: int | None) -> None:
+        self._offenders, self._term = offender, term
+        self._elections = _ABOUT_ELECTIONS.search(rule) is not None
+        self.votes: deque[_Message] = deque(maxlen=MAX_MESSAGES)
+        self.others: deque[_Message] = deque(maxlen=MAX_MESSAGES)
+        self.downs: list[_Down] = []
+        self.leader_spans: list[Span] = []
+
+    def read(self, path: Path, until_ns: int) -> None:
+        sent: dict[Any, _Message] = {}
+        for time, event, record in records(path):
+            if time > until_ns:
+                return
+            if event == "send" and {plain(record.node, 40), plain(record.peer, 40)} & self._offenders:
+                self._send(time, record, sent)
+            elif event in ("deliver", "drop") and (message := sent.pop(plain(record.message, 30), None)):
+                message.until_ns, message.lost = time, event == "drop"
+            elif event == "role":
+                self._role(time, plain(record.node, 40), record.role, whole(record.term))
+            elif event == "crash":
+                self._role(time, plain(record.node, 40), None, None)
+                self.downs.append((plain(record.node, 40), time, None))
+            elif event == "start":
+                self._start(time, plain(record.node, 40))
+
+    def _role(self, time: int, node: str, role: Any, term: int | None) -> None:
+        """Records a node's role. A leader repeats its role after each commit, which only extends the current span."""
+        last = next(
+            (span for span in reversed(self.leader_spans) if span.node == node and span.end_ns == _OPEN_NS), None
+        )
+        if last is not None and (role, term) != (last.role, last.term):
+            self.leader_spans[self.leader_spans.index(last)] = replace(last, end_ns=time)
+            last = None
+        if last is None and role == LEADER:
+            self.leader_spans.append(Span(node, LEADER, term, time, _OPEN_NS))
+
+    def _start(self, time: int, node: str) -> None:
+        self.downs = [(name, at, time if end is None and name == node else end) for name, at, end in self.downs]
+
+    def _send(self, time: int, record: Record, sent: dict[Any, _Message]) -> None:
+        text = plain(record.text or "", 300)
+        message = _Message(time, plain(record.node, 40), plain(record.peer, 40), text, whole(record.term))
+        if self._elections and text.startswith(_VOTES) and self._term in (None, message.term):
+            self.votes.append(message)
+        elif not text.startswith(_ROUTINE):
+            self.others.append(message)
+        else:
+            return
+        sent[plain(record.message, 30)] = message
+
+
+def _draw(
+    messages: Sequence[_Message],
+    reader: _Reader,
+    nodes: Sequence[str],
+    found_ns: int,
+    offender: Any,
+    scene: Scene,
+) -> Drawing:
+    participants = {name for message in messages for name in (message.sender, message.receiver)}
+    shown = [name for name in nodes if name in participants or name == offender][:MAX_NODES]
+    downs = [down for down in reader.downs if down[0] in shown]
+    scale = _scale(messages, downs, found_ns)
+    while scale.positions[-1] > MAX_WIDTH and len(messages) > MIN_MESSAGES:
+        messages = messages[1:]
+        scale = _scale(messages, downs, found_ns)
+    picture = Drawing(right=scale.positions[-1], width=scale.positions[-1] + 8)
+    draw_faults(picture, scene, scale)
+    picture.rows_top = picture.height
+    row = TALL_ROW if len(shown) <= FEW_NODES else ROW
+    rails = {name: picture.height + ROW / 2 + number * row for number, name in enumerate(shown)}
+    picture.rows += [Label(GUTTER - 12, rail + 4, shorten(name, 15)) for name, rail in rails.items()]
+    picture.height = picture.rows_bottom = picture.height + ROW + row * (len(shown) - 1) + 4
+    for span in reader.leader_spans:
+        if span.node in rails and span.end_ns >= scale.begin_ns:
+            until = replace(span, end_ns=min(span.end_ns, found_ns))
+            picture.leaders.append(leader_bar(until, scale, rails[span.node] - 8))
+    for down in downs:
+        if (down[2] or found_ns) >= scale.begin_ns:
+            picture.leaders.append(_down(down, scale, rails[down[0]] - 8, found_ns))
+    _draw_messages(picture, [one for one in messages if {one.sender, one.receiver} <= {*rails}], rails, scale)
+    picture.found = [Label(scale.at(found_ns), rail, "") for name, rail in rails.items() if name == offender]
+    draw_axis(picture, (), scale)
+    return picture
+
+
+def _scale(messages: Sequence[_Message], downs: Sequence[_Down], found_ns: int) -> Scale:
+    moments = [found_ns, *(at for _, *both in downs for at in both if at is not None and at >= messages[0].sent_ns)]
+    moments += [at for message in messages for at in (message.sent_ns, message.until_ns) if at is not None]
+    return fit(moments, (), GUTTER)
+
+
+def _label(message: _Message) -> str:
+    """Returns the message's type and first field."""
+    return shorten(message.text.split(",", 1)[0].removesuffix(" True"), 30)
+
+
+def _down(down: _Down, scale: Scale, y: float, found_ns: int) -> Bar:
+    name, begin, end = down
+    x = scale.at(begin)
+    title = f"{name} was down"
+    return Bar(x, y, max(scale.at(end or found_ns) - x, 2.0), 16, "down", "", title, "down", "ok", end is None, -1)
+
+
+def _draw_messages(picture: Drawing, messages: Sequence[_Message], rails: Mapping[str, float], scale: Scale) -> None:
+    """Draws the message arrows, omitting labels that would overlap. The tooltip always has the full text."""
+    free: dict[float, float] = {}
+    for message in messages:
+        x, rail, other = scale.at(message.sent_ns), rails[message.sender], rails[message.receiver]
+        side = 9 if other > rail else -9
+        arrived = message.until_ns is not None and not message.lost
+        end_x = scale.positions[-1] if message.until_ns is None else scale.at(message.until_ns)
+        label, text_y = _label(message), rail + (20 if side > 0 else -12)
+        text_x = min(x + 6, scale.positions[-1] - SMALL_PX * len(label))
+        fits = free.get(text_y, 0.0) <= text_x
+        if fits:
+            free[text_y] = text_x + 6 + SMALL_PX * len(label)
+        picture.arrows.append(
+            Arrow(
+                x=x,
+                y=rail + side,
+                end_x=end_x,
+                end_y=other - side if arrived else (rail + other) / 2,
+                text=label if fits else "",
+                text_x=text_x,
+                text_y=text_y,
+                title=f"{message.sender} to {message.receiver}: {message.text}{' (lost)' if message.lost else ''}",
+                kind="vote" if message.text.startswith(_VOTES) else "other",
+                lost=message.lost,
+            )
+        )
