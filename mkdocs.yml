@@ -42,19 +42,16 @@ plugins:
 
 nav:
   - index.md
-  - getting-started.md
+  - guides/test-your-system.md
+  - For Raft libraries:
+      - guides/exploring.md
+      - guides/raft-libraries.md
   - Guides:
-      - guides/running.md
-      - guides/test-your-system.md
       - guides/one-file.md
-      - guides/compose.md
-      - guides/replay.md
-      - guides/shrinking-real-runs.md
+      - guides/topologies.md
       - guides/live.md
       - guides/testing.md
       - guides/schedules.md
-      - guides/exploring.md
-      - guides/raft-libraries.md
       - guides/nightly.md
       - guides/serve.md
       - guides/checking.md
@@ -65,6 +62,13 @@ nav:
   - Reference:
       - reference/cli.md
       - reference/api.md
+      - reference/client.md
+      - reference/compose.md
+      - reference/running.md
+      - reference/replay.md
+      - reference/shrinking-real-runs.md
+      - reference/simulator-search.md
+      - reference/live-commands.md
       - reference/backends.md
       - reference/faults.md
       - reference/workloads.md
@@ -77,6 +81,7 @@ nav:
       - reference/nats.md
       - reference/rabbitmq.md
       - reference/maelstrom.md
+      - reference/schedule-format.md
       - reference/history-format.md
       - reference/messages-format.md
       - reference/trace-format.md
@@ -85,6 +90,7 @@ nav:
       - reference/control-protocol.md
       - reference/node-protocol.md
       - reference/compatibility.md
+  - glossary.md
   - Internals:
       - internals/architecture.md
       - internals/checkers.md

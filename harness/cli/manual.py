@@ -14,7 +14,7 @@ from raftstorm.harness.errors import CannotRun
 
 SHARED = "share/doc/raftstorm"
 """Where a package installs the pages, below the environment's folder (pyproject.toml)."""
-RENAMED_PAGES = {"door-protocol": "control-protocol", "places": "backends"}
+RENAMED_PAGES = {"getting-started": "test-your-system", "door-protocol": "control-protocol", "places": "backends"}
 
 
 @click.command()
