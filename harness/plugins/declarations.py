@@ -6,6 +6,7 @@ A member of the class contributes plug-ins by having a method `contribute(client
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
@@ -68,11 +69,16 @@ def declared_operations(client: type[Any]) -> dict[str, DeclaredOperation]:
 class Parameter:
     default: Any
     choices: Sequence[Any]
+    safe: Sequence[Any] = ()
+    env: str | None = None
+
+    def __get__(self, instance: object, owner: type) -> Any:
+        return self if instance is None else self.default
 
     def parse(self, name: str, text: str) -> Any:
         kind = type(self.default)
         if self.choices:
-            by_text = {setting_text(choice): choice for choice in (self.default, *self.choices)}
+            by_text = {setting_text(choice): choice for choice in (self.default, *self.choices, *self.safe)}
             if text not in by_text:
                 raise BadInput(f"The parameter {name} takes {' or '.join(by_text)}, not {text!r}.")
             return by_text[text]
@@ -82,20 +88,32 @@ class Parameter:
             raise BadInput(f"The parameter {name} takes {_EXPECTED[kind]}, not {text!r}.") from None
 
 
-def parameter(default: T, *, choices: Sequence[Any] = ()) -> T:
-    """Declares a class attribute that `--param NAME=VALUE` sets. Values are `choices`, or like `default`."""
+def parameter(default: T, *, choices: Sequence[Any] = (), safe: Sequence[Any] = (), env: str | None = None) -> T:
+    """Declares a class attribute that `--param NAME=VALUE` sets. Values are `choices`, or like `default`.
+
+    `safe` lists other values under which the system keeps all its guarantees. `raftstorm explore` tries them, and never
+    uses `choices`. `env` names a variable that holds the value, in the compose file and in the servers' environment.
+    """
     if not isinstance(default, bool | int | float | str):
         raise TypeError(f"the default of a parameter must be a bool, an int, a float or a str, not {default!r}")
-    return Parameter(default, tuple(choices))  # type: ignore[return-value]  # replaced before the class is used
+    if env is not None and not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", env):
+        raise ValueError(f"env must be the name of an environment variable, not {env!r}")
+    kinds = {type(default), *map(type, choices), *([int] if isinstance(default, float) else [])}
+    if not isinstance(safe, tuple | list | range) or not kinds.issuperset(map(type, safe)):
+        raise TypeError(f"safe must be a tuple of values like the default {default!r}, not {safe!r}")
+    return Parameter(default, tuple(choices), tuple(safe), env)  # type: ignore[return-value]  # instances see a value
 
 
 def setting_text(value: object) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def apply_parameters(client: type[Any], settings: Sequence[str]) -> tuple[type[Any], tuple[str, ...]]:
-    """Returns a subclass in which parameters have their values, and the settings of all of them. Raises BadInput."""
-    declared = {name: member for name, member in members(client).items() if isinstance(member, Parameter)}
+def declared_parameters(owner: type[Any]) -> dict[str, Parameter]:
+    return {name: member for name, member in members(owner).items() if isinstance(member, Parameter)}
+
+
+def parse_settings(declared: Mapping[str, Parameter], settings: Sequence[str]) -> dict[str, Any]:
+    """Returns the value of every parameter, given some NAME=VALUE settings. Raises BadInput."""
     values = {name: member.default for name, member in declared.items()}
     for name, equals, text in (setting.partition("=") for setting in settings):
         if not equals:
@@ -103,6 +121,16 @@ def apply_parameters(client: type[Any], settings: Sequence[str]) -> tuple[type[A
         if name not in declared:
             raise plugins.unknown("parameter", name, list(declared))
         values[name] = declared[name].parse(name, text)
+    return values
+
+
+def to_settings(values: Mapping[str, Any]) -> tuple[str, ...]:
+    return tuple(f"{name}={setting_text(value)}" for name, value in values.items())
+
+
+def apply_parameters(client: type[Any], settings: Sequence[str]) -> tuple[type[Any], tuple[str, ...]]:
+    """Returns a subclass in which parameters have their values, and the settings of all of them. Raises BadInput."""
+    values = parse_settings(declared_parameters(client), settings)
     if values:
         client = type(client.__name__, (client,), {**values, "__module__": client.__module__})
-    return client, tuple(f"{name}={setting_text(value)}" for name, value in values.items())
+    return client, to_settings(values)

@@ -321,6 +321,10 @@ class Traits:
     """The isolation level that transactions promise, such as "read-committed". It is the default of `--expect`."""
     watches_changes: bool = False
     """True if sessions have `change_keys`, with which the watch workload deletes keys and runs transactions."""
+    server_environment: Mapping[str, str] = field(default_factory=dict)
+    """Variables for the compose file and for the environment of its nodes. A client's parameters add theirs."""
+    log_events: Mapping[str, str] = field(default_factory=dict)
+    """Regular expressions, by name, for lines of a server's log at which a search should interrupt the server."""
 
 
 def traits(system: object) -> Traits:

@@ -6,12 +6,14 @@ import re
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from contextlib import closing
-from typing import Any
+from copy import copy
+from typing import Any, Self
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.node_logs import NodeLogs
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import unknown
+from raftstorm.harness.plugins.declarations import Parameter, declared_parameters, parse_settings, to_settings
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.bundle import pack
 from raftstorm.harness.plugins.system import READY, Bug, Definite, Indefinite, Session, Status, traits
@@ -61,6 +63,10 @@ class BaseSystem(ABC):
         """Validates the system's options. Raises BadInput for `--node-source`, an unknown bug or a bad pattern."""
         for name in ("failure_log_patterns", "ignored_log_patterns"):
             _check_patterns(f"{name} of {self.name}", getattr(self, name, ()))
+        events = traits(self).log_events
+        if not isinstance(events, Mapping):
+            raise BadInput(f"log_events of {self.name} must be a dict of regular expressions by name, not {events!r}.")
+        _check_patterns(f"log_events of {self.name}", list(events.values()))
         if options.get("source") is not None:
             raise BadInput(f"--system {self.name} does not support --node-source: it does not run from source.")
         bug, bugs = options.get("bug"), self.bugs(options)
@@ -80,6 +86,29 @@ class BaseSystem(ABC):
 
     def bugs(self, options: Mapping[str, Any]) -> Mapping[str, Bug]:
         return {}
+
+
+class TunableSystem(BaseSystem):
+    """A system whose class declares server settings with `parameter`."""
+
+    settings: Sequence[str] = ()
+    """The NAME=VALUE settings that differ from the defaults."""
+
+    def parameters(self) -> Mapping[str, Parameter]:
+        return declared_parameters(type(self))
+
+    def with_parameters(self, settings: Sequence[str]) -> Self:
+        """Returns a copy with these NAME=VALUE settings. Raises BadInput."""
+        system = copy(self)
+        vars(system).update(parse_settings(self.parameters(), settings))
+        system.settings = to_settings(system.changed_parameters())
+        return system
+
+    def changed_parameters(self) -> dict[str, Any]:
+        """Returns the values that differ from their defaults. Only those should reach the server, whose own defaults
+        vary between versions."""
+        declared = self.parameters()
+        return {name: getattr(self, name) for name in declared if getattr(self, name) != declared[name].default}
 
 
 def _check_patterns(label: str, patterns: object) -> None:

@@ -47,7 +47,9 @@ class ComposeBackend(DockerBackend):
             )
         if traits(system).source_directory is not None:
             raise BadInput("--compose needs a client for your servers: add --system NAME or --system FILE.py.")
-        self.project = project = read_project(options["compose"], options["services"])
+        self.project = project = read_project(
+            options["compose"], options["services"], traits(system).server_environment
+        )
         self.size = len(project.nodes)
         self._declared = DeclaredPorts(traits(system).client_ports, traits(system).peer_ports)
         self._topology = infer_topology(project, self._declared)

@@ -34,7 +34,7 @@ def compose_command() -> list[str]:
     raise CannotRun("--compose needs Docker Compose: install the `docker compose` plug-in or `docker-compose`.")
 
 
-def resolve(path: str) -> tuple[dict[str, Any], list[str]]:
+def resolve(path: str, variables: Mapping[str, str] = {}) -> tuple[dict[str, Any], list[str]]:
     """Returns the resolved configuration and the names of the unset variables that it uses. Raises BadInput."""
     file = Path(path).absolute()
     if not file.is_file():
@@ -43,7 +43,13 @@ def resolve(path: str) -> tuple[dict[str, Any], list[str]]:
         raise BadInput(f"The compose file {path} exceeds {MAX_FILE_BYTES >> 20} MiB.")
     command = [*compose_command(), "-f", str(file), "config"]
     try:
-        result = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=CONFIG_TIMEOUT_S)
+        result = subprocess.run(
+            command,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=CONFIG_TIMEOUT_S,
+            env={**os.environ, **variables},
+        )
     except subprocess.TimeoutExpired as error:
         raise BadInput(f"Compose did not resolve {path} within {CONFIG_TIMEOUT_S:g} s.") from error
     stderr = result.stderr.decode(errors="replace").strip()

@@ -93,10 +93,15 @@ class Project:
         return reasons
 
 
-def read_project(path: str, services: Sequence[str] = ()) -> Project:
-    """Reads a compose file. `services` is the value of `--services`. Raises BadInput or CannotRun."""
-    config, unset_variables = resolve(path)
-    return parse_project(path, config, services, unset_variables)
+def read_project(path: str, services: Sequence[str] = (), variables: Mapping[str, str] = {}) -> Project:
+    """Reads a compose file. `services` is the value of `--services`. Raises BadInput or CannotRun.
+
+    The file may refer to `variables`, and they are also added to the environment of every node."""
+    config, unset_variables = resolve(path, variables)
+    project = parse_project(path, config, services, unset_variables)
+    nodes = {name: project.services[name] for name in project.nodes}
+    nodes = {name: replace(node, environment={**node.environment, **variables}) for name, node in nodes.items()}
+    return replace(project, services={**project.services, **nodes})
 
 
 def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_variables: Sequence[str] = ()) -> Project:

@@ -45,6 +45,8 @@ class Client:
     """Regular expressions for lines of a server's log that are anomalies."""
     ignored_log_patterns: Sequence[str] = ()
     """Regular expressions for lines of a server's log that are known to be harmless."""
+    log_events: Mapping[str, str] = {}
+    """Regular expressions, by name, for lines of a server's log at which a search should interrupt the server."""
     expected_exit_codes: Sequence[int] = ()
     """The codes with which a server exits by design, for example to fence itself. Any other exit is an anomaly."""
     rejoins_empty: bool = False

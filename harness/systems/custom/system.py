@@ -9,7 +9,13 @@ from dataclasses import fields
 from typing import Any, Final, Self
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.plugins.declarations import Parameter, apply_parameters, contributed_by
+from raftstorm.harness.plugins.declarations import (
+    Parameter,
+    apply_parameters,
+    contributed_by,
+    declared_parameters,
+    setting_text,
+)
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import supported_workloads
 from raftstorm.harness.plugins.system import Status, Traits
@@ -42,6 +48,10 @@ class ClientSystem(BaseSystem):
         for name in ("name", "read_modes", "unsupported", *(item.name for item in fields(Traits))):
             if (value := getattr(client, name, None)) or isinstance(getattr(self._declared, name, None), Parameter):
                 setattr(self, name, value)
+        self.server_environment: Mapping[str, str] = {
+            **getattr(client, "server_environment", {}),
+            **{each.env: setting_text(getattr(client, name)) for name, each in self.parameters().items() if each.env},
+        }
         self.client_only = type(self).start is ClientSystem.start
         self.omitted_operations = [name for name in operations.OPTIONAL if not hasattr(client, name)]
         if changes_members(client, compose=self.client_only):
@@ -52,6 +62,9 @@ class ClientSystem(BaseSystem):
         self._errors = ClientErrors(client)
         self._world: World | None = None
         self._pollers: dict[str, StatusPoller] = {}
+
+    def parameters(self) -> Mapping[str, Parameter]:
+        return declared_parameters(self._declared)
 
     def with_parameters(self, settings: Sequence[str]) -> Self:
         """Returns a system whose client has these NAME=VALUE settings. Raises BadInput."""

@@ -10,12 +10,12 @@ import msgspec
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.plugins.declarations import contributed_by
+from raftstorm.harness.plugins.declarations import contributed_by, parameter
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Membership, Processes
 from raftstorm.harness.plugins.system import Definite, Indefinite, Program, ReplicaSummary, Status
 from raftstorm.harness.shell.server import kill_server, remove_data, start_server
-from raftstorm.harness.systems.base_system import BaseSystem
+from raftstorm.harness.systems.base_system import TunableSystem
 from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.systems.etcd.connection import VERSION
 from raftstorm.harness.systems.etcd.key_operations import READ_MODES
@@ -27,9 +27,13 @@ from raftstorm.harness.systems.etcd.status import query_state, query_status
 from raftstorm.harness.world import World
 
 TOKEN: Final = "raftstorm"
+HEARTBEATS_PER_ELECTION: Final = 10
+CATCH_UP: Final = "snapshot-catchup-entries"
+CATCH_UP_KEYS: Final = ("SnapshotCatchUpEntries", "experimental-snapshot-catch-up-entries")
+"""Its names in the configuration files of earlier versions. etcd ignores keys that it does not know."""
 
 
-class EtcdSystem(BaseSystem):
+class EtcdSystem(TunableSystem):
     name = "etcd"
     program: Final = Program("etcd", package="etcd-server")
     packages: Sequence[str] = (program.package,)
@@ -40,6 +44,27 @@ class EtcdSystem(BaseSystem):
     unsupported: Mapping[str, str] = {
         "disks": "etcd panics when a disk fails, which cannot be told apart from a crash caused by a bug",
     }
+
+    snapshot_count = parameter(100_000, safe=(20, 100))
+    snapshot_catchup_entries = parameter(5000, safe=(5, 50))
+    election_timeout = parameter(1000, safe=(200, 300))
+    backend_batch_limit = parameter(10_000, safe=(1, 10))
+
+    @property
+    def server_environment(self) -> Mapping[str, str]:
+        return {f"ETCD_{flag.upper().replace('-', '_')}": str(value) for flag, value in self._flags().items()}
+
+    def _flags(self) -> dict[str, int]:
+        flags = {name.replace("_", "-"): value for name, value in self.changed_parameters().items()}
+        if "election-timeout" in flags:
+            flags["heartbeat-interval"] = self.election_timeout // HEARTBEATS_PER_ELECTION
+        return flags
+
+    def _configuration(self, node: Node, nodes: Sequence[Node]) -> dict[str, Any]:
+        flags = self._flags()
+        if CATCH_UP in flags:
+            flags |= dict.fromkeys(CATCH_UP_KEYS, flags[CATCH_UP])
+        return configuration(node, nodes) | flags
 
     def contributions(self) -> Sequence[tuple[str, Any]]:
         return contributed_by(EtcdSession)
@@ -53,7 +78,7 @@ class EtcdSystem(BaseSystem):
     async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None:
         self.check(options)
         for node in nodes:
-            await node.control.write_file(config_path(node), msgspec.json.encode(configuration(node, nodes)))
+            await node.control.write_file(config_path(node), msgspec.json.encode(self._configuration(node, nodes)))
 
     async def start(self, node: Node) -> int:
         return await start_server(node, [self.program.command, "--config-file", config_path(node)])
@@ -75,7 +100,7 @@ class EtcdSystem(BaseSystem):
         await kill_server(node)
         if remaining := (await remove_data(node))["left"]:
             raise ControlError(f"Could not remove the data of {node.name}: {', '.join(remaining)} are still there.")
-        config = {**configuration(node, members), "initial-cluster-state": "existing"}
+        config = {**self._configuration(node, members), "initial-cluster-state": "existing"}
         await node.control.write_file(config_path(node), msgspec.json.encode(config))
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:

@@ -16,10 +16,11 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.harness.errors import BadInput, ControlError
+from raftstorm.harness.plugins.declarations import parameter
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Definite, Indefinite, Program, ReplicaSummary, Status
 from raftstorm.harness.shell.server import PROGRAMS, start_server
-from raftstorm.harness.systems.base_system import BaseSystem
+from raftstorm.harness.systems.base_system import TunableSystem
 from raftstorm.harness.systems.nats.connection import NO_RESPONDERS, Message, NatsConnection, dial
 from raftstorm.harness.systems.nats.errors import decode
 from raftstorm.harness.systems.nats.message_store import read_messages
@@ -76,7 +77,7 @@ class Server(msgspec.Struct, frozen=True):
     meta_cluster: ClusterInfo = ClusterInfo()
 
 
-class NatsSystem(BaseSystem):
+class NatsSystem(TunableSystem):
     """NATS JetStream. `sync_interval` sets how often servers fsync; None keeps the default."""
 
     program: Final = Program("nats-server", package="nats-server")
@@ -87,6 +88,12 @@ class NatsSystem(BaseSystem):
     needs_install: Final = True
     strict_logs: Final = True
     workloads: Sequence[str] = ("stream",)
+
+    # NATS has no settings for its election timeout or snapshot threshold. These decide how soon a silent peer is
+    # disconnected, and in how many rounds a replica catches up.
+    ping_interval = parameter("2m", safe=("1s",))
+    write_deadline = parameter("10s", safe=("500ms",))
+    max_outstanding_catchup = parameter(64 * 2**20, safe=(1024,))
 
     def __init__(self, name: str, sync_interval: str | None = None) -> None:
         self.name = name
@@ -105,7 +112,8 @@ class NatsSystem(BaseSystem):
         for node in nodes:
             if self._sync_interval is not None:
                 await self._require_sync_interval(node)
-            await node.control.write_file(config_path(node), configuration(node, nodes, self._sync_interval))
+            config = configuration(node, nodes, self._sync_interval, self.changed_parameters())
+            await node.control.write_file(config_path(node), config)
 
     async def _require_sync_interval(self, node: Node) -> None:
         programs = shlex.quote(f"{node.layout.code}/{PROGRAMS}")
@@ -224,14 +232,20 @@ def config_path(node: Node) -> str:
     return f"{node.layout.config}/nats.json"
 
 
-def configuration(node: Node, nodes: Sequence[Node], sync_interval: str | None) -> bytes:
+def configuration(
+    node: Node, nodes: Sequence[Node], sync_interval: str | None, settings: Mapping[str, Any] = {}
+) -> bytes:
     """Returns the contents of the server's configuration file."""
     layout = node.layout
     jetstream: dict[str, Any] = {"store_dir": f"{layout.data}/nats", "max_file_store": 2**33, "max_memory_store": 2**26}
     if sync_interval is not None:
         jetstream["sync_interval"] = sync_interval
+    general = dict(settings)
+    if "max_outstanding_catchup" in general:
+        jetstream["max_outstanding_catchup"] = general.pop("max_outstanding_catchup")
     return msgspec.json.encode(
         {
+            **general,
             "server_name": node.name,
             "listen": f"{layout.listen}:{layout.client_port}",
             "jetstream": jetstream,
