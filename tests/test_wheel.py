@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import subprocess
 import sys
@@ -182,6 +183,22 @@ def test_a_project_with_packages_of_these_names(python: Path, project: Path) -> 
     output_of([*command, *SMALL, "--name", "here"], project)
     assert (project / "results" / "runs" / "here" / "verdict.json").exists()
     assert "faults" in output_of([python.parent / "raftstorm", "docs"], project)
+    example = python.parent.parent / "share/doc/raftstorm/examples/zookeeper/system.py"
+    assert f"]({example})" in output_of([python.parent / "raftstorm", "docs", "test-your-system"], project)
+    assert example.is_file()
+
+
+def test_other_programs_load_nothing_of_ours(python: Path, tmp_path: Path) -> None:
+    """old_names.pth runs in every process of the environment, and is asked about every module that is not found."""
+    program = (
+        "import contextlib, sys\nwith contextlib.suppress(ImportError): import missing_module\nprint(*sys.modules)"
+    )
+    assert "raftstorm" not in output_of([python, "-c", program], tmp_path)
+
+
+def test_the_start_up_hook_is_frozen() -> None:
+    """It exists for the first release's five top-level names. Any other renaming belongs in aliases.txt."""
+    assert hashlib.sha256((ROOT / "raftstorm/old_names.pth").read_bytes()).hexdigest().startswith("7d444aa4b649")
 
 
 def test_the_pytest_plugin_in_such_a_project(python: Path, project: Path) -> None:

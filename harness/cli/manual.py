@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 
 from raftstorm.harness import plugins
+from raftstorm.harness.cli.generated_pages import with_api, with_help
 from raftstorm.harness.cli.options import debug_option
 from raftstorm.harness.errors import CannotRun
 
@@ -21,17 +22,26 @@ RENAMED_PAGES = {"getting-started": "test-your-system", "door-protocol": "contro
 @click.argument("page", required=False)
 @debug_option
 def docs(page: str | None, debug: bool) -> None:
-    """Read a page of the manual; without a name, list the pages."""
+    """Read a page of the manual; without a name, list the pages and say where the examples are."""
     pages = _pages()
+    examples = pages["index"].resolve().with_name("examples")
     if page is None:
         width = max(map(len, pages))
         click.echo("".join(f"{name:{width}}  {_title(path)}\n" for name, path in pages.items()), nl=False)
+        # On stderr, because scripts read the names of the pages from stdout.
+        click.echo("\nStart with `raftstorm docs test-your-system`.", err=True)
+        click.echo(f"The examples are in {examples}", err=True)
         return
     name = Path(page).name.removesuffix(".md")
     name = RENAMED_PAGES.get(name, name)
     if name not in pages:
         raise plugins.unknown("page", page, list(pages))
-    _show(pages[name].read_text("utf-8"))
+    text = pages[name].read_text("utf-8")
+    if name == "api":
+        text = with_api(text)
+    elif name == "cli":
+        text = with_help(text, click.get_current_context().find_root().command)
+    _show(text.replace("](../examples/", f"]({examples}/"))
 
 
 def _pages() -> dict[str, Path]:

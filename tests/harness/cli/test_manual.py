@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import re
+from pathlib import Path
+
 import pytest
 from click.testing import CliRunner
 
+from raftstorm.harness.cli.app import cli
 from raftstorm.harness.cli.manual import docs
 from raftstorm.harness.errors import BadInput
 from tests.paths import ROOT
@@ -12,21 +16,22 @@ from tests.paths import ROOT
 PAGES = ROOT / "docs"
 RELEASED_PAGES = """
 adding-a-checker adding-a-fault adding-a-system adding-a-workload architecture bugs causes checkers checking
-client-protocol compatibility dependencies door-protocol etcd exploring faults findings history-format
+client-protocol compatibility dependencies door-protocol etcd exploring faults findings getting-started
+history-format
 how-faults-work live messages-format nats nightly places rabbitmq read-modes running schedules serve simulation
 storage-format testing trace-format transactions workloads
 """
 
 
 def test_every_page_is_listed_with_its_title() -> None:
-    lines = CliRunner().invoke(docs).output.splitlines()
+    lines = CliRunner().invoke(docs).stdout.splitlines()
     assert [line.split()[0] for line in lines] == sorted(page.stem for page in PAGES.rglob("*.md"))
     assert "faults Faults" in [" ".join(line.split()) for line in lines]
 
 
-@pytest.mark.parametrize("name", ["faults", "faults.md"])
+@pytest.mark.parametrize("name", ["causes", "causes.md"])
 def test_a_page_is_plain_markdown_without_a_terminal(name: str) -> None:
-    assert CliRunner().invoke(docs, [name]).output == (PAGES / "reference/faults.md").read_text("utf-8")
+    assert CliRunner().invoke(docs, [name]).output == (PAGES / "reference/causes.md").read_text("utf-8")
 
 
 @pytest.mark.parametrize("name", RELEASED_PAGES.split())
@@ -37,3 +42,27 @@ def test_released_page_names_are_accepted(name: str) -> None:
 def test_an_unknown_page_gets_a_suggestion() -> None:
     with pytest.raises(BadInput, match=r"no page named 'fault': did you mean 'faults'\?"):
         CliRunner().invoke(docs, ["fault"], catch_exceptions=False)
+
+
+def test_the_list_and_the_links_lead_to_the_examples() -> None:
+    assert f"The examples are in {PAGES / 'examples'}\n" in CliRunner().invoke(docs).stderr
+    links = re.findall(r"\]\(([^)]*examples/[^)]*)\)", CliRunner().invoke(docs, ["client"]).output)
+    assert links
+    assert all(Path(link).is_absolute() and Path(link).exists() for link in links)
+
+
+def test_the_api_page_has_signatures_and_docstrings_but_no_bodies() -> None:
+    page = CliRunner().invoke(docs, ["api"], catch_exceptions=False).output
+    assert ":::" not in page
+    assert 'def read_run(name: str = "latest"' in page
+    assert "Opens a stored run, given its name or directory." in page
+    assert "class Client" in page
+    assert "    definite_errors" in page
+    assert "return find(" not in page
+    assert not re.search(r"def _[a-z]", page)
+
+
+def test_the_cli_page_has_the_help_of_every_command() -> None:
+    page = CliRunner().invoke(cli, ["docs", "cli"], catch_exceptions=False).output
+    assert {"run", "explore", "image build"} <= set(re.findall(r"^## raftstorm (.*)", page, re.MULTILINE))
+    assert "--time-limit" in page
