@@ -22,6 +22,21 @@ QUERIES: Final = (*READS, "dequeue", "drain", "pop", "generate")
 """The operations that take no argument and return a value."""
 
 
+OBSERVING: Final = frozenset({*READS, "contains", "watch", "catch-up"})
+"""The operations that create no log entry. Their index is that of the state they read."""
+
+
+PUTS: Final = ("write", "put")
+"""The operations that replace a register's value unconditionally."""
+
+
+REGISTER_UPDATES: Final = (*PUTS, "cas")
+
+
+ADDITIONS: Final = ("send", "add", "enqueue", "append")
+"""The operations that add their value to a collection."""
+
+
 BLIND_WRITES: Final = frozenset({"write", "put", "append", "add", "remove", "enqueue", "push", "send", "transfer"})
 """Their response says nothing about the state, so they are worthless without a read."""
 
@@ -53,6 +68,26 @@ class Operation(msgspec.Struct, frozen=True, gc=False):
     def matched(self) -> bool:
         """True if a successful cas matched."""
         return self.completion is not None and self.completion.actual is msgspec.UNSET
+
+    @property
+    def node(self) -> str | None:
+        """The node that served the operation: the one to which the client was redirected, or else the client's own."""
+        last = self.completion or self.invoke
+        return last.served_by or last.node or self.invoke.node
+
+    @property
+    def log_index(self) -> int | None:
+        """The log index in the response."""
+        return None if self.completion is None else self.completion.log_index
+
+    @property
+    def done_ns(self) -> int:
+        """The time of the completion, or that of the invocation if there is none."""
+        return (self.completion or self.invoke).time
+
+    @property
+    def span_ns(self) -> tuple[int, int]:
+        return self.invoke.time, self.done_ns
 
 
 def operation(invoke: Event, completion: Event | None) -> Operation:

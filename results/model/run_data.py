@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from raftstorm.checkers.events import Event
-from raftstorm.checkers.history import History, HistoryError, Operation, decode
+from raftstorm.checkers.history import History, HistoryError, decode
 from raftstorm.results.model.logs.files import log_files
+from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.failure_curve import Curve, read_curve
 from raftstorm.results.storage.replay_command import command_for, replay_command
@@ -23,7 +23,7 @@ from raftstorm.results.storage.stored_verdict import (
     StoredVerdict,
     decode_verdict,
 )
-from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.storage.untrusted_values import mappings, plain
 
 TRUNCATED: Final = "The last line of history.jsonl is incomplete because the run was killed. It was ignored."
 T = TypeVar("T")
@@ -47,12 +47,8 @@ class RunData:
     """The data from which a report is rendered."""
 
     name: str
-    run: Mapping[str, Any]
+    model: RunModel
     verdict: StoredVerdict | None
-    events: Sequence[Event]
-    operations: Sequence[Operation]
-    statuses: Sequence[Mapping[str, Any]]
-    traces: Mapping[str, Sequence[Mapping[str, Any]]]
     logs: Sequence[Log]
     missing: Sequence[str] = field(default_factory=list)
     messages: Path | None = None
@@ -67,26 +63,37 @@ class RunData:
     line_of: Callable[[int], int] = lambda index: index + 1
     """Maps an event index to its line in the file."""
 
-    @property
-    def end_ns(self) -> int:
-        """The time of the last event, in nanoseconds since the start of the run, or 0 for an empty history."""
-        return self.events[-1].time if self.events else 0
+    @cached_property
+    def nodes(self) -> list[dict[str, Any]]:
+        """Each node's addresses and its entry in the topology, which old runs do not have.
+
+        The nodes of a role are adjacent, and the roles that serve clients come first."""
+        topology = {str(node.get("name")): node for node in mappings(self.model.run.get("topology"))}
+        by_role: dict[str, list[dict[str, Any]]] = {}
+        for node in mappings(self.model.run.get("nodes")):
+            described = {**topology.get(str(node.get("name")), {}), **node}
+            role = plain(described.get("role") or "server", 40)
+            by_role.setdefault(role, []).append({**described, "role": role})
+        ordered = sorted(by_role.values(), key=lambda nodes: all(node.get("clients") is False for node in nodes))
+        return [node for nodes in ordered for node in nodes]
+
+    @cached_property
+    def node_names(self) -> list[str]:
+        """The names of `nodes`, followed by those that only the polls or traces mention."""
+        names = [node.get("name") for node in self.nodes] + sorted({*self.model.node_timelines, *self.model.traces})
+        return [*dict.fromkeys(plain(name, 40) for name in names if name)]
 
 
 def load_run(path: Path) -> RunData:
     folder = RunFolder(path)
     missing: list[str] = []
-    events, operations = _history(folder, missing)
+    history = _history(folder, missing)
     run: Mapping[str, Any] = _or_note(folder.run, {}, missing)
     verdict = _or_note(folder.verdict, None, missing)
     data = RunData(
         name=folder.name,
-        run=run,
+        model=RunModel.of(history, _or_note(folder.traces, {}, missing), run, _or_note(folder.statuses, [], missing)),
         verdict=None if verdict is None else decode_verdict(verdict),
-        events=events,
-        operations=operations,
-        statuses=_or_note(folder.statuses, [], missing),
-        traces=_or_note(folder.traces, {}, missing),
         logs=_or_note(partial(_logs, folder), [], missing),
         missing=missing,
         replay_command=plain(replay_command(path), 4000) if (path / "run.json").is_file() else None,
@@ -103,12 +110,8 @@ def from_history(verdict: Mapping[str, Any], history: History) -> RunData:
         missing.append("The file has no timestamps, so its events are drawn one millisecond apart.")
     return RunData(
         name=plain(verdict.get("source") or "a history", 200),
-        run={},
+        model=RunModel.of(history),
         verdict=decode_verdict(verdict),
-        events=history.events,
-        operations=history.operations,
-        statuses=[],
-        traces={},
         logs=[],
         missing=missing,
         standalone=True,
@@ -132,9 +135,9 @@ def _note_absent(data: RunData, path: Path, missing: list[str]) -> None:
 
     Both are optional, so the note appears only if the run did not finish.
     """
-    if data.run.get("trouble"):
-        missing.append(f"Harness error: {plain(data.run['trouble'], 600)}")
-    if not data.statuses:
+    if data.model.run.get("trouble"):
+        missing.append(f"Harness error: {plain(data.model.run['trouble'], 600)}")
+    if not data.model.statuses:
         missing.append("There is no status.jsonl, so the monitor's polls of the nodes are missing.")
     if data.verdict is not None:
         return
@@ -147,12 +150,12 @@ def _note_absent(data: RunData, path: Path, missing: list[str]) -> None:
         missing.append("There are no logs or traces from the nodes: they are collected only when a run finishes.")
 
 
-def _history(folder: RunFolder, missing: list[str]) -> tuple[Sequence[Event], Sequence[Operation]]:
+def _history(folder: RunFolder, missing: list[str]) -> History:
     try:
         history = folder.history()
     except StoreError as error:
         missing.append(f"There is no history to show: {error}")
-        return [], []
+        return History([])
     except HistoryError as error:
         missing.append(f"history.jsonl is shown up to its first malformed line: {error}.")
         history = _first_lines(folder, error.line - 1)
@@ -166,13 +169,13 @@ def _first_lines(folder: RunFolder, count: int) -> History:
     return decode(b"".join(line + b"\n" for line in lines))
 
 
-def _paired(history: History, missing: list[str]) -> tuple[Sequence[Event], Sequence[Operation]]:
+def _paired(history: History, missing: list[str]) -> History:
     try:
-        return history.events, history.operations
+        _ = history.operations
     except HistoryError as error:
         missing.append(f"history.jsonl is shown up to an event that matches no operation: {error}.")
-        before = History(history.events[: error.line - 1])
-        return before.events, before.operations
+        return History(history.events[: error.line - 1])
+    return history
 
 
 def _logs(folder: RunFolder) -> Sequence[Log]:

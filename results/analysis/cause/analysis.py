@@ -18,7 +18,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     is_final_check,
 )
 from raftstorm.results.analysis.cause.elections import Elections
-from raftstorm.results.analysis.cause.evidence import Evidence, node_of, span_of
+from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.incorrect_responses import (
     ANSWERED,
     APPLIED,
@@ -87,20 +87,21 @@ def _by_circumstance(positions: Sequence[int], records: Sequence[StoredAnomaly],
     """Groups the anomalies that violate no known invariant by their circumstance. Those without one come last."""
     explained, unexplained = [], []
     for position in positions:
-        kind, operations = records[position].kind, evidence.operations(records[position].operations)
-        if evidence.nodes and (found := find_circumstance(kind, operations, evidence)) is not None:
+        kind, operations = records[position].kind, evidence.operations_at(records[position].operations)
+        own = evidence.about(operations)
+        if evidence.nodes and (found := find_circumstance(kind, operations, own)) is not None:
             explained.append((position, found))
         else:
-            unexplained.append((position, unknown(operations, evidence, kind)))
+            unexplained.append((position, unknown(operations, own, kind)))
     rest = [_with_log(_merge(unexplained, records), records, evidence)] if unexplained else []
     return [*summarize(explained, records, evidence), *rest]
 
 
 def _with_log(cause: Cause, records: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
     """Adds what the nodes that served an unexplained anomaly logged around its operations."""
-    operations = evidence.operations(records[cause.anomalies[0]].operations)
-    nodes = [*dict.fromkeys(filter(None, map(node_of, operations)))]
-    return msgspec.structs.replace(cause, log_lines=unusual_lines(nodes, [*map(span_of, operations)], evidence))
+    operations = evidence.operations_at(records[cause.anomalies[0]].operations)
+    nodes = [*dict.fromkeys(op.node for op in operations if op.node)]
+    return msgspec.structs.replace(cause, log_lines=unusual_lines(nodes, [op.span_ns for op in operations], evidence))
 
 
 def _explain_each(
@@ -141,15 +142,12 @@ class _Search:
         """Node-level violations, to which all later client-visible anomalies are attributed."""
 
     def why(self, anomaly: StoredAnomaly) -> Cause | None:
-        involved = self._involved(anomaly)
+        involved = self._evidence.operations_at(anomaly.operations)
         for detector in self._node_violations:
             if (cause := detector.explain(involved)) is not None:
                 return cause
-        candidates = (rule(operation, self._evidence) for rule in RULES for operation in reversed(involved))
+        candidates = (rule(op, self._evidence.about([op])) for rule in RULES for op in reversed(involved))
         return next(filter(None, candidates), None) or aborted_but_applied(anomaly.kind, involved)
-
-    def _involved(self, anomaly: StoredAnomaly) -> Sequence[Operation]:
-        return self._evidence.operations(anomaly.operations)
 
 
 def _merge(found: Sequence[tuple[int, Cause]], anomalies: Sequence[StoredAnomaly]) -> Cause:

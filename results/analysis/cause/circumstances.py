@@ -16,6 +16,8 @@ from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.node_timelines import Leadership
+from raftstorm.checkers.operation import ADDITIONS, OBSERVING
 from raftstorm.results.analysis.cause.disruptions import (
     CRASH_VERBS,
     NEAR_NS,
@@ -25,10 +27,8 @@ from raftstorm.results.analysis.cause.disruptions import (
     confirmed_leaders,
     crash_effect,
     crashes,
-    during,
     fault_claim,
     first_isolation,
-    isolation_at,
     last_leaders,
     pauses,
     served_elsewhere,
@@ -36,7 +36,7 @@ from raftstorm.results.analysis.cause.disruptions import (
     successor,
     targets_of,
 )
-from raftstorm.results.analysis.cause.evidence import OBSERVING, Evidence, index_of, node_of, span_of
+from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import (
     describe_operation,
     format_duration,
@@ -46,10 +46,9 @@ from raftstorm.results.analysis.cause.formatting import (
     pluralize,
     trace_claim,
 )
-from raftstorm.results.analysis.cause.missed_writes import ADDITIONS, Miss, disappearance, find_miss
+from raftstorm.results.analysis.cause.missed_writes import Miss, disappearance, find_miss
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.isolation import Isolation
-from raftstorm.results.model.node_timelines import Leadership
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.untrusted_values import plain
 
@@ -86,7 +85,7 @@ def find_circumstance(kind: str, operations: Sequence[Operation], evidence: Evid
         return None
     if (miss := find_miss(kind, operations, evidence)) is None:
         return _served_in_split(operations, evidence)
-    if node_of(miss.write) is None or node_of(miss.reader) is None:
+    if miss.write.node is None or miss.reader.node is None:
         return None
     # A cut-off or paused node misses writes whether or not they survive, so its read proves no loss.
     rules = (_isolated_reader, _paused_reader, _lost_in_failover, _lost_in_crash, _restarted_reader, _lagging_reader)
@@ -98,17 +97,17 @@ def find_circumstance(kind: str, operations: Sequence[Operation], evidence: Evid
 
 def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a write under a leader that was cut off, paused or already replaced, which its successor never showed."""
-    write, (sent, written) = miss.write, span_of(miss.write)
-    old = serving_leader(node_of(write) or "", sent, evidence)
-    new = None if old is None else successor(old, sent, span_of(miss.reader)[1] + POLL_NS, evidence)
-    if old is None or new is None or any(node_of(read) != old.node for read in miss.seen_after(new.begin + NEAR_NS)):
+    write, (sent, written) = miss.write, miss.write.span_ns
+    old = serving_leader(write.node or "", sent, evidence)
+    new = None if old is None else successor(old, sent, miss.reader.done_ns + POLL_NS, evidence)
+    if old is None or new is None or any(read.node != old.node for read in miss.seen_after(new.begin + NEAR_NS)):
         return None
-    seen_by_new = any(node_of(read) == new.node for read in miss.seen_after(new.begin))
-    if not miss.is_lost and (seen_by_new or node_of(miss.reader) != new.node):
+    seen_by_new = any(read.node == new.node for read in miss.seen_after(new.begin))
+    if not miss.is_lost and (seen_by_new or miss.reader.node != new.node):
         return None
     if (state := _state_of_leader(old, new, write, evidence)) is None:
         return None
-    via = "" if node_of(write) == old.node else f" through {node_of(write)}"
+    via = "" if write.node == old.node else f" through {write.node}"
     outcome = "acknowledged" if write.outcome is EventType.OK else "left unanswered"
     action = f"{old.node} {outcome} {describe_operation(write)} at {format_time(written)}"
     if via:
@@ -121,15 +120,15 @@ def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
 
 def _state_of_leader(old: Leadership, new: Leadership, write: Operation, evidence: Evidence) -> list[Claim] | None:
     """Describes what kept a leader from replicating a write, or returns None if nothing did or it crashed."""
-    sent, written = span_of(write)
+    sent, written = write.span_ns
     replaced = [trace_claim(f", when {new.node} was already leader", new.elected)] if new.begin <= written else []
     soon = min(written + NEAR_NS, max(written, new.begin))
     if (cut := first_isolation(old.node, sent, soon, evidence)) is not None:
         return [_isolation_claim(cut, written, evidence), *replaced]
-    for pause in during(pauses(old.node, evidence), sent, soon, evidence)[:1]:
+    for pause in evidence.during(sent, soon, pauses(old.node, evidence))[:1]:
         when = f"{format_duration(pause.from_ns - written)} before" if pause.from_ns > written else "around the time"
         return [fault_claim(f", {when} it was paused", pause, evidence), *replaced]
-    crashed = any(old.node in targets_of(fault) for fault in during(crashes(evidence), sent, soon, evidence))
+    crashed = any(old.node in targets_of(fault) for fault in evidence.during(sent, soon, crashes(evidence)))
     return None if crashed or new.begin > written + NEAR_NS else replaced
 
 
@@ -145,37 +144,37 @@ def _isolation_claim(cut: Isolation, time: int, evidence: Evidence) -> Claim:
 
 
 def _gone(miss: Miss) -> Claim:
-    read = f", and the {miss.reader.f} on {node_of(miss.reader)} at {format_time(span_of(miss.reader)[1])} missed it"
+    read = f", and the {miss.reader.f} on {miss.reader.node} at {format_time(miss.reader.done_ns)} missed it"
     return operation_claim(", and the write was gone" if miss.is_lost else read, miss.reader)
 
 
 def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a write that vanished while the node that held it crashed, lost power or changed its version."""
-    write, (sent, written) = miss.write, span_of(miss.write)
+    write, (sent, written) = miss.write, miss.write.span_ns
     if not miss.is_lost and miss.seen_after(miss.reader.invoke.time):
         return None
-    leader = serving_leader(node_of(write) or "", sent, evidence)
-    holders = {node_of(write) if leader is None else leader.node}
-    holders |= {node_of(read) for read in miss.sightings if read.returned < miss.reader.invoked}
-    reader, (begin, end) = node_of(miss.reader), disappearance(miss, evidence)
+    leader = serving_leader(write.node or "", sent, evidence)
+    holders = {write.node if leader is None else leader.node}
+    holders |= {read.node for read in miss.sightings if read.returned < miss.reader.invoked}
+    reader, (begin, end) = miss.reader.node, disappearance(miss, evidence)
     if miss.is_lost:
         holders.add(reader)
     elif all(each.node != reader for each in last_leaders(end, evidence)):
         holders &= {reader}  # a follower may simply lag, unless it had the write
-    later = [fault for fault in during(crashes(evidence), begin, end, evidence) if fault.surely_ns(end)[0] >= sent]
+    later = [fault for fault in evidence.during(begin, end, crashes(evidence)) if fault.surely_ns(end)[0] >= sent]
     if not (hits := [fault for fault in later if holders & {*targets_of(fault)}]):
         return None
     crash = hits[0]
-    others = [fault for fault in during(evidence.disruptions, sent, end, evidence) if fault is not crash]
+    others = [fault for fault in evidence.during(sent, end) if fault is not crash]
     others = [fault for fault in others if fault.to_ns(end) >= begin or fault.from_ns <= written]
     if crash.from_ns > written + NEAR_NS and any(fault.effects != crash.effects for fault in others):
         return None  # any of several kinds of fault may have lost it
     outcome = "acknowledged" if write.outcome is EventType.OK else "left unanswered"
-    via = "by" if leader is not None and leader.node == node_of(write) else "through"
+    via = "by" if leader is not None and leader.node == write.node else "through"
     when = f"{format_duration(crash.from_ns - written)} before" if crash.from_ns > written else "as"
     claims = [
         operation_claim(
-            f"{describe_operation(write)} was {outcome} {via} {node_of(write)} at {format_time(written)}", write
+            f"{describe_operation(write)} was {outcome} {via} {write.node} at {format_time(written)}", write
         ),
         fault_claim(f", {when} {_describe_crash(crash)}", crash, evidence),
         _gone(miss),
@@ -197,30 +196,30 @@ def _label(fault: Fault) -> str:
 
 def _isolated_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a read on a node that has been cut off since the write that it missed, or was until just before."""
-    node, (begin, end) = node_of(miss.reader) or "", span_of(miss.reader)
+    node, (begin, end) = miss.reader.node or "", miss.reader.span_ns
     leaders = [each.node for each in last_leaders(miss.written, evidence)][-1:]
-    if node == node_of(miss.write) or any(
+    if node == miss.write.node or any(
         are_connected(one, node, miss.written, evidence) for one in leaders if one != node
     ):
         return None
-    cut = isolation_at(node, end, evidence) or isolation_at(node, begin, evidence)
+    cut = evidence.isolation_at(node, end) or evidence.isolation_at(node, begin)
     if cut is not None and cut.since <= miss.written + REPLICATION_NS:
         return _behind(ISOLATED_NODE, _isolation_claim(cut, end, evidence), miss, evidence)
-    cut = isolation_at(node, miss.written, evidence)
+    cut = evidence.isolation_at(node, miss.written)
     healed = [fault for fault in evidence.faults if cut is not None and fault.id == cut.fault]
     return _after_fault(ISOLATED_NODE, "was reconnected", healed, miss, evidence)
 
 
 def _paused_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
-    faults = pauses(node_of(miss.reader) or "", evidence) if node_of(miss.reader) != node_of(miss.write) else []
+    faults = pauses(miss.reader.node or "", evidence) if miss.reader.node != miss.write.node else []
     in_time = [fault for fault in faults if fault.from_ns <= miss.written + REPLICATION_NS]
     return _after_fault(PAUSED_NODE, "resumed from a pause", in_time, miss, evidence)
 
 
 def _restarted_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """A restart explains a much older write's absence only if the node showed that write again afterwards."""
-    node = node_of(miss.reader)
-    recovered = any(node_of(read) == node for read in miss.seen_after(miss.reader.invoke.time))
+    node = miss.reader.node
+    recovered = any(read.node == node for read in miss.seen_after(miss.reader.invoke.time))
     faults = [fault for fault in crashes(evidence) if node in targets_of(fault)]
     faults = [fault for fault in faults if recovered or fault.from_ns <= miss.written + NEAR_NS]
     return _after_fault(RESTARTED_NODE, "restarted", faults, miss, evidence)
@@ -228,7 +227,7 @@ def _restarted_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
 
 def _after_fault(name: str, verb: str, faults: Sequence[Fault], miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a read just after one of the faults ended, which missed a write from before its end."""
-    begin, end = span_of(miss.reader)
+    begin, end = miss.reader.span_ns
     for fault in reversed(faults):
         healing, healed = fault.surely_ns(evidence.end_ns)[1], fault.to_ns(evidence.end_ns)
         if healing <= end and begin <= healed + NEAR_NS and miss.write.invoke.time <= healed + REPLICATION_NS:
@@ -238,8 +237,8 @@ def _after_fault(name: str, verb: str, faults: Sequence[Fault], miss: Miss, evid
 
 
 def _behind(name: str, state: Claim, miss: Miss, evidence: Evidence) -> Circumstance:
-    node = node_of(miss.reader) or ""
-    leaders = [*confirmed_leaders(span_of(miss.reader)[1], evidence)]
+    node = miss.reader.node or ""
+    leaders = [*confirmed_leaders(miss.reader.done_ns, evidence)]
     rivals = [each for each in leaders[1:2] if leaders[0].node == node]
     rivalry = [trace_claim(f", still as leader though {each.node} led too", each.elected) for each in rivals]
     return Circumstance(name, miss.reader, [_served(miss.reader), state, *rivalry, _missed(miss)], [node])
@@ -247,16 +246,14 @@ def _behind(name: str, state: Claim, miss: Miss, evidence: Evidence) -> Circumst
 
 def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a read on a follower that soon showed the write, or that reported an older position in the same log."""
-    node, (begin, end) = node_of(miss.reader) or "", span_of(miss.reader)
+    node, (begin, end) = miss.reader.node or "", miss.reader.span_ns
     leader = serving_leader(node, begin, evidence)
     if leader is not None and leader.node == node:
         return None
-    caught_up = [read for read in miss.seen_after(end) if node_of(read) == node and read.invoke.time <= end + NEAR_NS]
-    own, written = index_of(miss.reader), index_of(miss.write)
-    if caught_up and (leader is not None or node != node_of(miss.write)):
-        lag = operation_claim(
-            f". {node} showed it {format_duration(span_of(caught_up[0])[1] - end)} later", caught_up[0]
-        )
+    caught_up = [read for read in miss.seen_after(end) if read.node == node and read.invoke.time <= end + NEAR_NS]
+    own, written = miss.reader.log_index, miss.write.log_index
+    if caught_up and (leader is not None or node != miss.write.node):
+        lag = operation_claim(f". {node} showed it {format_duration(caught_up[0].done_ns - end)} later", caught_up[0])
     elif leader is not None and leader.begin <= miss.write.invoke.time and own is not None and own < (written or 0):
         if begin > miss.written + NEAR_NS:
             return None  # it may be following another log
@@ -264,34 +261,34 @@ def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     else:
         return None
     role = [] if leader is None else [trace_claim(f", lagging behind the leader {leader.node}", leader.elected)]
-    quiet = not during(evidence.disruptions, miss.write.invoke.time - NEAR_NS, end, evidence)
+    quiet = not evidence.during(miss.write.invoke.time - NEAR_NS, end)
     calm = [Claim(text=". No fault was active", time=miss.write.invoke.time, until=end)] if quiet else []
     return Circumstance(LAGGING_NODE, miss.reader, [_served(miss.reader), *role, _missed(miss), lag, *calm], [node])
 
 
 def _served(operation: Operation) -> Claim:
-    text = f"{node_of(operation)} served the {plain(operation.f, 20)} at {format_time(span_of(operation)[1])}"
+    text = f"{operation.node} served the {plain(operation.f, 20)} at {format_time(operation.done_ns)}"
     return operation_claim(text, operation)
 
 
 def _missed(miss: Miss) -> Claim:
     write = miss.write
     what = f"what a {plain(write.f, 20)} saw" if write.f in OBSERVING else describe_operation(write)
-    where = f" on {node_of(write)}" if node_of(write) else ""
+    where = f" on {write.node}" if write.node else ""
     return operation_claim(f", and missed {what}{where} at {format_time(miss.written)}", write)
 
 
 def _served_in_split(operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
     """Detects an anomaly of any kind in which one node served while it was certainly cut off, and another did too."""
-    served = [op for op in operations if op.outcome is EventType.OK and node_of(op)]
-    for operation in served if len({*map(node_of, served)}) > 1 else ():
-        node, (begin, end) = node_of(operation) or "", span_of(operation)
-        cut = isolation_at(node, end, evidence)
+    served = [op for op in operations if op.outcome is EventType.OK and op.node]
+    for operation in served if len({op.node for op in served}) > 1 else ():
+        node, (begin, end) = operation.node or "", operation.span_ns
+        cut = evidence.isolation_at(node, end)
         fault = next((fault for fault in evidence.faults if cut is not None and fault.id == cut.fault), None)
         if cut is not None and fault is not None and fault.surely_ns(end)[0] <= begin:
             claims, nodes = [_served(operation), _isolation_claim(cut, end, evidence)], [node]
             old = serving_leader(node, begin, evidence)
-            last = max(span_of(other)[1] for other in served)
+            last = max(other.done_ns for other in served)
             if old is not None and old.node == node and (new := successor(old, begin, last, evidence)) is not None:
                 claims.append(trace_claim(f". {new.node} was leader by {format_time(new.begin)}", new.elected))
                 return Circumstance(DEPOSED_LEADER, operation, claims, [node, new.node])
@@ -302,14 +299,14 @@ def _served_in_split(operations: Sequence[Operation], evidence: Evidence) -> Cir
 def _during_two_leaders(operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
     """Detects an operation that the older of two leaders may have served, because it did not go to the newer one."""
     for operation in operations:
-        leaders = [*confirmed_leaders(span_of(operation)[1], evidence)]
+        leaders = [*confirmed_leaders(operation.done_ns, evidence)]
         # Where terms exist, a deposed leader that has not yet noticed is normal unless it serves.
-        suspect = len(leaders) > 1 and (node_of(operation) == leaders[0].node or leaders[0].term == leaders[1].term)
-        if suspect and operation.outcome is EventType.OK and node_of(operation):
+        suspect = len(leaders) > 1 and (operation.node == leaders[0].node or leaders[0].term == leaders[1].term)
+        if suspect and operation.outcome is EventType.OK and operation.node:
             nodes = [each.node for each in leaders]
-            text = f"{describe_operation(operation)} was served through {node_of(operation)}"
+            text = f"{describe_operation(operation)} was served through {operation.node}"
             claims = [
-                operation_claim(f"{text} at {format_time(span_of(operation)[1])}", operation),
+                operation_claim(f"{text} at {format_time(operation.done_ns)}", operation),
                 trace_claim(f", while {join_names(nodes)} each reported being the leader", leaders[-1].elected),
             ]
             return Circumstance(TWO_LEADERS, operation, claims, nodes)
@@ -329,16 +326,16 @@ def repeated_requests(operations: Sequence[Operation], evidence: Evidence) -> li
 def _applied_twice(operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
     """Detects a repeated effect of a request that got no definite response, or that closely preceded a crash."""
     attempts, read = repeated_requests(operations, evidence), operations[-1]
-    repeated = operation_claim(f", and had taken effect more than once by {format_time(span_of(read)[1])}", read)
+    repeated = operation_claim(f", and had taken effect more than once by {format_time(read.done_ns)}", read)
     for attempt in attempts:
-        if attempt.outcome is EventType.INFO and attempt.completion is not None and (node := node_of(attempt)):
+        if attempt.outcome is EventType.INFO and attempt.completion is not None and (node := attempt.node):
             text = f"{describe_operation(attempt)} got no definite response from {node}"
-            why = f" at {format_time(span_of(attempt)[1])} ({plain(attempt.completion.error or 'no reason given', 40)})"
+            why = f" at {format_time(attempt.done_ns)} ({plain(attempt.completion.error or 'no reason given', 40)})"
             return Circumstance(TIMED_OUT, attempt, [operation_claim(text + why, attempt), repeated], [node])
     for attempt in attempts if len(attempts) == 1 and read.f in OBSERVING else ():
-        done = span_of(attempt)[1]
+        done = attempt.done_ns
         for crash in crashes(evidence):
-            if done < crash.from_ns <= min(done + NEAR_NS, span_of(read)[0]) and node_of(read) in targets_of(crash):
+            if done < crash.from_ns <= min(done + NEAR_NS, read.invoke.time) and read.node in targets_of(crash):
                 claims = [
                     operation_claim(f"{describe_operation(attempt)} was sent once", attempt),
                     fault_claim(

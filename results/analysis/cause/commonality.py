@@ -10,7 +10,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
 from raftstorm.results.analysis.cause.circumstances import DEPOSED_LEADER, LAGGING_NODE, TWO_LEADERS, Circumstance
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS
-from raftstorm.results.analysis.cause.evidence import Evidence, node_of, span_of
+from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time
 from raftstorm.results.analysis.cause.log_messages import unusual_lines
 from raftstorm.results.analysis.cause.missed_writes import lost_additions
@@ -49,7 +49,7 @@ def _describe(name: str, group: Explained, records: Sequence[StoredAnomaly], evi
         noun = "reads" if example.f in READS else "operations"
         shared = _shared(example, [*alike.values()], f"such {noun} completed")
     # The read that reveals a loss may come much later, and an election much earlier.
-    moments = [span_of(example)]
+    moments = [example.span_ns]
     moments += [(claim.time, claim.until or claim.time) for claim in clearest.claims if claim.fault and claim.time]
     return msgspec.structs.replace(
         cause(UNKNOWN, [*clearest.claims, *shared]),
@@ -65,7 +65,7 @@ def _clearness(found: Circumstance, anomaly: StoredAnomaly) -> tuple[bool | int,
         not found.is_loss,
         "index" in f"{anomaly.kind} {anomaly.checker}",
         found.subject.outcome is not EventType.OK or found.subject.invoked not in anomaly.operations,
-        node_of(found.subject) not in found.nodes[:1],
+        found.subject.node not in found.nodes[:1],
         len(anomaly.operations),
     )
 
@@ -73,15 +73,15 @@ def _clearness(found: Circumstance, anomaly: StoredAnomaly) -> tuple[bool | int,
 def _shared(example: Operation, operations: Sequence[Operation], what: str) -> Iterator[Claim]:
     """Yields a claim about the operations that completed in one burst with the example."""
     bursts: list[list[Operation]] = []
-    for operation in sorted(operations, key=lambda each: span_of(each)[1]):
-        if not bursts or span_of(operation)[1] - span_of(bursts[-1][-1])[1] > NEAR_NS:
+    for operation in sorted(operations, key=lambda each: each.done_ns):
+        if not bursts or operation.done_ns - bursts[-1][-1].done_ns > NEAR_NS:
             bursts.append([])
         bursts[-1].append(operation)
     burst = next(each for each in bursts if example in each)
     if len(burst) > 1:
-        begin, end = span_of(burst[0])[1], span_of(burst[-1])[1]
+        begin, end = burst[0].done_ns, burst[-1].done_ns
         count = f"All {len(burst):,}" if len(bursts) == 1 else f"{len(burst):,} of {len(operations):,}"
-        where = f" on {node_of(example)}" if len({*map(node_of, burst)}) == 1 else ""
+        where = f" on {example.node}" if len({op.node for op in burst}) == 1 else ""
         first, last = format_time(begin), format_time(end)
         when = f"at {first}" if first == last else f"between {first} and {last}"
         yield Claim(text=f". {count} {what}{where} {when}", time=begin, until=end)

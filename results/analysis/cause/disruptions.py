@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Final
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import Operation
-from raftstorm.results.analysis.cause.evidence import Evidence, node_of, span_of
+from raftstorm.checkers.node_timelines import LEADER, Leadership
+from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.model.isolation import Isolation, cut_links, find_isolation
-from raftstorm.results.model.node_timelines import LEADER, Leadership
+from raftstorm.results.model.isolation import Isolation, cut_links
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.untrusted_values import listing, mapping, plain
 
@@ -52,16 +52,6 @@ def pauses(node: str, evidence: Evidence) -> list[Fault]:
     return [fault for fault in paused if node in targets_of(fault)]
 
 
-def during(faults: Sequence[Fault], begin: int, end: int, evidence: Evidence) -> list[Fault]:
-    """Returns the faults that may have been active at any time in a period."""
-    overlapping = (fault for fault in faults if fault.from_ns <= end and fault.to_ns(evidence.end_ns) >= begin)
-    return [fault for fault in overlapping if fault.in_force]
-
-
-def isolation_at(node: str, time: int, evidence: Evidence) -> Isolation | None:
-    return find_isolation(node, time, evidence.faults, evidence.nodes, evidence.roles)
-
-
 def are_connected(one: str, other: str, time: int, evidence: Evidence) -> bool:
     """Returns True if no partition blocked either direction between two nodes at that time or just after it."""
     times = (time, time + REPLICATION_NS)
@@ -71,7 +61,7 @@ def are_connected(one: str, other: str, time: int, evidence: Evidence) -> bool:
 def first_isolation(node: str, begin: int, end: int, evidence: Evidence) -> Isolation | None:
     """Returns the first isolation of a node that lasted into a period."""
     starts = (fault.from_ns for fault in evidence.faults if begin < fault.from_ns <= end)
-    return next(filter(None, (isolation_at(node, time, evidence) for time in (begin, *starts))), None)
+    return next(filter(None, (evidence.isolation_at(node, time) for time in (begin, *starts))), None)
 
 
 def fault_claim(text: str, fault: Fault, evidence: Evidence) -> Claim:
@@ -81,7 +71,7 @@ def fault_claim(text: str, fault: Fault, evidence: Evidence) -> Claim:
 def last_leaders(time: int, evidence: Evidence) -> list[Leadership]:
     """Returns the leaderships of the running nodes that led when they last reported, oldest first."""
     down = {node for fault in crashes(evidence) if _is_down(fault, time, evidence) for node in targets_of(fault)}
-    latest = {each.node: each for each in _by_start(evidence) if each.begin <= time and each.node not in down}
+    latest = {each.node: each for each in evidence.leaderships if each.begin <= time and each.node not in down}
     states = ((each, evidence.timelines[node].at(time)) for node, each in latest.items())
     leading = [each for each, state in states if state is not None and state.role == LEADER]
     return sorted(leading, key=lambda each: each.begin)
@@ -94,8 +84,8 @@ def _is_down(fault: Fault, time: int, evidence: Evidence) -> bool:
 
 def served_elsewhere(operation: Operation, evidence: Evidence) -> bool:
     """Returns True if an operation succeeded although its recorded node was certainly stopped throughout."""
-    stops = (fault for fault in crashes(evidence) if node_of(operation) in targets_of(fault))
-    down = any(all(_is_down(fault, time, evidence) for time in span_of(operation)) for fault in stops)
+    stops = (fault for fault in crashes(evidence) if operation.node in targets_of(fault))
+    down = any(all(_is_down(fault, time, evidence) for time in operation.span_ns) for fault in stops)
     return down and operation.outcome is EventType.OK
 
 
@@ -112,24 +102,20 @@ def confirmed_leaders(time: int, evidence: Evidence) -> Iterator[Leadership]:
 def serving_leader(node: str, time: int, evidence: Evidence) -> Leadership | None:
     """Returns the leadership under which a client of a node was served: its own, or else the only one."""
     own = [each for each in last_leaders(time, evidence) if each.node == node]
-    own += [each for each in _by_start(evidence) if each.node == node and time < each.begin <= time + POLL_NS]
+    own += [each for each in evidence.leaderships if each.node == node and time < each.begin <= time + POLL_NS]
     leaders = own[:1] or last_leaders(time, evidence)
     return leaders[0] if len(leaders) == 1 else None
 
 
 def successor(old: Leadership, begin: int, end: int, evidence: Evidence) -> Leadership | None:
     """Returns the first later leadership of another node that lasted into a period."""
-    later = (each for each in _by_start(evidence) if each.node != old.node and each.begin > old.begin)
+    later = (each for each in evidence.leaderships if each.node != old.node and each.begin > old.begin)
     return next((each for each in later if each.term >= old.term and each.begin <= end and each.end >= begin), None)
 
 
 def may_be_lost_unseen(write: Operation, later: Operation, evidence: Evidence) -> bool:
     """Returns True if an election or crash between two operations may have discarded the write, with no trace to
     show it."""
-    begin, *_, end = sorted((*span_of(write), *span_of(later)))
-    elected = any(begin < each.begin <= end + POLL_NS for each in _by_start(evidence)[1:])
-    return not evidence.traces and (elected or bool(during(crashes(evidence), begin, end, evidence)))
-
-
-def _by_start(evidence: Evidence) -> list[Leadership]:
-    return sorted(evidence.leaderships, key=lambda each: each.begin)
+    begin, *_, end = sorted((*write.span_ns, *later.span_ns))
+    elected = any(begin < each.begin <= end + POLL_NS for each in evidence.leaderships[1:])
+    return not evidence.traces and (elected or bool(evidence.during(begin, end, crashes(evidence))))

@@ -10,9 +10,9 @@ from itertools import combinations
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.node_timelines import Leadership, NodeState, NodeTimeline
 from raftstorm.results.analysis.cause.evidence import Evidence, end_of
 from raftstorm.results.analysis.cause.formatting import join_names, trace_claim
-from raftstorm.results.model.node_timelines import Leadership, NodeTimeline, TraceState
 from raftstorm.results.storage.claims import Cause, cause
 
 COMPLETE: Final = "voters-compare-logs"
@@ -83,20 +83,20 @@ class Elections:
                 yield WrongElection(leadership.begin, _minority_cause(leadership, possible_voters, len(voters)))
 
 
-def _vote(timeline: NodeTimeline, leadership: Leadership) -> TraceState | None:
+def _vote(timeline: NodeTimeline, leadership: Leadership) -> NodeState | None:
     """Returns the first trace record that shows the node's vote for the given leader."""
     return next(
         (state for state in timeline.states if (state.term, state.vote) == (leadership.term, leadership.node)), None
     )
 
 
-def _candidate_state(timeline: NodeTimeline, leadership: Leadership) -> TraceState | None:
+def _candidate_state(timeline: NodeTimeline, leadership: Leadership) -> NodeState | None:
     """Returns the leader's state as a candidate, before it appended its first entry."""
     candidacies = (state for state in timeline.states if (state.term, state.role) == (leadership.term, "candidate"))
     return next(candidacies, None)
 
 
-def _is_better(voter: TraceState, candidate: TraceState) -> bool:
+def _is_better(voter: NodeState, candidate: NodeState) -> bool:
     """Compares logs by last term, then by length (Raft paper, 5.4.1)."""
     if voter.last_term is None or candidate.last_term is None:
         return False
@@ -111,7 +111,7 @@ def _may_have_voted(timeline: NodeTimeline, leadership: Leadership) -> bool:
     return later.term == leadership.term and later.vote == leadership.node
 
 
-def _outdated_winner_cause(leadership: Leadership, candidate: TraceState, vote: TraceState) -> Cause:
+def _outdated_winner_cause(leadership: Leadership, candidate: NodeState, vote: NodeState) -> Cause:
     own = f"up to entry {vote.last_index:,} of term {vote.last_term}"
     its = f"{leadership.node}'s only up to entry {candidate.last_index:,} of term {candidate.last_term}"
     return cause(
@@ -127,7 +127,7 @@ def _outdated_winner_cause(leadership: Leadership, candidate: TraceState, vote: 
     )
 
 
-def _double_vote_cause(first: TraceState, second: TraceState) -> Cause:
+def _double_vote_cause(first: NodeState, second: NodeState) -> Cause:
     first, second = sorted((first, second), key=lambda vote: vote.time)
     restarted = first.pid != second.pid
     then = ", and when it had started again" if restarted else ", and then"

@@ -96,7 +96,7 @@ def _time_ns(anomaly: StoredAnomaly, evidence: Evidence) -> int | None:
     return max(
         (
             end.time if (end := operation.completion) and end.type is EventType.OK else operation.invoke.time
-            for operation in evidence.operations(anomaly.operations)
+            for operation in evidence.operations_at(anomaly.operations)
         ),
         default=None,
     )

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from raftstorm.checkers.history import Operation
-from raftstorm.results.analysis.cause.evidence import Evidence, span_of
-from raftstorm.results.model.isolation import find_isolation
-from raftstorm.results.model.node_timelines import TraceState
+from raftstorm.checkers.node_timelines import NodeState
+from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.untrusted_values import plain, show
 
@@ -45,17 +44,17 @@ def pluralize(count: int, what: str) -> str:
 
 
 def operation_claim(text: str, operation: Operation) -> Claim:
-    begin, end = span_of(operation)
+    begin, end = operation.span_ns
     return Claim(text=text, time=begin, until=end, operation=operation.invoked, key=operation.key)
 
 
-def trace_claim(text: str, state: TraceState) -> Claim:
+def trace_claim(text: str, state: NodeState) -> Claim:
     return Claim(text=text, time=state.time, node=state.node, trace_line=state.line)
 
 
 def isolation_claims(node: str, time: int, evidence: Evidence) -> list[Claim]:
     """Returns a claim such as ", cut off since 58.1 s," if the node was isolated."""
-    cut = find_isolation(node, time, evidence.faults, evidence.nodes, evidence.roles)
+    cut = evidence.isolation_at(node, time)
     if cut is None:
         return []
     text = f", cut off since {format_time(cut.since)},"

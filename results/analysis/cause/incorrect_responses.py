@@ -11,14 +11,11 @@ from typing import Final
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
+from raftstorm.checkers.operation import OBSERVING
 from raftstorm.results.analysis.cause.disruptions import may_be_lost_unseen
 from raftstorm.results.analysis.cause.evidence import (
-    OBSERVING,
     Evidence,
-    index_of,
     last_write,
-    node_of,
-    span_of,
     writes,
 )
 from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, operation_claim, trace_claim
@@ -32,11 +29,11 @@ NAMED_INDEX: Final = "reads-tell-their-index"
 
 def acknowledged_before_commit(operation: Operation, evidence: Evidence) -> Cause | None:
     """Detects a leader that acknowledged an entry before it knew that the entry was committed."""
-    index = index_of(operation)
+    index = operation.log_index
     if operation.outcome is not EventType.OK or operation.f in OBSERVING or index is None:
         return None
     leadership = evidence.serving_leadership(operation)
-    _, end = span_of(operation)
+    _, end = operation.span_ns
     later = None if leadership is None else evidence.timelines[leadership.node].after(end)
     if leadership is None or later is None or later.line is None or later.commit >= index:
         return None
@@ -58,7 +55,7 @@ def read_behind_client(operation: Operation, evidence: Evidence) -> Cause | None
     """Detects a sequential read that was served from a state older than the log index that its client had
     already seen.
     """
-    completion, index = operation.completion, index_of(operation)
+    completion, index = operation.completion, operation.log_index
     if operation.invoke.read != "sequential" or operation.outcome is not EventType.OK or completion is None:
         return None
     if index is None or completion.min_index is None or index >= completion.min_index:
@@ -66,7 +63,7 @@ def read_behind_client(operation: Operation, evidence: Evidence) -> Cause | None
     return cause(
         CLIENTS_INDEX,
         [
-            operation_claim(f"{node_of(operation) or 'a node'} answered a read from entry {index:,}", operation),
+            operation_claim(f"{operation.node or 'a node'} answered a read from entry {index:,}", operation),
             operation_claim(f", though the client had asked for entry {completion.min_index:,} or later", operation),
         ],
     )
@@ -74,7 +71,7 @@ def read_behind_client(operation: Operation, evidence: Evidence) -> Cause | None
 
 def read_index_ahead_of_state(operation: Operation, evidence: Evidence) -> Cause | None:
     """Detects a read that reported an index but returned the value from before that entry."""
-    index, node = index_of(operation), node_of(operation)
+    index, node = operation.log_index, operation.node
     if operation.f not in READS or operation.outcome is not EventType.OK or index is None or node is None:
         return None
     on_key = evidence.on_key(operation.key)
@@ -85,10 +82,10 @@ def read_index_ahead_of_state(operation: Operation, evidence: Evidence) -> Cause
         return None
     if may_be_lost_unseen(last, operation, evidence):
         return None
-    later = (other for other in on_key if other.invoked > operation.returned and node_of(other) == node)
+    later = (other for other in on_key if other.invoked > operation.returned and other.node == node)
     if not any(_is_after(other, last, on_key) for other in later):
         return None
-    written = index_of(last)
+    written = last.log_index
     return cause(
         NAMED_INDEX,
         [
@@ -101,6 +98,6 @@ def read_index_ahead_of_state(operation: Operation, evidence: Evidence) -> Cause
 
 def _is_after(read: Operation, write: Operation, on_key: Sequence[Operation]) -> bool:
     """Returns True if both the read's value and its log index reflect the given write."""
-    index = index_of(read)
+    index = read.log_index
     seen = read.f in READS and read.outcome is EventType.OK and writes(write, read.value)
     return seen and index is not None and last_write(on_key, index) == write

@@ -14,8 +14,8 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.history import Operation
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS, during
-from raftstorm.results.analysis.cause.evidence import Evidence, node_of, span_of
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS
+from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.model.logs.timestamps import WARNING, find_timestamp
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.untrusted_values import mapping, plain, shorten
@@ -51,7 +51,7 @@ class LogLine(NamedTuple):
 
 def logged(operation: Operation, evidence: Evidence) -> Iterator[Claim]:
     """Yields the last warning or error that the serving node logged about the key before the operation completed."""
-    node, key, (begin, end) = node_of(operation), operation.key, span_of(operation)
+    node, key, (begin, end) = operation.node, operation.key, operation.span_ns
     if node is None or not key or key not in evidence.logs.get(node, ""):
         return
     mention = re.compile(rf"(?<![^\W_]){re.escape(key)}(?![^\W_])")
@@ -72,13 +72,13 @@ def unusual_lines(nodes: Sequence[str], periods: Sequence[tuple[int, int]], evid
     def is_near(time: int) -> bool:
         return any(begin - BEFORE_NS <= time <= end + NEAR_NS for begin, end in periods)
 
-    first = evidence.all_operations[0].invoke.time if evidence.all_operations else 0
+    first = evidence.operations[0].invoke.time if evidence.operations else 0
     usual = {
         _template(line.text)
         for lines in logs.values()
         for line in lines
         if first + NEAR_NS < line.time <= evidence.end_ns and not is_near(line.time)
-        if not during(evidence.disruptions, line.time - 2 * NEAR_NS, line.time, evidence)
+        if not evidence.during(line.time - 2 * NEAR_NS, line.time)
     }
 
     def best(names: Sequence[str]) -> list[tuple[int, LogLine]]:

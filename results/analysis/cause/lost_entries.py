@@ -12,7 +12,9 @@ from typing import Final, NamedTuple
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import Operation
-from raftstorm.results.analysis.cause.evidence import OBSERVING, Evidence, end_of, index_of, span_of
+from raftstorm.checkers.node_timelines import NodeState, NodeTimeline
+from raftstorm.checkers.operation import OBSERVING
+from raftstorm.results.analysis.cause.evidence import Evidence, end_of
 from raftstorm.results.analysis.cause.formatting import (
     describe_operation,
     format_time,
@@ -21,7 +23,6 @@ from raftstorm.results.analysis.cause.formatting import (
     trace_claim,
 )
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.model.node_timelines import NodeTimeline, TraceState
 from raftstorm.results.storage.claims import Cause, Claim, cause
 from raftstorm.results.storage.untrusted_values import listing, mapping
 
@@ -31,9 +32,9 @@ _KILLS: Final = frozenset({Effect.STOPS_PROCESS, Effect.RESTARTS_PROCESS})
 
 
 class Loss(NamedTuple):
-    last: TraceState
+    last: NodeState
     """The last state before the restart."""
-    back: TraceState
+    back: NodeState
     """The first state after the restart."""
 
     @property
@@ -65,15 +66,15 @@ class Losses:
 
     def _lost_operation(self, loss: Loss, operation: Operation) -> bool:
         """Returns True if the node lost an operation that it had acknowledged as leader."""
-        index = index_of(operation)
+        index = operation.log_index
         if operation.outcome is not EventType.OK or operation.f in OBSERVING or index is None:
             return False
         leadership = self._evidence.serving_leadership(operation)
-        own = leadership is not None and leadership.node == loss.last.node and span_of(operation)[1] <= loss.back.time
+        own = leadership is not None and leadership.node == loss.last.node and operation.done_ns <= loss.back.time
         return own and loss.back.last_index < index <= loss.kept
 
     def _operation_cause(self, loss: Loss, operation: Operation) -> Cause:
-        action = f"{loss.last.node} acknowledged {describe_operation(operation)} at index {index_of(operation):,}"
+        action = f"{loss.last.node} acknowledged {describe_operation(operation)} at index {operation.log_index:,}"
         without = trace_claim(" and came back without it", loss.back)
         return cause(KEPT, [operation_claim(action, operation), self._exit_claim(loss, ", "), without])
 

@@ -13,9 +13,10 @@ from typing import Final
 from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operation import OBSERVING
 from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.results.analysis.cause.disruptions import may_be_lost_unseen
-from raftstorm.results.analysis.cause.evidence import OBSERVING, Evidence, index_of, last_write, writes
+from raftstorm.results.analysis.cause.evidence import Evidence, last_write, writes
 from raftstorm.results.analysis.cause.formatting import describe_operation, join_names, operation_claim
 from raftstorm.results.storage.claims import Cause, Claim, cause
 from raftstorm.results.storage.untrusted_values import plain
@@ -45,7 +46,7 @@ def executed_twice(operation: Operation, evidence: Evidence) -> Cause | None:
     times = counts[canonical(value)]
     if value is None or times > len(sent) or len(sent) < 2:
         return None
-    entries = sorted({at for other in sent if (at := index_of(other)) is not None})
+    entries = sorted({at for other in sent if (at := other.log_index) is not None})
     where = f", as entries {join_names([f'{at:,}' for at in entries])}" if len(entries) == times else ""
     key = "" if operation.key is None else f" of {plain(operation.key, 40)}"
     return cause(
@@ -59,21 +60,21 @@ def executed_twice(operation: Operation, evidence: Evidence) -> Cause | None:
 
 def conflicting_retry_responses(operation: Operation, evidence: Evidence) -> Cause | None:
     """Detects two attempts of one request that were acknowledged with different log indexes."""
-    index, session = index_of(operation), _session(operation)
+    index, session = operation.log_index, _session(operation)
     if operation.f not in REQUESTS or operation.outcome is not EventType.OK or index is None or session is None:
         return None
     for other in evidence.on_key(operation.key):
         same = other.f == operation.f and _session(other) == session and other.invoke.value == operation.invoke.value
-        if same and other.outcome is EventType.OK and index_of(other) not in (None, index):
-            first, second = sorted((operation, other), key=lambda sent: index_of(sent) or 0)
+        if same and other.outcome is EventType.OK and other.log_index not in (None, index):
+            first, second = sorted((operation, other), key=lambda sent: sent.log_index or 0)
             if may_be_lost_unseen(first, second, evidence):
                 continue
             name = f"request {plain(operation.invoke.value, 40)} of {plain(operation.key, 40)}"
             return cause(
                 ONCE,
                 [
-                    operation_claim(f"{name} took effect as entry {index_of(first):,}", first),
-                    operation_claim(f" and, sent again, as entry {index_of(second):,}", second),
+                    operation_claim(f"{name} took effect as entry {first.log_index:,}", first),
+                    operation_claim(f" and, sent again, as entry {second.log_index:,}", second),
                 ],
             )
     return None
@@ -81,7 +82,7 @@ def conflicting_retry_responses(operation: Operation, evidence: Evidence) -> Cau
 
 def response_of_another_command(operation: Operation, evidence: Evidence) -> Cause | None:
     """Detects two different commands that were acknowledged with the same log index although the nodes' logs agree."""
-    index = index_of(operation)
+    index = operation.log_index
     if operation.f in OBSERVING or operation.outcome is not EventType.OK or index is None:
         return None
     others = [other for other in evidence.at_index(index) if not _is_same(other, operation)]
@@ -126,7 +127,7 @@ def _times(count: int) -> str:
 
 def compared_too_early(operation: Operation, evidence: Evidence) -> Cause | None:
     """Detects a compare-and-set that matched a value which the same leader had already overwritten."""
-    index = index_of(operation)
+    index = operation.log_index
     if operation.f != "cas" or operation.outcome is not EventType.OK or not operation.matched or index is None:
         return None
     on_key = evidence.on_key(operation.key)
@@ -144,7 +145,7 @@ def compared_too_early(operation: Operation, evidence: Evidence) -> Cause | None
         [
             operation_claim(f"{other.node} let {describe_operation(operation)} match at entry {index:,}", operation),
             operation_claim(
-                f", though {describe_operation(before)} had replaced that at entry {index_of(before):,}", before
+                f", though {describe_operation(before)} had replaced that at entry {before.log_index:,}", before
             ),
         ],
     )

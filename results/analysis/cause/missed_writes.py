@@ -13,9 +13,9 @@ from typing import Any, Final
 from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
-from raftstorm.results.analysis.cause.evidence import OBSERVING, Evidence, index_of, node_of, span_of, writes
+from raftstorm.checkers.operation import ADDITIONS, OBSERVING, REGISTER_UPDATES
+from raftstorm.results.analysis.cause.evidence import Evidence, writes
 
-ADDITIONS: Final = ("send", "add", "enqueue", "append")
 _LOST: Final = "lost"
 """The kind of anomaly whose checker has established that the value never came back."""
 
@@ -34,7 +34,7 @@ class Miss:
 
     @property
     def written(self) -> int:
-        return span_of(self.write)[1]
+        return self.write.done_ns
 
     def seen_after(self, time: int) -> list[Operation]:
         return [read for read in self.sightings if read.invoke.time > time]
@@ -50,8 +50,8 @@ def find_miss(kind: str, operations: Sequence[Operation], evidence: Evidence) ->
         if witness.key == reader.key and (write := _missed_write(kind, witness, reader, on_key)) is not None:
             sightings = [read for read in on_key if read.returned > write.invoked and shows(read, write)]
             return Miss(write, reader, sightings, is_lost=kind == _LOST)
-    if reader.f in OBSERVING and (index := index_of(reader)) is not None:
-        ahead = next((op for op in earlier if (index_of(op) or 0) > index), None)
+    if reader.f in OBSERVING and (index := reader.log_index) is not None:
+        ahead = next((op for op in earlier if (op.log_index or 0) > index), None)
         return None if ahead is None else Miss(ahead, reader, by_index=True)
     return None
 
@@ -64,7 +64,7 @@ def _missed_write(kind: str, witness: Operation, reader: Operation, on_key: Sequ
         missing = {*map(canonical, witness.value)} - {*map(canonical, reader.value)}
         added = [op for op in on_key if op.f in ADDITIONS and canonical(op.invoke.value) in missing]
         return next((op for op in added if op.outcome is EventType.OK), next(iter(added), None))
-    if reader.f not in (*READS, "cas") or witness.f not in (*READS, "write", "put", "cas"):
+    if reader.f not in (*READS, "cas") or witness.f not in (*READS, *REGISTER_UPDATES):
         return None
     if (value := _value_after(witness)) == _value_before(reader):
         return None
@@ -104,13 +104,13 @@ def shows(read: Operation, write: Operation) -> bool:
 def disappearance(miss: Miss, evidence: Evidence) -> tuple[int, int]:
     """Returns the period in which the write vanished: from when the reader's node last showed it, or else from its
     invocation, to the first read there that had to return it and did not."""
-    node, write, reader = node_of(miss.reader), miss.write, miss.reader
-    seen = [read for read in miss.sightings if node_of(read) == node and read.returned < reader.invoked]
+    node, write, reader = miss.reader.node, miss.write, miss.reader
+    seen = [read for read in miss.sightings if read.node == node and read.returned < reader.invoked]
     last = max([write, *seen], key=lambda operation: operation.invoked)
     later = (op for op in evidence.on_key(reader.key) if last.returned < op.invoked < reader.invoked)
-    strict = (op for op in later if _is_listing(op) and node_of(op) == node and op.invoke.read != "stale")
+    strict = (op for op in later if _is_listing(op) and op.node == node and op.invoke.read != "stale")
     first = next((op for op in strict if write.f in ADDITIONS and not shows(op, write)), reader)
-    return last.invoke.time, span_of(first)[1]
+    return last.invoke.time, first.done_ns
 
 
 def lost_additions(like: Operation, evidence: Evidence) -> list[Operation]:
@@ -118,7 +118,7 @@ def lost_additions(like: Operation, evidence: Evidence) -> list[Operation]:
 
     Checkers describe only the first few. Keys from which elements can be removed are skipped."""
     lost: list[Operation] = []
-    for key in dict.fromkeys(op.key for op in evidence.all_operations if op.f == like.f):
+    for key in dict.fromkeys(op.key for op in evidence.operations if op.f == like.f):
         on_key = evidence.on_key(key)
         final = next((op for op in reversed(on_key) if _is_listing(op)), None)
         if final is not None and all(op.f in (like.f, *OBSERVING) for op in on_key):

@@ -10,7 +10,9 @@ from typing import Final, NamedTuple
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.results.analysis.cause.evidence import OBSERVING, Evidence, index_of, node_of, span_of
+from raftstorm.checkers.node_timelines import Leadership, NodeState
+from raftstorm.checkers.operation import OBSERVING
+from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import (
     format_duration,
     isolation_claims,
@@ -18,7 +20,6 @@ from raftstorm.results.analysis.cause.formatting import (
     pluralize,
     trace_claim,
 )
-from raftstorm.results.model.node_timelines import Leadership, TraceState
 from raftstorm.results.storage.claims import Cause, Claim, cause
 
 CONFIRMED: Final = "reads-are-confirmed"
@@ -46,13 +47,14 @@ def deposed_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     if stale is None:
         return None
     old, lease = stale.leadership, operation.invoke.read == "lease"
-    begin, end = span_of(operation)
+    begin, end = operation.span_ns
     begin, end = max(begin, old.begin), min(end, old.end)
     newer = [
         leadership
         for leadership in evidence.leaderships
         if leadership.term > old.term and leadership.begin <= end and leadership.end >= begin
     ]
+    newer.sort(key=lambda leadership: leadership.term)
     if not newer or not (lease or _may_be_unconfirmed(old, end, evidence)):
         return None
     action = "still answered" if stale.node == old.node else f"still let {stale.node} answer a read"
@@ -80,7 +82,7 @@ def new_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     known = evidence.committed_by(operation.invoke.time)
     if stale is None or known is None or known.commit < stale.missed:
         return None
-    elected, (begin, end) = stale.leadership.elected, span_of(operation)
+    elected, (begin, end) = stale.leadership.elected, operation.span_ns
     timeline = evidence.timelines[stale.leadership.node]
     if not timeline.is_traced or any(state.commit >= stale.missed for state in timeline.within(elected.time, begin)):
         return None
@@ -100,7 +102,7 @@ def new_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     return cause((CONFIRMED if unconfirmed else OWN_COMMIT) if holds else HOLDS_ALL, claims)
 
 
-def _unconfirmed_read(leadership: Leadership, begin: int, end: int, evidence: Evidence) -> TraceState | None:
+def _unconfirmed_read(leadership: Leadership, begin: int, end: int, evidence: Evidence) -> NodeState | None:
     """Returns the trace record that shows an unconfirmed read in this period, if any."""
     before, later = evidence.timelines[leadership.node].at(begin), evidence.timelines[leadership.node].after(end)
     if later is None or before is None or not later.unconfirmed:
@@ -117,12 +119,12 @@ def _stale_read(operation: Operation, evidence: Evidence) -> StaleRead | None:
     """Returns the details of a stale read, or None unless the read missed a write and exactly one leader can have
     served it.
     """
-    node, index = node_of(operation), index_of(operation)
+    node, index = operation.node, operation.log_index
     asks = operation.f in OBSERVING and operation.outcome is EventType.OK
     if not asks or operation.invoke.read not in (None, "linearizable", "lease") or node is None or index is None:
         return None
     newest = evidence.newest_before(operation.invoked)
-    missed = None if newest is None else index_of(newest)
+    missed = None if newest is None else newest.log_index
     if missed is None or missed <= index:
         return None
     leadership = evidence.serving_leadership(operation)

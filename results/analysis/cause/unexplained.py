@@ -7,8 +7,8 @@ from typing import Final
 
 from raftstorm.checkers.history import Operation
 from raftstorm.results.analysis.cause.circumstances import repeated_requests
-from raftstorm.results.analysis.cause.disruptions import during, fault_claim, isolation_at, served_elsewhere
-from raftstorm.results.analysis.cause.evidence import Evidence, node_of, span_of
+from raftstorm.results.analysis.cause.disruptions import fault_claim, served_elsewhere
+from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_duration, format_time
 from raftstorm.results.analysis.cause.log_messages import logged
 from raftstorm.results.analysis.cause.missed_writes import find_miss
@@ -37,15 +37,15 @@ def unknown(operations: Sequence[Operation], evidence: Evidence, kind: str = "")
 def _fault_claims(operations: Sequence[Operation], evidence: Evidence) -> Iterator[Claim]:
     """Yields claims about the faults from the first of the operations to the last."""
     for operation in sorted(operations, key=lambda each: -each.invoked):
-        node, end = node_of(operation), span_of(operation)[1]
-        cut = None if node is None or served_elsewhere(operation, evidence) else isolation_at(node, end, evidence)
+        node, end = operation.node, operation.done_ns
+        cut = None if node is None or served_elsewhere(operation, evidence) else evidence.isolation_at(node, end)
         if cut is not None:
             text = f". {node} served the {operation.f} while partitioned from {cut.majority}"
             text += f", since {format_time(cut.since)}"
             yield Claim(text=text, time=cut.since, until=end, fault=cut.fault or None, operation=operation.invoked)
             return
-    begin, end = min(span_of(each)[0] for each in operations), max(span_of(each)[1] for each in operations)
-    if active := during(evidence.disruptions, begin, end, evidence):
+    begin, end = min(each.invoke.time for each in operations), max(each.done_ns for each in operations)
+    if active := evidence.during(begin, end):
         yield Claim(text=". Faults during or between these operations: ")
         for number, fault in enumerate(active[:MAX_FAULTS]):
             yield fault_claim(f"{', ' if number else ''}{fault.name}", fault, evidence)
@@ -53,7 +53,7 @@ def _fault_claims(operations: Sequence[Operation], evidence: Evidence) -> Iterat
             yield Claim(text=f" and {len(active) - MAX_FAULTS} more")
     else:
         yield Claim(text=". No fault was active", time=begin, until=end)
-        yield _last_fault(during(evidence.disruptions, 0, begin, evidence), begin, evidence)
+        yield _last_fault(evidence.during(0, begin), begin, evidence)
 
 
 def _last_fault(earlier: Sequence[Fault], time: int, evidence: Evidence) -> Claim:

@@ -7,12 +7,11 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from raftstorm.checkers.events import NEMESIS, EventType
+from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.results.model import leadership
-from raftstorm.results.model.fault_intervals import kind_colours, pair
+from raftstorm.results.model.fault_intervals import kind_colours
 from raftstorm.results.model.run_data import load_run
-from raftstorm.results.storage.untrusted_values import microseconds
+from raftstorm.results.storage.untrusted_values import microseconds, plain
 from raftstorm.results.views.report.history_columns import fault_rows
 
 STEPS: Final = 300
@@ -23,26 +22,24 @@ QUANTILES: Final = {"p50": 0.5, "p99": 0.99}
 
 def timeline_data(run: Path) -> dict[str, Any]:
     """Returns the timeline data of a possibly incomplete run. Times are microseconds since the start of the run."""
-    data = load_run(run)
-    faults = pair(event for event in data.events if event.process == NEMESIS)
-    leaders = leadership.leaders(leadership.load_samples(data))
-    end_us = microseconds(data.end_ns)
+    model = load_run(run).model
+    end_us = microseconds(model.end_ns)
     step_us = max(SHORTEST_US, -(-end_us // STEPS))
     steps = end_us // step_us + 1
     return {
         "end": end_us,
-        "faults": fault_rows(faults, kind_colours(faults), data.end_ns),
+        "faults": fault_rows(model.faults, kind_colours(model.faults), model.end_ns),
         "leaders": [
             {
                 "from": microseconds(span.begin_ns),
                 "to": microseconds(span.end_ns),
-                "node": span.node,
+                "node": plain(span.node, 40),
                 "term": None if span.term is None else str(span.term),
             }
-            for span in leaders
+            for span in model.leader_periods
         ],
         "times": [step * step_us for step in range(steps + 1)],
-        **_series(data.operations, step_us, steps),
+        **_series(model.operations, step_us, steps),
     }
 
 

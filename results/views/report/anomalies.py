@@ -5,18 +5,17 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-from functools import cached_property
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.node_timelines import RolePeriod
 from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import find_causes
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.model.leadership import Span
 from raftstorm.results.model.run_data import RunData
+from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.claims import Cause
 from raftstorm.results.storage.stored_verdict import (
     StoredAnomaly,
@@ -51,40 +50,11 @@ class AnomalyView:
     cycle: CycleDiagram | None = None
     """The dependency cycle of a transactional anomaly."""
     faults: Sequence[Fault] = ()
-    leaders: Sequence[Span] = ()
+    leaders: Sequence[RolePeriod] = ()
 
     @property
     def jump(self) -> str:
         return ",".join(str(operation.invoked) for operation in self.operations)
-
-
-class OperationIndex:
-    """Finds operations by their event index, and those on the same key or by the same processes."""
-
-    def __init__(self, data: RunData, scene: Scene) -> None:
-        self.scene = scene
-        self._operations = data.operations
-
-    @cached_property
-    def by_index(self) -> Mapping[int, Operation]:
-        """Maps both the invocation index and the completion index to the operation, since checkers may name either."""
-        found = {op.completion.index: op for op in self._operations if op.completion is not None}
-        return found | {op.invoked: op for op in self._operations}
-
-    @cached_property
-    def by_key(self) -> Mapping[str | None, Sequence[Operation]]:
-        groups: dict[str | None, list[Operation]] = defaultdict(list)
-        for operation in self._operations:
-            groups[operation.key].append(operation)
-        return groups
-
-    def neighbours(self, operations: Sequence[Operation]) -> Iterable[Operation]:
-        """Returns the other operations on the anomaly's key or, if several keys are involved, by the same processes."""
-        keys = {operation.key for operation in operations}
-        if len(keys) == 1:
-            return self.by_key.get(keys.pop(), ())
-        processes = {operation.process for operation in operations}
-        return (operation for operation in self._operations if operation.process in processes)
 
 
 @dataclass(frozen=True)
@@ -114,22 +84,24 @@ def causes_of(data: RunData) -> Sequence[Cause]:
     verdict = decode_verdict(data.verdict)
     if verdict.causes or not verdict.anomalies:
         return verdict.causes
-    nemesis = [event for event in data.events if event.process == NEMESIS]
     logs = {}
     for log in data.logs:
         with suppress(OSError):  # the log panel reports it
             if log.node is not None and log.size <= MAX_QUOTED_LOG_BYTES:
                 logs[log.name] = log.path.read_text("utf-8", "replace")
-    evidence = Evidence(data.operations, nemesis, data.end_ns, data.traces, data.run, data.statuses, logs)
+    model = data.model
+    evidence = Evidence(model.operations, model.nemesis, model.end_ns, model.traces, model.run, model.statuses, logs)
     return find_causes(verdict, evidence)
 
 
 def describe_anomalies(data: RunData, scene: Scene, causes: Sequence[Cause] = ()) -> list[AnomalyView]:
     """Returns the anomalies in the order of verdict.json. The clearest one of each cause always has a diagram."""
-    context = OperationIndex(data, scene)
     listed = decode_verdict(data.verdict).anomalies[:MAX_LISTED]
     drawn = {*range(MAX_DRAWN), *(position for cause in causes for position in cause.anomalies[:1])}
-    return [_describe(position + 1, anomaly, context, position in drawn) for position, anomaly in enumerate(listed)]
+    return [
+        _describe(position + 1, anomaly, data.model, scene, position in drawn)
+        for position, anomaly in enumerate(listed)
+    ]
 
 
 def group_by_cause(views: Sequence[AnomalyView], causes: Sequence[Cause]) -> list[Group]:
@@ -147,12 +119,12 @@ def group_by_cause(views: Sequence[AnomalyView], causes: Sequence[Cause]) -> lis
     return [*groups, *(Group(members[0], members[1:]) for members in kinds.values())]
 
 
-def _describe(number: int, anomaly: StoredAnomaly, context: OperationIndex, drawn: bool) -> AnomalyView:
+def _describe(number: int, anomaly: StoredAnomaly, model: RunModel, scene: Scene, drawn: bool) -> AnomalyView:
     indexes, details = anomaly.operations, anomaly.details
-    found = {op.invoked: op for index in indexes if (op := context.by_index.get(index)) is not None}
-    operations = sorted(found.values(), key=lambda operation: operation.invoked)
-    moments = _moments(details, context.scene) if not operations else []
-    faults, leaders = _faults_and_leaders(operations, moments, context.scene)
+    operations = model.operations_at(indexes)
+    scene = replace(scene, leaders=model.about(operations).leader_periods)
+    moments = _moments(details, scene) if not operations else []
+    faults, leaders = _faults_and_leaders(operations, moments, scene)
     return AnomalyView(
         number=number,
         kind=anomaly_title(anomaly),
@@ -161,8 +133,10 @@ def _describe(number: int, anomaly: StoredAnomaly, context: OperationIndex, draw
         checker=plain(anomaly.checker, 80),
         details={plain(name, 60): value for name, value in details.items() if is_flat(value)},
         operations=operations,
-        unknown_operations=sum(index not in context.by_index for index in indexes),
-        drawing=_drawing(operations, moments, context) if drawn else None,
+        unknown_operations=sum(not model.operations_at([index]) for index in indexes),
+        drawing=draw(operations, _neighbours(operations, model), scene, moments)
+        if drawn and (operations or moments)
+        else None,
         cycle=draw_cycle(details) if drawn else None,
         faults=faults,
         leaders=leaders[:MAX_LEADERS],
@@ -178,15 +152,16 @@ def _moments(details: Mapping[str, Any], scene: Scene) -> list[int]:
 
 def _faults_and_leaders(
     operations: Sequence[Operation], moments: Sequence[int], scene: Scene
-) -> tuple[list[Fault], list[Span]]:
+) -> tuple[list[Fault], list[RolePeriod]]:
     if not operations and not moments:
         return [], []
     begin, end = window(operations) if operations else (moments[0], moments[-1])
     return faults_within(scene, begin, end), leaders_within(scene, begin, end)
 
 
-def _drawing(operations: Sequence[Operation], moments: Sequence[int], context: OperationIndex) -> Drawing | None:
-    if not operations and not moments:
-        return None
-    neighbours = context.neighbours(operations) if operations else ()
-    return draw(operations, neighbours, context.scene, moments)
+def _neighbours(operations: Sequence[Operation], model: RunModel) -> Iterable[Operation]:
+    """Returns the other operations on the anomaly's key or, if several keys are involved, by the same processes."""
+    keys, processes = {operation.key for operation in operations}, {operation.process for operation in operations}
+    if len(keys) == 1:
+        return model.on_key(keys.pop())
+    return (operation for operation in model.operations if operation.process in processes)

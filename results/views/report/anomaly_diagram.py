@@ -15,9 +15,9 @@ from typing import Final
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.node_timelines import RolePeriod
 from raftstorm.checkers.operation_text import seconds
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.model.leadership import Span
 from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.untrusted_values import display_width, plain, shorten
 from raftstorm.results.views.formatting import duration_text, label, outcome_text, seconds_text
@@ -144,7 +144,7 @@ class Scene:
 
     faults: Sequence[Fault]
     colours: Mapping[str, int]
-    leaders: Sequence[Span]
+    leaders: Sequence[RolePeriod]
     end_ns: int
 
 
@@ -203,11 +203,10 @@ def _required_width(operation: Operation) -> float:
 
 
 def _caption(operation: Operation) -> str:
-    completion = operation.completion
-    node = (completion.node if completion is not None else None) or operation.invoke.node
+    node = operation.node
     parts = [plain(operation.key, 14) if operation.key is not None else "", plain(node, 12) if node else ""]
-    if completion is not None and completion.log_index is not None:
-        parts.append(f"log {completion.log_index}")
+    if operation.log_index is not None:
+        parts.append(f"log {operation.log_index}")
     return " · ".join(involved for involved in parts if involved)
 
 
@@ -339,14 +338,14 @@ def faults_within(scene: Scene, begin_ns: int, end_ns: int) -> list[Fault]:
     ]
 
 
-def leaders_within(scene: Scene, begin_ns: int, end_ns: int) -> list[Span]:
+def leaders_within(scene: Scene, begin_ns: int, end_ns: int) -> list[RolePeriod]:
     return [span for span in scene.leaders if span.begin_ns <= end_ns and span.end_ns >= begin_ns]
 
 
 def _draw_leaders(picture: Drawing, scene: Scene, scale: Scale) -> None:
     spans = leaders_within(scene, scale.begin_ns, scale.end_ns)
     for node in dict.fromkeys(span.node for span in spans):
-        picture.rows.append(Label(GUTTER - 12, picture.height + 19, shorten(node, 15), dim=True))
+        picture.rows.append(Label(GUTTER - 12, picture.height + 19, plain(node, 15), dim=True))
         for span in spans:
             if span.node == node:
                 picture.leaders.append(leader_bar(span, scale, picture.height + 7))
@@ -354,13 +353,13 @@ def _draw_leaders(picture: Drawing, scene: Scene, scale: Scale) -> None:
     picture.height += 8 if spans else 0
 
 
-def leader_bar(span: Span, scale: Scale, y: float) -> Bar:
+def leader_bar(span: RolePeriod, scale: Scale, y: float) -> Bar:
     x = scale.at(span.begin_ns)
     width = max(scale.at(span.end_ns) - x, 2.0)
     term = span.term
     texts = ("leader", "") if term is None else (f"leader, term {term}", f"term {term}", f"{term}", "")
     text = next(text for text in texts if SMALL_PX * len(text) + 8 <= width or not text)
-    about = f"{span.node} believed it was the leader" + ("" if term is None else f" of term {term}")
+    about = f"{plain(span.node, 40)} believed it was the leader" + ("" if term is None else f" of term {term}")
     times = f"from {seconds_text(span.begin_ns)} s to {seconds_text(span.end_ns)} s"
     return Bar(x, y, width, 16, text, "", f"{about} {times}", "leader", "ok", False, -1)
 

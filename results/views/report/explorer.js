@@ -20,7 +20,7 @@ const Explorer = (() => {
     ...(phases.length ? [Tracks.spans("phase", phases, { most: 1 })] : []),
     Tracks.spans("faults", faults),
     ...(data.curve ? [probabilityTrack(data.curve)] : []),
-    ...(data.roles.length ? nodeTracks() : []),
+    ...data.tracks.map(({ nodes, roles, title }) => Tracks.nodes(nodes, roles, title)),
     ...versionTracks(),
     ...(data.timed ? [Tracks.latency(H), Tracks.throughput(H)] : []),
     Tracks.curves("clocks", clocks, offset),
@@ -35,16 +35,6 @@ const Explorer = (() => {
   });
 
   logs?.onChange(timeline.redraw);
-
-  // One track for each role of the topology, whose nodes are adjacent.
-  function nodeTracks() {
-    const tiers = [...new Set(data.tiers)];
-    return tiers.map((tier) => {
-      const first = data.tiers.indexOf(tier), last = data.tiers.lastIndexOf(tier);
-      const roles = data.roles.filter(([node]) => first <= node && node <= last).map(([node, ...rest]) => [node - first, ...rest]);
-      return Tracks.nodes(data.nodes.slice(first, last + 1), roles, tiers.length > 1 ? `role: ${tier}` : "");
-    });
-  }
 
   // One track for each node of a run with upgrades. A version has the same colour in all of them.
   function versionTracks() {

@@ -57,7 +57,7 @@ def columns(operations: Sequence[Operation]) -> dict[str, Any]:
         "min": [_number(operation.completion, "min_index") for operation in operations],
         "f": [words["f"].number(operation.f) for operation in operations],
         "key": [words["key"].number(operation.key) for operation in operations],
-        "node": _intern_field(operations, words["node"], lambda event: event.node),
+        "node": [words["node"].number(operation.node) for operation in operations],
         "error": _intern_field(operations, words["error"], lambda event: event.error),
         "read": _intern_field(operations, words["read"], lambda event: event.read),
         "session": _intern_field(operations, words["session"], lambda event: event.session),

@@ -8,7 +8,7 @@ from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.model.logs.clocks import NS, UNBOUNDED_NS, Clock, node_clock
+from raftstorm.results.model.logs.clocks import NS, UNBOUNDED_NS, Clock
 from raftstorm.results.model.logs.excerpts import LINE_COST, Moment, read_excerpt
 from raftstorm.results.model.logs.lines import DISORDER_NS, Line
 from raftstorm.results.model.logs.timestamps import WARNING
@@ -33,17 +33,15 @@ class _Row(NamedTuple):
     kind: int
 
 
-def log_panel(
-    data: RunData, faults: Sequence[Fault], views: Sequence[AnomalyView], causes: Sequence[Cause]
-) -> dict[str, Any]:
+def log_panel(data: RunData, views: Sequence[AnomalyView], causes: Sequence[Cause]) -> dict[str, Any]:
     """Returns the lines in order of time. Those of logs without timestamps come last."""
-    moments = _moments(faults, views, causes)
+    moments = _moments(data.model.faults, views, causes)
     claims = [claim for cause in causes for claim in (*cause.claims, *cause.log_lines)]
     rows: list[tuple[int, _Row]] = []
     notes: dict[str, list[str]] = {}
     remaining = BUDGET_BYTES
     for done, (source, log) in enumerate(sorted(enumerate(data.logs), key=lambda each: each[1].size)):
-        clock = node_clock(log.node, data.run, faults, data.statuses, data.end_ns)
+        clock = data.model.clock(log.node)
         quoted = [claim.log_line for claim in claims if claim.node == log.name and claim.log_line]
         try:
             timed, count = read_excerpt(log.path, clock, remaining // (len(data.logs) - done), moments, quoted)

@@ -19,12 +19,11 @@ import msgspec
 from jinja2 import ChainableUndefined, Environment, FileSystemLoader
 from markupsafe import Markup
 
-from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, EventType
+from raftstorm.checkers.events import LOAD, NOTE, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.results.analysis.read_consistency import modes
-from raftstorm.results.model import leadership
-from raftstorm.results.model.fault_intervals import Fault, kind_colours, note_text, pair
+from raftstorm.results.model.fault_intervals import Fault, kind_colours, note_text
 from raftstorm.results.model.run_data import RunData, from_history, load_run
 from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.recorded_cluster import recorded_backend
@@ -138,25 +137,23 @@ def _environment() -> Environment:
 
 
 def _context(data: RunData) -> dict[str, Any]:
-    nemesis = [event for event in data.events if event.process == NEMESIS]
-    faults = pair(nemesis)
-    samples = leadership.load_samples(data)
+    nemesis, faults = data.model.nemesis, data.model.faults
     colours = kind_colours(faults)
-    scene = Scene(faults, colours, leadership.leaders(samples), data.end_ns)
+    scene = Scene(faults, colours, data.model.leader_periods, data.model.end_ns)
     verdict = decode_verdict(data.verdict)
     word, sentence = formatting.describe_verdict(data.verdict)
     causes = causes_of(data)
-    views = _with_messages(data, scene, describe_anomalies(data, scene, causes), samples)
+    views = _with_messages(data, scene, describe_anomalies(data, scene, causes))
     groups = group_by_cause(views, causes)
-    messages = _message_diagram(data, views, leadership.node_names(data, samples))
-    logs = None if data.standalone else log_panel(data, faults, views, causes)
+    messages = _message_diagram(data, views, data.node_names)
+    logs = None if data.standalone else log_panel(data, views, causes)
     return {
         **_assets(),
         "name": data.name,
         "standalone": data.standalone,
         "timed": data.timed,
         "line_of": data.line_of,
-        "run": data.run,
+        "run": data.model.run,
         "verdict": verdict,
         "word": word,
         "sentence": sentence,
@@ -186,24 +183,22 @@ def _context(data: RunData) -> dict[str, Any]:
         "colours": colours,
         "fault_table": verdict.faults,
         "latencies": verdict.latencies,
-        **_availability(verdict.availability, faults, list(colours), data.end_ns),
-        "end_ns": data.end_ns,
+        **_availability(verdict.availability, faults, list(colours), data.model.end_ns),
+        "end_ns": data.model.end_ns,
         "logs": logs,
         "logs_json": embed_json(logs),
-        "options": documented_options(mapping(data.run.get("options"))),
-        "nodes": leadership.nodes_by_role(data),
-        "simulated": recorded_backend(data.run).simulated,
-        "history_json": embed_json(_history(data, scene, samples)),
+        "options": documented_options(mapping(data.model.run.get("options"))),
+        "nodes": data.nodes,
+        "simulated": recorded_backend(data.model.run).simulated,
+        "history_json": embed_json(_history(data, scene)),
     }
 
 
-def _with_messages(
-    data: RunData, scene: Scene, views: Sequence[AnomalyView], samples: Sequence[leadership.Sample]
-) -> Sequence[AnomalyView]:
+def _with_messages(data: RunData, scene: Scene, views: Sequence[AnomalyView]) -> Sequence[AnomalyView]:
     """Adds message diagrams to the violations that the simulator detected, which have no operations to draw."""
     if data.messages is None:
         return views
-    nodes, listed = leadership.node_names(data, samples), decode_verdict(data.verdict).anomalies
+    nodes, listed = data.node_names, decode_verdict(data.verdict).anomalies
     with suppress(OSError):  # the file was removed in the meantime
         return [
             replace(item, drawing=draw_violation(data.messages, nodes, listed[item.number - 1], scene) or item.drawing)
@@ -234,12 +229,12 @@ def _availability(
 
 def _facts(data: RunData, faults: Sequence[Fault]) -> list[tuple[str, str]]:
     """Returns the key figures of the run, counted from the history."""
-    outcomes = [operation.outcome for operation in data.operations]
+    outcomes = [operation.outcome for operation in data.model.operations]
     counts = {outcome: outcomes.count(outcome) for outcome in (EventType.OK, EventType.FAIL, EventType.INFO)}
     effective = sum(fault.effective for fault in faults)
     run_facts = [
         (f"{effective:,} of {len(faults):,}", "faults took effect"),
-        (f"{len(mappings(data.run.get('nodes'))) or '–'}", "nodes"),
+        (f"{len(mappings(data.model.run.get('nodes'))) or '–'}", "nodes"),
     ]
     return [
         (f"{len(outcomes):,}", "operations"),
@@ -247,33 +242,30 @@ def _facts(data: RunData, faults: Sequence[Fault]) -> list[tuple[str, str]]:
         (f"{counts[EventType.FAIL]:,}", "failed"),
         (f"{counts[EventType.INFO]:,}", "indeterminate"),
         *(run_facts if not data.standalone or faults else []),
-        *([(f"{data.end_ns / 1e9:.1f} s", "of history")] if data.timed else []),
+        *([(f"{data.model.end_ns / 1e9:.1f} s", "of history")] if data.timed else []),
     ]
 
 
-def _history(data: RunData, scene: Scene, samples: Sequence[leadership.Sample]) -> dict[str, Any]:
+def _history(data: RunData, scene: Scene) -> dict[str, Any]:
     """Returns the data for the interactive timeline."""
     found = decode_verdict(data.verdict).anomalies
     anomaly_numbers = {
         index: number for number, anomaly in reversed([*enumerate(found, 1)]) for index in anomaly.operations
     }
-    nodes = leadership.node_names(data, samples)
-    tiers = {plain(node.get("name") or "", 40): node["role"] for node in leadership.nodes_by_role(data)}
     return {
-        **columns(data.operations),
+        **columns(data.model.operations),
         "outcomes": OUTCOME_NAMES,
-        "end": microseconds(data.end_ns),
+        "end": microseconds(data.model.end_ns),
         "timed": data.timed,
-        "faults": fault_rows(scene.faults, scene.colours, data.end_ns),
+        "faults": fault_rows(scene.faults, scene.colours, data.model.end_ns),
         "anomalies": [[index, number] for index, number in anomaly_numbers.items()],
         "kinds": [plain(anomaly.kind or "anomaly", 60) for anomaly in found],
         "titles": [anomaly_title(anomaly) for anomaly in found],
-        "nodes": nodes,
-        "tiers": [tiers.get(name, "") for name in nodes],
-        "roles": timeline_tracks.roles(samples, nodes),
-        "versions": timeline_tracks.versions([event for event in data.events if event.process == NEMESIS], data.end_ns),
-        "offsets": timeline_tracks.offsets(samples),
-        "phases": timeline_tracks.phases(decode_verdict(data.verdict), data.run),
+        "nodes": data.node_names,
+        "tracks": timeline_tracks.role_tracks(data),
+        "versions": timeline_tracks.versions(data.model.nemesis, data.model.end_ns),
+        "offsets": timeline_tracks.offsets(data.model),
+        "phases": timeline_tracks.phases(decode_verdict(data.verdict).phases or data.model.phases),
         "curve": probability_track(data.curve),
     }
 

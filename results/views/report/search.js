@@ -30,6 +30,7 @@ const Search = (() => {
   // Returns a function from a query to `fits`, which is null for an empty query, and `problem`, a sentence or "".
   function over(H) {
     const { data } = H, any = (tests) => (i) => tests.some((fits) => fits?.(i));
+    const roles = data.tracks.flatMap(({ nodes, roles }) => roles.map(([node, from, to, role, term]) => ({ node: nodes[node], from, to, role, term })));
     const integer = (wanted, fits) => /^\d+$/.test(wanted) ? (i) => fits(i, +wanted) : null;
 
     const column = (name, fits) => (wanted) => {
@@ -44,7 +45,7 @@ const Search = (() => {
 
     // Selects the operations whose node had a matching role and term at the time.
     function servedIn(fits) {
-      const spans = data.roles.flatMap(([node, from, to, role, term]) => fits(role, term) ? [{ node: data.nodes[node], from, to }] : []);
+      const spans = roles.filter(({ role, term }) => fits(role, term));
       return during(spans, ({ node }, i) => node === H.word("node", i));
     }
 
@@ -97,7 +98,7 @@ const Search = (() => {
     // The fields with few values, so that a misspelled one can be told from one that no operation has.
     const VALUES = {
       f: () => data.words.f, node: () => [...data.nodes, ...data.words.node], read: () => data.words.read,
-      phase: () => data.phases.map(({ name }) => name), role: () => data.roles.map((span) => span[3]),
+      phase: () => data.phases.map(({ name }) => name), role: () => roles.map(({ role }) => role),
       fault: () => data.faults.map(({ brief }) => brief.split(" ")[1]),
     };
 

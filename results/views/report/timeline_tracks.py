@@ -7,15 +7,15 @@ from itertools import pairwise
 from typing import Any, Final
 
 from raftstorm.checkers.events import Event
+from raftstorm.checkers.node_timelines import NodeTimeline
 from raftstorm.checkers.version_changes import initial_versions, version_changes
-from raftstorm.results.model.leadership import Sample, by_node, spans
+from raftstorm.results.model.run_data import RunData
+from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.stored_verdict import (
     Phase,
-    StoredVerdict,
-    convert,
 )
-from raftstorm.results.storage.untrusted_values import listing, microseconds, plain
+from raftstorm.results.storage.untrusted_values import microseconds, plain
 
 MAX_OFFSETS: Final = 4000
 """The limit on points in a node's clock curve."""
@@ -23,14 +23,35 @@ MIN_OFFSET_NS: Final = 1_000_000
 """The clock track is omitted if no offset reaches this value."""
 
 
-def roles(samples: Iterable[Sample], nodes: Sequence[str]) -> list[list[Any]]:
-    """Returns [node index, start, end, role, term] rows, omitting periods in which a node did not respond."""
-    index_of = {name: number for number, name in enumerate(nodes)}
+def role_tracks(data: RunData) -> list[dict[str, Any]]:
+    """Returns a track for each replication group, and one for each role of the topology with the remaining nodes."""
+    model = data.model
+    groups = {name: group.timelines for name, group in model.groups.items() if name}
+    grouped = {plain(node, 40) for timelines in groups.values() for node in timelines}
+    roles = {plain(node.get("name"), 40): node["role"] for node in data.nodes}
+    tiers: dict[str, list[str]] = {}
+    for name in data.node_names if model.node_timelines else ():
+        if name not in grouped:
+            tiers.setdefault(roles.get(name, ""), []).append(name)
+    titled = len(tiers) + len(groups) > 1
     return [
-        [index_of[span.node], microseconds(span.begin_ns), microseconds(span.end_ns), span.role, _text(span.term)]
-        for span in spans(samples)
-        if span.role is not None
+        *(
+            _track(f"group: {plain(name, 40)}", sorted(plain(node, 40) for node in own), own)
+            for name, own in groups.items()
+        ),
+        *(_track(f"role: {role}" if titled else "", names, model.node_timelines) for role, names in tiers.items()),
     ]
+
+
+def _track(title: str, names: Sequence[str], timelines: Mapping[str, NodeTimeline]) -> dict[str, Any]:
+    """`roles` has the rows [position in `names`, start, end, role, term]."""
+    rows = [
+        [names.index(name), microseconds(begin_ns), microseconds(end_ns), plain(role, 20), term and str(term)]
+        for node, timeline in timelines.items()
+        if (name := plain(node, 40)) in names
+        for _, role, term, begin_ns, end_ns in timeline.periods()
+    ]
+    return {"title": title, "nodes": names, "roles": rows}
 
 
 def versions(nemesis: Sequence[Event], end_ns: int) -> dict[str, list[list[Any]]]:
@@ -45,15 +66,11 @@ def versions(nemesis: Sequence[Event], end_ns: int) -> dict[str, list[list[Any]]
     return rows
 
 
-def _text(term: int | None) -> str | None:
-    return None if term is None else str(term)
-
-
-def offsets(samples: Sequence[Sample]) -> dict[str, dict[str, list[float]]]:
+def offsets(model: RunModel) -> dict[str, dict[str, list[float]]]:
     """Maps each node to its wall-clock offset in milliseconds over time, downsampled so as to keep the extremes."""
     points = {
-        node: [(sample.time_ns, sample.offset_ns) for sample in series if sample.offset_ns is not None]
-        for node, series in by_node(samples).items()
+        plain(node, 40): [(state.time, state.offset_ns) for state in timeline.states if state.offset_ns is not None]
+        for node, timeline in model.node_timelines.items()
     }
     if not any(abs(offset_ns) >= MIN_OFFSET_NS for series in points.values() for _, offset_ns in series):
         return {}
@@ -78,10 +95,10 @@ def _downsample(points: list[tuple[int, int]]) -> list[tuple[int, int]]:
     return sorted(kept)
 
 
-def phases(verdict: StoredVerdict, run: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Returns the phases that have ended. An unchecked run has them only in run.json."""
+def phases(recorded: Iterable[Phase]) -> list[dict[str, Any]]:
+    """Returns the phases that have ended."""
     return [
         {"name": phase_label(plain(phase.name, 40)), "from": microseconds(phase.begin), "to": microseconds(phase.end)}
-        for phase in verdict.phases or convert(listing(run.get("phases")), list[Phase])
+        for phase in recorded
         if phase.begin is not None and phase.end is not None
     ]

@@ -9,11 +9,11 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from raftstorm.results.model.leadership import LEADER, Span
+from raftstorm.checkers.node_timelines import LEADER, RolePeriod
 from raftstorm.results.storage.stored_verdict import (
     StoredAnomaly,
 )
@@ -90,7 +90,7 @@ class _Reader:
         self.votes: deque[_Message] = deque(maxlen=MAX_MESSAGES)
         self.others: deque[_Message] = deque(maxlen=MAX_MESSAGES)
         self.downs: list[_Down] = []
-        self.leader_spans: list[Span] = []
+        self.leader_spans: list[RolePeriod] = []
 
     def read(self, path: Path, until_ns: int) -> None:
         sent: dict[Any, _Message] = {}
@@ -115,10 +115,10 @@ class _Reader:
             (span for span in reversed(self.leader_spans) if span.node == node and span.end_ns == _OPEN_NS), None
         )
         if last is not None and (role, term) != (last.role, last.term):
-            self.leader_spans[self.leader_spans.index(last)] = replace(last, end_ns=time)
+            self.leader_spans[self.leader_spans.index(last)] = last._replace(end_ns=time)
             last = None
         if last is None and role == LEADER:
-            self.leader_spans.append(Span(node, LEADER, term, time, _OPEN_NS))
+            self.leader_spans.append(RolePeriod(node, LEADER, term, time, _OPEN_NS))
 
     def _start(self, time: int, node: str) -> None:
         self.downs = [(name, at, time if end is None and name == node else end) for name, at, end in self.downs]
@@ -159,7 +159,7 @@ def _draw(
     picture.height = picture.rows_bottom = picture.height + ROW + row * (len(shown) - 1) + 4
     for span in reader.leader_spans:
         if span.node in rails and span.end_ns >= scale.begin_ns:
-            until = replace(span, end_ns=min(span.end_ns, found_ns))
+            until = span._replace(end_ns=min(span.end_ns, found_ns))
             picture.leaders.append(leader_bar(until, scale, rails[span.node] - 8))
     for down in downs:
         if (down[2] or found_ns) >= scale.begin_ns:

@@ -34,7 +34,7 @@ def run_with(events, leaders):
 
 
 def verdict_of(evidence, *anomalies):
-    invoked = [operation.invoked for operation in evidence.all_operations]
+    invoked = [operation.invoked for operation in evidence.operations]
     listed = [
         {"kind": kind, "text": f"{kind} {chosen}", "checker": "c", "operations": [invoked[each] for each in chosen]}
         for kind, chosen in anomalies

@@ -33,7 +33,7 @@ WRITE = done(100, 120, "write", 7, index=12)
 
 
 def reported(evidence: Evidence) -> set[tuple[str, str]]:
-    found = [rule(operation, evidence) for rule in RULES for operation in evidence.all_operations]
+    found = [rule(operation, evidence) for rule in RULES for operation in evidence.operations]
     return {(why.rule, why.text) for why in found if why is not None}
 
 

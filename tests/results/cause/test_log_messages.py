@@ -19,7 +19,7 @@ def why(log: str, *others: list[Event], **options: str) -> str:
     evidence = story([done(1900, 2000, "read", 5, index=3), *others])
     run = {**evidence.run, "wall_base_ns": BASE_NS, "options": options}
     evidence = replace(evidence, run=run, logs={"n1": log, "n2": log.replace("slow", "other")})
-    return unknown(evidence.all_operations, evidence).text
+    return unknown(evidence.operations, evidence).text
 
 
 @pytest.mark.parametrize(

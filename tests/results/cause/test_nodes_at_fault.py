@@ -21,7 +21,7 @@ def back(last: int) -> dict[str, Any]:
 
 def reported(evidence: Evidence) -> tuple[str, str] | None:
     for found in (Losses(evidence), Elections(evidence)):
-        if (why := found.explain(evidence.all_operations)) is not None:
+        if (why := found.explain(evidence.operations)) is not None:
             return why.rule, why.text
     return None
 

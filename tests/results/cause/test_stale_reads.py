@@ -18,7 +18,7 @@ NEW = [was(0, "follower", 4, 9, leader="n1"), was(80, "leader", 5, 11), was(300,
 
 
 def output(rule: Any, evidence: Evidence) -> tuple[str, str] | None:
-    found = [rule(operation, evidence) for operation in evidence.all_operations]
+    found = [rule(operation, evidence) for operation in evidence.operations]
     reported = [cause for cause in found if cause is not None]
     assert len(reported) < 2, "only the read can be reported"
     return (reported[0].rule, reported[0].text) if reported else None

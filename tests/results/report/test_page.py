@@ -25,7 +25,7 @@ SECTIONS = [
 ]
 
 
-OTHER_LISTS = ("faults", "anomalies", "kinds", "titles", "outcomes", "nodes", "tiers", "roles", "phases")
+OTHER_LISTS = ("faults", "anomalies", "kinds", "titles", "outcomes", "nodes", "tracks", "phases")
 """In the data of the timeline, beside the columns."""
 
 
@@ -153,7 +153,7 @@ def test_stale_reads_have_a_histogram(stale: Path) -> None:
 def test_leaders_and_clocks_come_from_the_traces(page: Page) -> None:
     data = page.json("history-data")
     assert data["nodes"] == NODES
-    leading = [(NODES[node], term) for node, _, _, role, term in data["roles"] if role == "leader"]
+    leading = [(NODES[node], term) for node, _, _, role, term in data["tracks"][0]["roles"] if role == "leader"]
     assert leading == [("n1", "3"), ("n2", "6"), ("n3", "4"), ("n4", "7")]
     assert max(data["offsets"]["n2"]["values"]) == 200.0
 

@@ -49,7 +49,7 @@ def test_faults_hit_each_role_and_only_the_replicas_fail_over(tmp_path):
     (failover,) = availability["details"]["failovers"]
     assert failover["leader"] == old
     assert failover["failover_ms"] > 1000 * two_tiers.LEASE_S / 2
-    assert '"tiers":["db","db","lock"]' in (tmp_path / f"{RUN_NAME}/report.html").read_text()
+    assert '"title":"role: lock"' in (tmp_path / f"{RUN_NAME}/report.html").read_text()
 
 
 def test_doctor_shows_the_roles_and_measures_a_failover(tmp_path):

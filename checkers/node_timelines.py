@@ -9,17 +9,17 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from heapq import merge
 from itertools import accumulate
+from operator import itemgetter
 from typing import Any, Final, NamedTuple
-
-from raftstorm.results.storage.untrusted_values import mapping, whole
 
 LEADER: Final = "leader"
 UNAVAILABLE: Final = "unavailable"
 """The role that a poll records if the client's status request failed."""
 
 
-class TraceState(NamedTuple):
+class NodeState(NamedTuple):
     """A node's state in one trace record or status poll."""
 
     time: int
@@ -46,6 +46,8 @@ class TraceState(NamedTuple):
     """The running hash of all entries up to `applied`."""
     unconfirmed: int | None = None
     """How many linearizable reads this process has answered without any confirmation."""
+    offset_ns: int | None = None
+    """How far its wall clock was ahead of the harness's."""
 
 
 class Leadership(NamedTuple):
@@ -56,7 +58,18 @@ class Leadership(NamedTuple):
     begin: int
     end: int
     """The time when it stepped down or was last seen leading."""
-    elected: TraceState
+    elected: NodeState
+
+
+class RolePeriod(NamedTuple):
+    """A period in which a node responded, and held one role in one term."""
+
+    node: str
+    role: str
+    term: int | None
+    """None if the system reports no term."""
+    begin_ns: int
+    end_ns: int
 
 
 @dataclass(frozen=True)
@@ -64,33 +77,40 @@ class NodeTimeline:
     """The recorded states of one node across restarts, in time order and never empty."""
 
     node: str
-    states: Sequence[TraceState]
+    states: Sequence[NodeState]
+    silences: Sequence[int] = ()
+    """The times of the polls that it did not answer."""
 
     @cached_property
     def _times(self) -> list[int]:
         return [state.time for state in self.states]
 
-    def at(self, time: int) -> TraceState | None:
+    def at(self, time: float) -> NodeState | None:
         """Returns the last state recorded at or before a time."""
         position = bisect_right(self._times, time)
         return self.states[position - 1] if position else None
 
-    def after(self, time: int) -> TraceState | None:
+    def is_silent(self, time: int) -> bool:
+        """Returns True if the node did not answer its last poll at or before a time."""
+        position, state = bisect_right(self.silences, time), self.at(time)
+        return position > 0 and (state is None or state.time <= self.silences[position - 1])
+
+    def after(self, time: int) -> NodeState | None:
         """Returns the next state after a time, unless the node restarted in between."""
         position = bisect_right(self._times, time)
         same = 0 < position < len(self.states) and self.states[position].pid == self.states[position - 1].pid
         return self.states[position] if same else None
 
     @cached_property
-    def _most_committed(self) -> Sequence[TraceState]:
+    def _most_committed(self) -> Sequence[NodeState]:
         return [*accumulate(self.states, _more_committed)]
 
-    def committed_by(self, time: int) -> TraceState | None:
+    def committed_by(self, time: int) -> NodeState | None:
         """Returns the first state that has the highest commit index reached by the given time."""
         position = bisect_right(self._times, time)
         return self._most_committed[position - 1] if position else None
 
-    def within(self, begin: int, end: int) -> Sequence[TraceState]:
+    def within(self, begin: int, end: int) -> Sequence[NodeState]:
         """Returns the node's states during a period. For a polled node, the first poll after the period is included."""
         first = max(0, bisect_right(self._times, begin) - 1)
         return self.states[first : bisect_right(self._times, end) + (not self.is_traced)]
@@ -109,8 +129,23 @@ class NodeTimeline:
     def leaderships(self) -> Sequence[Leadership]:
         return [*_leaderships(self.states, self.is_traced)]
 
+    def periods(self) -> Iterator[RolePeriod]:
+        """Yields the node's roles over time. A restart ends a period at the record before it."""
+        first, last = None, 0
+        records = merge(
+            zip(self._times, self.states, strict=True), ((time, None) for time in self.silences), key=itemgetter(0)
+        )
+        for time, state in records:
+            restarted = state is not None and state.event == "start"
+            if first and (state is None or restarted or (state.role, state.term) != (first.role, first.term)):
+                yield RolePeriod(self.node, first.role, first.term or None, first.time, last if restarted else time)
+                first = None
+            first, last = first or state, time
+        if first:
+            yield RolePeriod(self.node, first.role, first.term or None, first.time, last)
 
-def _more_committed(one: TraceState, other: TraceState) -> TraceState:
+
+def _more_committed(one: NodeState, other: NodeState) -> NodeState:
     return other if other.commit > one.commit else one
 
 
@@ -119,12 +154,13 @@ SLACK_NS: Final = 300_000_000_000
 
 
 def timelines_from_traces(
-    traces: Mapping[str, Sequence[Mapping[str, Any]]], base: int | None, end: int
+    traces: Mapping[str, Sequence[Mapping[str, Any]]], run: Mapping[str, Any], end: int
 ) -> dict[str, NodeTimeline]:
-    """Builds timelines from traces. `base` is the nodes' monotonic time at the start, or None if it is unknown."""
+    """Builds timelines from traces. It is empty unless they share the monotonic clock that run.json records."""
+    base, wall_base = _integer(run.get("mono_base_ns")), _integer(run.get("wall_base_ns"))
     if base is None:
         return {}
-    found = {node: NodeTimeline(node, [*_parse_trace(node, trace, base)]) for node, trace in traces.items()}
+    found = {node: NodeTimeline(node, [*_parse_trace(node, trace, base, wall_base)]) for node, trace in traces.items()}
     ends = [state.time for timeline in found.values() for state in (*timeline.states[:1], *timeline.states[-1:])]
     fits = all(-SLACK_NS <= time <= end + SLACK_NS for time in ends)
     return {node: timeline for node, timeline in found.items() if timeline.states} if fits else {}
@@ -132,28 +168,39 @@ def timelines_from_traces(
 
 def timelines_from_statuses(statuses: Iterable[Mapping[str, Any]]) -> dict[str, NodeTimeline]:
     """Builds timelines from the monitor's status polls."""
-    found: dict[str, list[TraceState]] = {}
-    for status in statuses:
-        time, node = whole(status.get("time")), status.get("node")
-        if time is not None and isinstance(node, str) and (state := _parse_state(node, None, time, status)) is not None:
+    found: dict[str, list[NodeState]] = {}
+    silences: dict[str, list[int]] = {}
+    for poll in sorted((poll for poll in statuses if _integer(poll.get("time")) is not None), key=itemgetter("time")):
+        if (node := _name(poll.get("node"))) is None:
+            continue
+        if (state := _parse_state(node, None, poll["time"], poll, _integer(poll.get("offset_ns")))) is None:
+            silences.setdefault(node, []).append(poll["time"])
+        else:
             found.setdefault(node, []).append(state)
-    return {node: NodeTimeline(node, sorted(states, key=lambda state: state.time)) for node, states in found.items()}
+    return {node: NodeTimeline(node, states, silences.get(node, ())) for node, states in found.items()}
 
 
-def _parse_trace(node: str, trace: Iterable[Mapping[str, Any]], base: int) -> Iterator[TraceState]:
+def _parse_trace(
+    node: str, trace: Iterable[Mapping[str, Any]], base: int, wall_base: int | None
+) -> Iterator[NodeState]:
     for line, record in enumerate(trace, 1):
-        mono = whole(record.get("mono"))
-        if mono is not None and (state := _parse_state(node, line, mono - base, record)) is not None:
+        if (mono := _integer(record.get("mono"))) is None:
+            continue
+        wall = _integer(record.get("wall"))
+        offset_ns = None if wall is None or wall_base is None else (wall - wall_base) - (mono - base)
+        if (state := _parse_state(node, line, mono - base, record, offset_ns)) is not None:
             yield state
 
 
-def _parse_state(node: str, line: int | None, time: int, record: Mapping[str, Any]) -> TraceState | None:
-    term, role = whole(record.get("term")), record.get("role")
+def _parse_state(
+    node: str, line: int | None, time: int, record: Mapping[str, Any], offset_ns: int | None
+) -> NodeState | None:
+    term, role = _integer(record.get("term", 0)), record.get("role")
     if term is None or not isinstance(role, str):
         return None
-    commit, applied, last_index = (whole(record.get(name)) or 0 for name in ("commit", "applied", "last_index"))
+    commit, applied, last_index = (_integer(record.get(name)) or 0 for name in ("commit", "applied", "last_index"))
     settled = isinstance(record.get("voters"), list) and not record.get("outgoing")
-    return TraceState(
+    return NodeState(
         time=time,
         line=line,
         node=node,
@@ -166,21 +213,26 @@ def _parse_state(node: str, line: int | None, time: int, record: Mapping[str, An
         commit=commit,
         applied=applied,
         last_index=last_index,
-        last_term=whole(record.get("last_term")),
-        durable=whole(record.get("durable_index")),
+        last_term=_integer(record.get("last_term")),
+        durable=_integer(record.get("durable_index")),
         voters=frozenset(filter(None, map(_name, record["voters"]))) if settled else None,
         hash=_name(record.get("hash")),
-        unconfirmed=whole(mapping(record.get("reads")).get("nothing")),
+        unconfirmed=_integer(reads.get("nothing")) if isinstance(reads := record.get("reads"), dict) else None,
+        offset_ns=offset_ns,
     )
+
+
+def _integer(value: Any) -> int | None:
+    return value if type(value) is int else None
 
 
 def _name(value: Any) -> str | None:
     return value if isinstance(value, str) else None
 
 
-def _leaderships(states: Sequence[TraceState], is_traced: bool) -> Iterator[Leadership]:
-    first: TraceState | None = None
-    last: TraceState | None = None
+def _leaderships(states: Sequence[NodeState], is_traced: bool) -> Iterator[Leadership]:
+    first: NodeState | None = None
+    last: NodeState | None = None
     for state in states:
         if state.role == UNAVAILABLE:  # a leader that misses a poll has not been elected again
             continue

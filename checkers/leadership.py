@@ -1,0 +1,76 @@
+"""Answers who led each replication group, and when. Checkers, causes and reports all ask here.
+
+Node traces record every change and are preferred. Otherwise the status polls are used, which are samples: a node led
+*by* the time of a poll. A system that declares no groups is one group without a name. If several of its nodes lead
+without any fault, it has shards that we know nothing about, and no node is called its leader.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import pairwise
+from typing import Any, Final
+
+from raftstorm.checkers.events import Event
+from raftstorm.checkers.node_timelines import LEADER, Leadership, NodeState, NodeTimeline, timelines_from_statuses
+from raftstorm.checkers.replication_groups import first_fault_ns, polls_by_group
+
+MAX_POLL_AGE_NS: Final = 2_000_000_000
+ELECTION_OVERLAP_NS: Final = 1_000_000_000
+"""For this long, the latest polls may show both a leader and its successor."""
+
+
+@dataclass(frozen=True)
+class ReplicationGroup:
+    """The nodes that elect one leader."""
+
+    timelines: Mapping[str, NodeTimeline]
+    name: str = ""
+    first_fault_ns: float = 0
+
+    @cached_property
+    def usual_leaders(self) -> list[str]:
+        """The nodes that led just before the first fault. More than one means that this is the healthy state."""
+        polled = (timeline.at(self.first_fault_ns) for timeline in self.timelines.values() if not timeline.is_traced)
+        now = max((state.time for state in polled if state is not None), default=0)
+        claims = self.claims_at(now)
+        lasting = {state.node for state in self.claims_at(now - ELECTION_OVERLAP_NS)}
+        settled = all(state.node in lasting for state in claims)
+        return sorted(state.node for state in (claims if settled else _newest(claims)))
+
+    @cached_property
+    def leaderships(self) -> Sequence[Leadership]:
+        """All periods of leadership, in order of their start. It is empty if several leaders are the healthy state."""
+        found = [leadership for timeline in self.timelines.values() for leadership in timeline.leaderships]
+        return [] if len(self.usual_leaders) > 1 else sorted(found, key=lambda leadership: leadership.begin)
+
+    @cached_property
+    def elections(self) -> Sequence[Leadership]:
+        """The leaderships that replaced another one."""
+        return [new for old, new in pairwise(self.leaderships) if (new.node, new.term) != (old.node, old.term)]
+
+    def claims_at(self, time: int) -> list[NodeState]:
+        """Returns the latest poll of each node that reported being the leader in it, unless that poll is too old."""
+        latest = (timeline.at(time) for timeline in self.timelines.values() if not timeline.is_silent(time))
+        return [state for state in latest if state and state.role == LEADER and time - state.time <= MAX_POLL_AGE_NS]
+
+    def leader_at(self, time: int) -> NodeState | None:
+        """Returns the latest poll of the leader with the highest term. A tie shows no leader."""
+        newest = _newest(self.claims_at(time))
+        return newest[0] if len(newest) == 1 and self.leaderships else None
+
+
+def _newest(claims: Sequence[NodeState]) -> list[NodeState]:
+    highest = max((state.term for state in claims), default=0)
+    return [state for state in claims if state.term == highest]
+
+
+def polled_groups(polls: Sequence[Mapping[str, Any]], nemesis: Iterable[Event]) -> dict[str, ReplicationGroup]:
+    """Returns the groups that the polls declare, or else one group named ""."""
+    first_fault = first_fault_ns(nemesis)
+    return {
+        name: ReplicationGroup(timelines_from_statuses(own), name, first_fault)
+        for name, own in (polls_by_group(polls) or {"": polls}).items()
+    }

@@ -1,0 +1,196 @@
+"""The facts of one recorded run. Each is derived here, once, and causes and views only read it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from operator import attrgetter
+from typing import Any, Self
+
+from raftstorm.checkers.events import FINAL_RESTART, Event
+from raftstorm.checkers.history import History, Operation
+from raftstorm.checkers.leadership import ReplicationGroup, polled_groups
+from raftstorm.checkers.node_timelines import (
+    LEADER,
+    Leadership,
+    NodeTimeline,
+    RolePeriod,
+    timelines_from_statuses,
+    timelines_from_traces,
+)
+from raftstorm.checkers.replication_groups import groups_of_operation, key_groups
+from raftstorm.results.model.fault_intervals import Fault, pair
+from raftstorm.results.model.isolation import Isolation, find_isolation
+from raftstorm.results.model.logs.clocks import Clock, node_clock
+from raftstorm.results.model.logs.lines import Line, place
+from raftstorm.results.storage.stored_verdict import Phase, convert
+from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, plain
+
+
+@dataclass(frozen=True)
+class RunModel:
+    """Times are nanoseconds since the run began."""
+
+    operations: Sequence[Operation] = ()
+    nemesis: Sequence[Event] = ()
+    end_ns: int = 0
+    """When the last event was recorded."""
+    traces: Mapping[str, Sequence[Mapping[str, Any]]] = field(default_factory=dict)
+    run: Mapping[str, Any] = field(default_factory=dict)
+    """The content of run.json, or empty for a standalone history."""
+    statuses: Sequence[Mapping[str, Any]] = ()
+    logs: Mapping[str, str] = field(default_factory=dict)
+    """The logs of nodes and supporting services, named as in logs/files.py."""
+    group_name: str = ""
+    """The replication group that `timelines` and `leaderships` describe. `about` selects it."""
+
+    @classmethod
+    def of(
+        cls,
+        history: History,
+        traces: Mapping[str, Sequence[Mapping[str, Any]]] | None = None,
+        run: Mapping[str, Any] | None = None,
+        statuses: Sequence[Mapping[str, Any]] = (),
+        logs: Mapping[str, str] | None = None,
+    ) -> Self:
+        end_ns = history.events[-1].time if history.events else 0
+        return cls(history.operations, history.nemesis, end_ns, traces or {}, run or {}, statuses, logs or {})
+
+    @cached_property
+    def options(self) -> Mapping[str, Any]:
+        return mapping(self.run.get("options"))
+
+    @cached_property
+    def phases(self) -> Sequence[Phase]:
+        return convert(listing(self.run.get("phases")), list[Phase])
+
+    @cached_property
+    def roles(self) -> Mapping[str, str]:
+        """Each node's role in the topology, which old runs do not record."""
+        return {str(node.get("name")): plain(node.get("role"), 40) for node in mappings(self.run.get("topology"))}
+
+    @cached_property
+    def nodes(self) -> Sequence[str]:
+        named = [node.get("name") for node in mappings(self.run.get("nodes"))]
+        return [name for name in named if isinstance(name, str)] or sorted(self.traces)
+
+    @cached_property
+    def _by_index(self) -> Mapping[int, Operation]:
+        found = {op.completion.index: op for op in self.operations if op.completion is not None}
+        return found | {op.invoked: op for op in self.operations}
+
+    def operations_at(self, indexes: Iterable[int]) -> Sequence[Operation]:
+        """Returns the operations that were invoked or completed at these event indexes, in order."""
+        found = {op.invoked: op for index in indexes if (op := self._by_index.get(index)) is not None}
+        return [found[index] for index in sorted(found)]
+
+    @cached_property
+    def _by_key(self) -> Mapping[str | None, Sequence[Operation]]:
+        found: dict[str | None, list[Operation]] = {}
+        for operation in self.operations:
+            found.setdefault(operation.key, []).append(operation)
+        return found
+
+    def on_key(self, key: str | None) -> Sequence[Operation]:
+        """Returns the operations on a key in invocation order."""
+        return self._by_key.get(key, ())
+
+    @cached_property
+    def faults(self) -> Sequence[Fault]:
+        return pair(self.nemesis)
+
+    @cached_property
+    def disruptions(self) -> Sequence[Fault]:
+        """The faults, and the final restart of all nodes as a fault without an id."""
+        restart = [event for event in self.nemesis if event.f == FINAL_RESTART]
+        if not restart:
+            return self.faults
+        done = restart[-1]
+        return [*self.faults, Fault("", FINAL_RESTART, begin=restart[0], begun=done, end=done, ended=done)]
+
+    def during(self, begin: int, end: int, faults: Iterable[Fault] | None = None) -> list[Fault]:
+        """Returns the disruptions, or those of `faults`, that may have been active at any time in a period."""
+        active = (fault for fault in (self.disruptions if faults is None else faults) if fault.in_force)
+        return [fault for fault in active if fault.from_ns <= end and fault.to_ns(self.end_ns) >= begin]
+
+    def isolation_at(self, node: str, time: int) -> Isolation | None:
+        """A group of two has no majority that survives a failure, so the whole cluster elects its leader."""
+        if self.group_name and len(self.timelines) > 2 and node in self.timelines:
+            cut = find_isolation(node, time, self.faults, [*self.timelines])
+            return cut and cut._replace(majority=f"{cut.majority} of {plain(self.group_name, 40)}")
+        return find_isolation(node, time, self.faults, self.nodes, self.roles)
+
+    @cached_property
+    def _traced(self) -> Mapping[str, NodeTimeline]:
+        return timelines_from_traces(self.traces, self.run, self.end_ns)
+
+    @cached_property
+    def node_timelines(self) -> Mapping[str, NodeTimeline]:
+        """The state of each node as a whole, whatever its groups."""
+        return self._traced or timelines_from_statuses(self.statuses)
+
+    @cached_property
+    def groups(self) -> Mapping[str, ReplicationGroup]:
+        return {"": ReplicationGroup(self._traced)} if self._traced else polled_groups(self.statuses, self.nemesis)
+
+    @cached_property
+    def group(self) -> ReplicationGroup:
+        """The selected group. It is empty if the system has several, and none is selected."""
+        if len(self.groups) == 1:
+            return next(iter(self.groups.values()))
+        return self.groups.get(self.group_name) or ReplicationGroup({})
+
+    @property
+    def timelines(self) -> Mapping[str, NodeTimeline]:
+        return self.group.timelines
+
+    @property
+    def leaderships(self) -> Sequence[Leadership]:
+        return self.group.leaderships
+
+    @cached_property
+    def leader_periods(self) -> Sequence[RolePeriod]:
+        """When the nodes of the selected group said that they led, without the times in which they did not respond."""
+        periods = (period for timeline in self.timelines.values() for period in timeline.periods())
+        return sorted(
+            (each for each in periods if each.role == LEADER and self.leaderships), key=attrgetter("begin_ns")
+        )
+
+    @cached_property
+    def _key_groups(self) -> Mapping[str, str]:
+        return key_groups(self.statuses)
+
+    def groups_of(self, operations: Iterable[Operation]) -> set[str]:
+        """Returns the groups that hold the keys of these operations. "" stands for a key that was not located."""
+        return {name for each in operations for name in groups_of_operation(each, self._key_groups) or [""]}
+
+    @cached_property
+    def _by_group(self) -> dict[str, Self]:
+        return {}
+
+    def about(self, operations: Iterable[Operation]) -> Self:
+        """Returns the model of the one group that holds these operations, without the other groups' operations."""
+        names = self.groups_of(operations) if len(self.groups) > 1 else set()
+        if len(names) != 1 or (name := names.pop()) not in self.groups:
+            return self
+        if name not in self._by_group:
+            own = [operation for operation in self.operations if name in self.groups_of([operation])]
+            self._by_group[name] = replace(self, operations=own, group_name=name)
+        return self._by_group[name]
+
+    def clock(self, node: str | None) -> Clock:
+        """Returns the clock of a node or supporting service, or that of the harness if `node` is None."""
+        return node_clock(node, self.run, self.faults, self.statuses, self.end_ns)
+
+    @cached_property
+    def _placed_logs(self) -> dict[str, Sequence[Line]]:
+        return {}
+
+    def log_lines(self, log: str) -> Sequence[Line]:
+        """Returns the lines of a log on the run's clock. That of a simulated node adds nothing to its trace."""
+        if log not in self._placed_logs:
+            clock = self.clock(log.partition("/")[0])
+            text = "" if clock.simulated else self.logs.get(log, "")
+            self._placed_logs[log] = place(enumerate(text.split("\n"), 1), clock).lines
+        return self._placed_logs[log]
