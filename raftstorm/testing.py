@@ -160,14 +160,19 @@ class Cluster:
     @property
     def leader(self) -> str | None:
         """The known leader with the highest term, or None."""
-        return _leader(self.status())
+        return next(iter(_leaders(self.status(), None)), None)
 
-    def wait_leader(self, *, other_than: str | None = None, seconds: float = 30.0) -> str:
-        """Waits for a leader and returns its name. Raises TimeoutError."""
+    def wait_leader(self, *, other_than: str | None = None, seconds: float = 30.0, group: str | None = None) -> str:
+        """Waits for a leader and returns its name. Raises TimeoutError.
+
+        In a sharded system, `group` is the name of a replication group, or "key:KEY" for the one that holds a key."""
         __tracebackhide__ = True
         status = self.status()
         ends_s = status["at_s"] + seconds
-        while (leader := _leader(status)) is None or leader == other_than:
+        group = None if group is None else self.do("status", group)["group"]
+        if group is None and other_than is not None and len(groups := status.get("groups", ())) > 1:
+            raise ValueError(f"Each group has its own leader: give group= with one of {', '.join(groups)}.")
+        while (leader := next((name for name in _leaders(status, group) if name != other_than), None)) is None:
             if status["at_s"] > ends_s:
                 raise TimeoutError(f"No leader{f' other than {other_than}' if other_than else ''} after {seconds:g} s.")
             self.sleep(POLL_S)
@@ -236,9 +241,12 @@ class Cluster:
         return False
 
 
-def _leader(status: Mapping[str, Any]) -> str | None:
-    leaders = [node for node in status["nodes"] if node["role"] == "leader"]
-    return max(leaders, key=lambda node: node["term"])["name"] if leaders else None
+def _leaders(status: Mapping[str, Any], group: str | None) -> list[str]:
+    """Returns a group's leader, or else the leaders of the highest term."""
+    if group is not None:
+        return list(status["groups"].get(group, {}).get("leaders", ())[:1])
+    terms = {node["name"]: node["term"] for node in status["nodes"] if node["role"] == "leader"}
+    return [name for name, term in terms.items() if term == max(terms.values())]
 
 
 def _flags(options: Mapping[str, object]) -> Iterator[str]:

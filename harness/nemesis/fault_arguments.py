@@ -6,7 +6,9 @@ error messages: a BadInput without a final period, to which the caller adds the 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import nullcontext, suppress
 from math import inf, isfinite
 from typing import Any, Final
 
@@ -18,6 +20,9 @@ from raftstorm.harness.plugins.node.capabilities import Link
 from raftstorm.harness.toml_file import check_names as check_names
 
 FOLLOWER: Final = "follower-"
+KEY: Final = "key:"
+"""Names a replication group by one of its keys, as in "leader@key:x"."""
+_POSITION: Final = re.compile(rf"({LEADER}|{FOLLOWER}[1-9]\d*)(?:@(.+))?")
 EXACT: Final = "exact"
 """The variant that the history records for exact faults."""
 AFTER_EFFECTS: Final = "after_effects"
@@ -45,7 +50,7 @@ def node_list(value: Any, name: str, view: ClusterView) -> tuple[str, ...]:
     if not isinstance(value, Sequence) or isinstance(value, str) or not value:
         raise BadInput(f'{name!r} takes a list of nodes, like ["{view.nodes[0]}"]')
     for node in value:
-        if node not in target_names(view):
+        if not is_target(node, view):
             tiers = f", and their roles are {', '.join(view.tiers)}" if view.tiers else ""
             raise BadInput(f"there is no node {node!r}: the nodes are {', '.join(view.nodes)}{tiers}")
     if len(set(value)) < len(value):
@@ -66,17 +71,48 @@ def target_names(view: ClusterView) -> list[str]:
     return list(dict.fromkeys([*view.nodes, *roles(view.replicas), *view.tiers]))
 
 
-def role_of(node: str, leader: str, nodes: Sequence[str]) -> str:
-    return dict(zip([leader, *(name for name in nodes if name != leader)], roles(nodes), strict=True))[node]
+def is_target(word: object, view: ClusterView) -> bool:
+    """Returns whether a word may stand in a list of nodes. Whether its group exists shows only during the run."""
+    position = _POSITION.fullmatch(word) if isinstance(word, str) else None
+    return word in target_names(view) or (position is not None and position[1] in roles(view.replicas))
+
+
+def named_groups(details: object) -> Iterator[str | None]:
+    """Yields the group after each role such as "leader@shard-1" in a fault's details, and None for a bare role."""
+    if isinstance(details, Mapping | list | tuple):
+        for part in details.values() if isinstance(details, Mapping) else details:
+            yield from named_groups(part)
+    elif isinstance(details, str) and (position := _POSITION.fullmatch(details)):
+        yield position[2]
+
+
+def select_group(group: str, view: ClusterView) -> ClusterView:
+    """Returns the view of a group, which is given by its name or as "key:KEY". Raises NoTarget."""
+    if group in view.groups or not view.groups or not group.startswith(KEY):
+        return view.in_group(group)
+    if (key := group.removeprefix(KEY)) not in view.key_groups:
+        raise NoTarget(f"the group of the key {key!r} is unknown: the client's group_of(key) must return it")
+    return view.in_group(view.key_groups[key])
+
+
+def role_of(node: str, leader: str, nodes: Sequence[str], leaders: Sequence[str] = ()) -> str:
+    """Returns a node's role. Other nodes that claim to lead are numbered after all real followers."""
+    others = sorted((name for name in nodes if name != leader), key=leaders.__contains__)
+    return dict(zip([leader, *others], roles(nodes), strict=True))[node]
 
 
 def _resolve(word: str, view: ClusterView) -> tuple[str, ...]:
     if word in view.nodes:
         return (word,)
-    if word not in roles(replicas := view.replicas):
+    role, _, group = word.partition("@")
+    if role not in roles(view.replicas):
         return view.tiers[word]
-    leader = known_leader(view)
-    return tuple(node for node in replicas if role_of(node, leader, replicas) == word)
+    view = (select_group(group, view) if group else view).members_only()
+    leader, replicas = known_leader(view), view.replicas
+    found = tuple(node for node in replicas if role_of(node, leader, replicas, view.leaders) == role)
+    if not found or (view.several_leaders and role != LEADER and found[0] in view.leaders):
+        raise NoTarget(f"there is no {role}" + (f" in the group {view.group}" if view.group else ""))
+    return found
 
 
 def seconds(details: Mapping[str, Any], name: str) -> float:
@@ -116,10 +152,14 @@ def links(details: Mapping[str, Any], view: ClusterView) -> frozenset[Link]:
     if not isinstance(value, Sequence) or isinstance(value, str) or not value:
         raise BadInput("'links' takes a list of pairs of nodes, each a sender and a receiver")
     for pair in value:
-        node_list(pair, "links", view)
+        # With several leaders, all links of a role can only be written as that role paired with every node.
+        with suppress(NoTarget) if view.groups or view.several_leaders else nullcontext():
+            node_list(pair, "links", view)
     if any(len(pair) != 2 for pair in value):
         raise BadInput("each of the 'links' takes two different nodes, a sender and a receiver")
-    return frozenset().union(*(one_way(*(_resolve(word, view) for word in pair)) for pair in value))
+    if not (found := frozenset().union(*(one_way(*(_resolve(word, view) for word in pair)) for pair in value))):
+        raise NoTarget("'links' names the same node both by name and by role")
+    return found
 
 
 def node_details(value: Mapping[str, Any], *names: str) -> Mapping[str, Any]:

@@ -11,7 +11,7 @@ injection, and is retried when the nemesis heals everything.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count
@@ -21,8 +21,9 @@ from typing import Any, Final
 from raftstorm.checkers.fault_coverage import affected_traffic
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
-from raftstorm.harness.nemesis.fault_arguments import EXACT
+from raftstorm.harness.nemesis.fault_arguments import EXACT, KEY, named_groups, select_group
 from raftstorm.harness.nemesis.history_logging import EventSink, LoggedAction
+from raftstorm.harness.nemesis.targets import choose_leader, without_leader
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, Finished, Injection, NoTarget, declared_by, stage_of
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
@@ -61,6 +62,8 @@ class FaultContext:
     get_view: Callable[[], ClusterView]
     on_idle: Callable[[Begin], None]
     """Called when a random fault has been injected on links that carry no traffic so far."""
+    locate: Callable[[Sequence[str]], Awaitable[None]] | None = None
+    """Looks up the groups of these keys, for the next view."""
     effective: set[str] = field(default_factory=set)
     """The kinds of fault that have taken effect."""
     met_traffic: set[str] = field(default_factory=set)
@@ -85,6 +88,9 @@ class FaultLifecycle:
         self._end_requested = context.world.future()
         self._injection: Injection | None = None
         self._variant = ""
+        self._view = ClusterView(())
+        """The view from which the latest attempt was planned."""
+        self._groups = set(named_groups(command.exact))
         self._attempts = 0
         self._missed = False
         self._given_up = Event(context.world)
@@ -104,7 +110,11 @@ class FaultLifecycle:
 
     @property
     def label(self) -> str:
-        return f"{self._kind.name} {self._variant} {self.fault}"
+        return f"{self._kind.name} {self._recorded_variant} {self.fault}"
+
+    @property
+    def _recorded_variant(self) -> str:
+        return without_leader(self._variant) if self._view.leaderless else self._variant
 
     @property
     def is_given_up(self) -> bool:
@@ -171,8 +181,13 @@ class FaultLifecycle:
 
     async def _try_to_inject(self, rng: Random) -> bool:
         """Returns True if the fault is now active, or might be."""
+        keys = [group.removeprefix(KEY) for group in self._groups if group and group.startswith(KEY)]
+        if keys and self._context.locate is not None:
+            await self._context.locate(keys)
+        self._view = self._context.get_view()
         try:
-            injection = self._plan(self._context.get_view(), rng)
+            self._view = self._choose_group(self._view, rng)
+            injection = self._plan(self._view, rng)
         except NoTarget as error:
             if isinstance(error, Finished) and self._is_random:
                 self.give_up()
@@ -183,6 +198,12 @@ class FaultLifecycle:
         self._injection = injection
         self._missed = False
         return await self._begin(injection, self._next_entry(injection))
+
+    def _choose_group(self, view: ClusterView, rng: Random) -> ClusterView:
+        """A bare "leader" or "follower-1" refers to the one group that the fault names, or else to a random one."""
+        if len(named := [group for group in self._groups if group]) == 1:
+            return select_group(named[0], view)
+        return choose_leader(view, rng) if self._command.exact is None or None in self._groups else view
 
     def _plan(self, view: ClusterView, rng: Random) -> Injection:
         if self._command.exact is not None:
@@ -283,7 +304,9 @@ class FaultLifecycle:
             return Evidence(effective=False, details={"control": str(error)}, reason=str(error))
 
     def _entry(self, action: str, injection: Injection | None) -> LoggedAction:
-        value: dict[str, Any] = {"action": action, "kind": self._kind.name, "variant": self._variant}
+        value: dict[str, Any] = {"action": action, "kind": self._kind.name, "variant": self._recorded_variant}
+        if self._view.group is not None:
+            value["group"] = self._view.group
         described: Mapping[str, Any] = injection.describe() if injection is not None and action == "begin" else {}
         value |= {"targets": list(injection.targets) if injection is not None else [], **described}
         return self._log(value)

@@ -27,6 +27,7 @@ from raftstorm.harness.nemesis.commands import (
 )
 from raftstorm.harness.nemesis.fault_lifecycle import FaultContext, FaultLifecycle
 from raftstorm.harness.nemesis.history_logging import EventSink, LoggedAction
+from raftstorm.harness.nemesis.leadership import LEADER, Leadership
 from raftstorm.harness.nemesis.quorum_recovery import QuorumRecovery
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
@@ -39,7 +40,6 @@ HEAL_DEADLINE_S: Final = 30.0
 HEAL_RETRY_INTERVAL_S: Final = 0.5
 EXTRA_FAULT_SUFFIXES: Final = "abcd"
 """The ids of the extra faults that may follow the idle fault f3 are f3a to f3d."""
-LEADER: Final = "leader"
 
 
 class CommandSource(Protocol):
@@ -60,6 +60,7 @@ class Nemesis:
         sink: EventSink,
         statuses: Callable[[], Mapping[str, Status | None]],
         topology: Topology | None = None,
+        leadership: Leadership | None = None,
     ) -> None:
         check_kinds(kinds, capabilities)
         self._world = world
@@ -68,7 +69,9 @@ class Nemesis:
         self._sink = sink
         self._statuses = statuses
         self._topology = topology
-        self._context = FaultContext(world, capabilities, sink, self.look, self._on_idle)
+        self._leadership = leadership
+        locate = None if leadership is None else leadership.locate
+        self._context = FaultContext(world, capabilities, sink, self.look, self._on_idle, locate)
         self._quorum_recovery = QuorumRecovery()
         self._leader: str | None = None
         self._deposed: str | None = None
@@ -93,6 +96,8 @@ class Nemesis:
             topology=self._topology,
             versions=self._capabilities.versions,
         )
+        if self._leadership is not None:
+            view = self._leadership.refine(view)
         return replace(view, recovering=self._quorum_recovery.needed(view, self._world.now()))
 
     def busy_nodes(self) -> frozenset[str]:

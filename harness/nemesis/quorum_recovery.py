@@ -2,7 +2,7 @@
 
 Losing the quorum is intended. But with many kinds of fault, one is always waiting to take the next node that comes
 back, so no leader is ever elected and the run tests nothing. Therefore, after a quorum is lost, no more nodes are taken
-until a leader has been stable for a moment. In a cluster of several roles, each one's quorum counts.
+until a leader has been stable for a moment. Each role and each replication group has its own quorum.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class QuorumRecovery:
         """Updates the state from `view`, and returns True while the cluster is still recovering."""
         if not spares_quorum(view.busy, view):
             self._recovering, self._leader_since_ns = True, None
-        elif view.leader is None:
+        elif view.leader is None or not all(group.leaders for group in view.groups.values()):
             self._leader_since_ns = None
         elif self._leader_since_ns is None:
             self._leader_since_ns = now_ns

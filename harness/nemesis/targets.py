@@ -2,16 +2,20 @@
 
 Faults may cost the cluster its quorum on purpose, since always sparing a majority would hide recovery bugs. Groups
 include the leader half of the time, whatever their size, because most bugs involve the leader.
+
+In a sharded system, each fault is planned for one replication group, whose members supply its leader, followers,
+minority or majority.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from math import exp, log
 from random import Random
 from typing import Final
 
-from raftstorm.harness.plugins.fault import ClusterView, NoTarget, Variant
+from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, NoTarget, Variant
 
 ONE: Final = "one"
 MINORITY: Final = "minority"
@@ -50,8 +54,29 @@ def spares_quorum(nodes: Collection[str], view: ClusterView) -> bool:
     return all(len(set(group).difference(nodes)) >= majority(len(group)) for group in view.quorums)
 
 
+def choose_leader(view: ClusterView, rng: Random) -> ClusterView:
+    """Chooses which of several leaders a fault is about. Groups that are in use and have a leader come first."""
+    if view.groups:
+        ranks = {name: (group.in_use, not view.busy.issuperset(group.leaders)) for name, group in view.groups.items()}
+        best = max(ranks.values())
+        return view.in_group(rng.choice([name for name, rank in ranks.items() if rank == best]))
+    if view.several_leaders:
+        free = [name for name in view.leaders if name not in view.busy]
+        return replace(view, leader=rng.choice(free) if free else None, deposed=None)
+    return view
+
+
+def without_leader(variant: str) -> str:
+    """Returns what a variant amounts to in a system that has no leader: "isolate-leader" is "isolate-one"."""
+    name, separator, role = variant.partition(IN_ROLE)
+    shape, dash, target = name.rpartition("-")
+    return shape + dash + {LEADER: ONE, DEPOSED: ONE, FOLLOWERS: MAJORITY}.get(target, target) + separator + role
+
+
 def choose_nodes(target: str, view: ClusterView, rng: Random) -> tuple[str, ...]:
     """Returns the free nodes for a target, in the order of `view.nodes`. Raises NoTarget."""
+    if target in (FOLLOWERS, MINORITY, MAJORITY):
+        view = view.members_only()
     total = len(view.nodes)
     if target == LEADER:
         return (known_leader(view),)
@@ -84,7 +109,7 @@ def _deposed(view: ClusterView) -> str:
 
 def _followers(view: ClusterView) -> tuple[str, ...]:
     leader = known_leader(view)
-    if not (followers := tuple(name for name in view.free if name != leader)):
+    if not (followers := tuple(name for name in view.free if name not in (leader, *view.leaders))):
         raise NoTarget("the leader has no running follower")
     return followers
 

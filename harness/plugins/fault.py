@@ -34,6 +34,17 @@ class Finished(NoTarget):
     """A kind with a `stage` has reached every node, so its remaining random faults are dropped."""
 
 
+class Group(NamedTuple):
+    """A replication group: the nodes that hold one shard of the data."""
+
+    members: tuple[str, ...]
+    leaders: tuple[str, ...] = ()
+    """The members that claim to lead it. The first has the highest term, or else the most recent claim."""
+    deposed: str | None = None
+    in_use: bool = False
+    """True if clients have recently used one of its keys."""
+
+
 @dataclass(frozen=True)
 class ClusterView:
     """The state of the cluster when a fault is planned. A variant sees only the nodes of one role as `nodes`."""
@@ -53,6 +64,17 @@ class ClusterView:
     """The whole cluster. It may be None if all nodes have one role."""
     versions: Mapping[str, Version] | None = field(default=None, compare=False)
     """The version of each node that can be upgraded, or None if that is unknown."""
+    leaders: tuple[str, ...] = ()
+    """All nodes with a current claim to lead, if that is known. They are not followers."""
+    several_leaders: bool = False
+    """True if several nodes lead in the healthy state, although the system declares no groups."""
+    leaderless: bool = False
+    """True if the system reports no leader. `leader` is then a random node."""
+    groups: Mapping[str, Group] = field(default_factory=dict, compare=False)
+    """The replication groups by name, if the system declares any."""
+    group: str | None = None
+    """The group that the fault is planned for. `leader`, `leaders` and `deposed` then describe that group."""
+    key_groups: Mapping[str, str] = field(default_factory=dict, compare=False)
 
     @property
     def free(self) -> tuple[str, ...]:
@@ -79,10 +101,25 @@ class ClusterView:
 
     @property
     def quorums(self) -> list[tuple[str, ...]]:
-        """The groups of nodes that each need a majority: the replicas, and every supporting role."""
+        """The sets of nodes that each need a majority: the replicas or each group, and every supporting role."""
         replicas = self.replicas
         supporting = [nodes for nodes in self.tiers.values() if nodes[0] not in replicas]
-        return [replicas, *supporting] if replicas else supporting
+        replicated = [group.members for group in self.groups.values()] or [replicas]
+        return [*replicated, *supporting] if replicas else supporting
+
+    def in_group(self, name: str) -> ClusterView:
+        """Returns the view in which the leader is that of this group. Raises NoTarget."""
+        if name not in self.groups:
+            known = f"the groups are {', '.join(self.groups)}" if self.groups else "status() reports no groups"
+            raise NoTarget(f"there is no group {name!r}: {known}")
+        group = self.groups[name]
+        leader = next((node for node in group.leaders if node not in self.busy), None)
+        return replace(self, group=name, leader=leader, leaders=group.leaders, deposed=group.deposed)
+
+    def members_only(self) -> ClusterView:
+        """Returns the view of only the nodes in `group`, or this view if it has none of them."""
+        members = set(self.groups[self.group].members if self.group is not None else ()) & set(self.nodes)
+        return self.within(members) if members else self
 
     def within(self, nodes: Collection[str]) -> ClusterView:
         """Returns the view of only these nodes."""

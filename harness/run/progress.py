@@ -42,6 +42,7 @@ class Progress:
     fail: int = 0
     info: int = 0
     leader: Callable[[], str] = lambda: "-"
+    """Describes the leader. The text is empty for a system that has none."""
     faults: dict[str, str] = field(default_factory=dict)
     """Active faults, by id."""
     line_every_s: float = 5.0
@@ -113,9 +114,10 @@ class Progress:
         if self.phase not in SERVING:
             return f"{self.phase} {self.elapsed_s:.0f} s{remaining} | {counts}"
         faults = printable(", ".join(self.faults.values())) or "none"
+        leader = f"leader {name} | " if (name := self.leader()) else ""
         return (
             f"{self.phase} {self.elapsed_s:.0f} s{remaining} | {self.rate():.0f} ops/s | "
-            f"{counts} | leader {self.leader()} | faults: {faults}"
+            f"{counts} | {leader}faults: {faults}"
         )
 
 
@@ -206,7 +208,8 @@ def _status_table(progress: Progress) -> Table:
         table.add_row("operations", counts)
         return table
     table.add_row("operations", f"{progress.rate():.0f}/s   {counts}")
-    table.add_row("leader", progress.leader())
+    if leader := progress.leader():
+        table.add_row("leader", leader)
     table.add_row("faults", Text(printable(", ".join(progress.faults.values())) or "none"))
     return table
 

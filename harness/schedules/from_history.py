@@ -136,6 +136,8 @@ def _request_times(history: History, action: str) -> dict[str, int]:
 
 def _details(event: Event, names: Mapping[str, str]) -> Mapping[str, Any]:
     kind: Any = MethodFault if METHOD in event.value else plugins.load("fault", event.f)
+    if suffix := f"@{event.value['group']}" if "group" in event.value else "":
+        names = {name.removesuffix(suffix): role for name, role in names.items() if name.endswith(suffix)} or names
     try:
         details = kind.to_schedule(event.value)
         # For all nodes, roles would only add a need for a leader. In a stage, they could name one node twice.

@@ -7,6 +7,7 @@ from typing import Any
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History
+from raftstorm.checkers.replication_groups import first_fault_ns, polls_by_group, usual_leaders
 from raftstorm.harness.nemesis.fault_arguments import role_of
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.checking.missing_files import parse_metadata
@@ -15,21 +16,36 @@ from raftstorm.harness.run.driver.status_monitor import MAX_SAMPLE_AGE_NS
 from raftstorm.harness.schedules.from_history import Roles
 
 
-def roles_in(statuses: Sequence[Mapping[str, Any]], nodes: Sequence[str]) -> Roles:
-    """Returns a function that gives each node's role at a time, according to the samples in status.jsonl."""
+def roles_in(statuses: Sequence[Mapping[str, Any]], nodes: Sequence[str], history: History | None = None) -> Roles:
+    """Returns a function that gives each node's role at a time, according to the samples in status.jsonl.
+
+    In a sharded system, it maps "NODE@GROUP" to "ROLE@GROUP" instead."""
     supporting = {each.get("node") for each in statuses if "tier" in each}
     nodes = [node for node in nodes if node not in supporting]
+    members = {group: {poll["node"] for poll in polls} for group, polls in polls_by_group(statuses).items()}
+    groups = {group: [node for node in nodes if node in names] for group, names in members.items()}
+    several_leaders = history is not None and len(usual_leaders(statuses, first_fault_ns(history.nemesis))) > 1
 
     def roles_at(time_ns: int) -> Mapping[str, str]:
         latest = {
             each.get("node"): each for each in statuses if 0 <= time_ns - each.get("time", 0) <= MAX_SAMPLE_AGE_NS
         }
-        leaders = [node for node in nodes if latest.get(node, {}).get("role") == "leader"]
-        # Without terms the first one counts, as it did for the fault that targeted "the leader" (`Monitor.leader`).
-        leader = max(leaders, key=lambda node: latest[node].get("term") or 0, default=None)
-        return {} if leader is None else {node: role_of(node, leader, nodes) for node in nodes}
+        if not groups:
+            return {} if several_leaders else _roles(latest, nodes)
+        return {
+            f"{node}@{group}": f"{role}@{group}"
+            for group, polls in polls_by_group(list(latest.values())).items()
+            for node, role in _roles({poll["node"]: poll for poll in polls}, groups[group]).items()
+        }
 
     return roles_at
+
+
+def _roles(latest: Mapping[Any, Mapping[str, Any]], nodes: Sequence[str]) -> dict[str, str]:
+    terms = {node: latest[node].get("term") or 0 for node in nodes if latest.get(node, {}).get("role") == "leader"}
+    # Without terms the first one counts, as it did for the fault that targeted "the leader" (`Monitor.leader`).
+    leaders = [node for node, term in terms.items() if term == max(terms.values())]
+    return {node: role_of(node, leaders[0], nodes, leaders) for node in nodes} if leaders else {}
 
 
 def last_fault_start(history: History, before_ns: int) -> int:

@@ -9,7 +9,7 @@ from typing import Any, Final
 from rich.text import Text
 
 from raftstorm.checkers.fault_effects import Effect
-from raftstorm.harness.run.steering.event_text import leader_text
+from raftstorm.harness.run.steering.event_text import leadership_text
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.sanitize import printable
 
@@ -38,13 +38,19 @@ def nodes(status: Status, width: int) -> Text:
     space = (width - widest - 50) // max(1, len(names))
     column = min(max(map(len, names), default=0), 8, space - 1) + 1
     text = Text(no_wrap=True, overflow="crop")
-    heading = f"{'node':{widest}}   {'role':<13}{'term':>5}{'commit':>8}{'clock':>9}  {'faults':<8}"
+    # A system reports 0 for what it does not have. Its groups take the place of those two columns.
+    numbers = [name for name in ("term", "commit") if any(node.get(name) for node in known)]
+    middle = {node["name"]: _numbers(node, numbers) for node in known}
+    title = _numbers({name: name for name in numbers}, numbers)
+    if groups := status.get("groups"):
+        title, middle = f"{'group':<13}", {name: f"{_groups(name, groups)[:13]:<13}" for name in names}
+    heading = f"{'node':{widest}}   {'role':<13}{title}{'clock':>9}  {'faults':<8}"
     text.append(heading, "dim")
     if column > 1:
         text.append("to" + "".join(f"{name[1 - column :]:>{column}}" for name in names), "dim")
     for node in known:
         text.append("\n")
-        text.append_text(_node(node, status["faults"], widest))
+        text.append_text(_node(node, middle[node["name"]], status["faults"], widest))
         if column > 1:
             text.append("  ")
             for other in names:
@@ -53,7 +59,7 @@ def nodes(status: Status, width: int) -> Text:
     return text
 
 
-def _node(node: Mapping[str, Any], faults: Sequence[Mapping[str, Any]], widest: int) -> Text:
+def _node(node: Mapping[str, Any], middle: str, faults: Sequence[Mapping[str, Any]], widest: int) -> Text:
     name, role = node["name"], node.get("role")
     leads = role == "leader"
     text = Text(f"{printable(name)[:widest]:{widest}} ", "bold" if leads else "")
@@ -61,7 +67,7 @@ def _node(node: Mapping[str, Any], faults: Sequence[Mapping[str, Any]], widest: 
         text.append(f"{CUT} {'no response':<35}", "bold red")
     else:
         text.append(f"{'★' if leads else ' '} {printable(role)[:13]:<13}", "green" if leads else "")
-        text.append(f"{_optional(node.get('term')):>5}{_optional(node.get('commit')):>8}")
+        text.append(middle)
         offset_s = node.get("offset_s")
         text.append(f"{clock(offset_s):>9}", "bold yellow" if abs(offset_s or 0.0) >= LARGE_OFFSET_S else "dim")
     hits = " ".join(fault["fault"] for fault in faults if name in fault.get("targets", ()) and not fault.get("links"))
@@ -69,8 +75,16 @@ def _node(node: Mapping[str, Any], faults: Sequence[Mapping[str, Any]], widest: 
     return text
 
 
-def _optional(number: int | None) -> str:
-    return "" if number is None else str(number)
+def _numbers(node: Mapping[str, Any], reported: Sequence[str]) -> str:
+    term, commit = (node.get(name, "") if name in reported else "" for name in ("term", "commit"))
+    return f"{'' if term is None else term:>5}{'' if commit is None else commit:>8}"
+
+
+def _groups(node: str, groups: Mapping[str, Any]) -> str:
+    own = [name for name, group in groups.items() if node in group["members"]]
+    if len(own) < 2:
+        return printable("".join(own))
+    return f"leads {sum(node in groups[name]['leaders'] for name in own)} of {len(own)}"
 
 
 def clock(offset_s: float | None) -> str:
@@ -157,8 +171,6 @@ def headline(phase: str, status: Status | None, seconds: float, exact: bool = Fa
         return
     minutes, rest = divmod(int(status["at_s"]), 60)
     yield f"{phase} {status['at_s']:.3f} s" if exact else f"{phase} {minutes}:{rest:02}"
-    leaders = [node for node in status["nodes"] if node.get("role") == "leader"]
-    newest = max(leaders, key=lambda node: node.get("term") or 0, default=None)
-    yield "no leader" if newest is None else leader_text(newest["name"], newest.get("term"))
+    yield leadership_text(status)
     load = status.get("load")
     yield "clients paused" if load == 0 else "clients at full speed" if load is None else f"load {load:g}/s"

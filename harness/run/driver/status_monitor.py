@@ -14,8 +14,9 @@ import msgspec
 
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import PluginError
+from raftstorm.harness.nemesis.leadership import Leadership, LocatesKeys
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import READY, SUPPORTING, UNAVAILABLE, Status, System
+from raftstorm.harness.plugins.system import READY, SUPPORTING, UNAVAILABLE, Status, System, traits
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.shell.node_status import node_status
 from raftstorm.harness.world import Task, World
@@ -65,9 +66,14 @@ class Monitor:
         self._samples: dict[str, StatusSample] = {}
         self._fast_until = 0
         self._error: Exception | None = None
+        self.leadership = Leadership(world, system, nodes, self.view)
+        self._has_one_leader = traits(system).simulated
+        """The simulator runs one Raft group, in which a second leader is a bug."""
 
     def start(self) -> None:
         self._tasks = [self._world.spawn(self._watch(node), name=f"monitor-{node.name}") for node in self._nodes]
+        if isinstance(self._system, LocatesKeys):
+            self._tasks.append(self._world.spawn(self._locate_keys(), name="monitor-keys"))
 
     def stop(self) -> None:
         for task in self._tasks:
@@ -89,8 +95,11 @@ class Monitor:
         return max(leaders, key=lambda status: status.term, default=None)
 
     def is_ready(self) -> bool:
-        """Returns whether there is a leader or, in a system that does not report one, a node that serves requests."""
-        return any(status is not None and status.role in ("leader", READY) for status in self.view().values())
+        """Returns whether each group has a leader or, if the system reports none, a node that serves requests."""
+        return all(
+            any(status is not None and status.role in ("leader", READY) for status in members.values())
+            for members in self.leadership.group_statuses().values() or [self.view()]
+        )
 
     def raise_error(self) -> None:
         """Raises PluginError if the system's `status` has raised an exception or returned something unusable."""
@@ -105,14 +114,25 @@ class Monitor:
     def caught_up(self, since_ns: int, at_least: int = 0) -> bool:
         """Returns True if every node has responded since the given time, and has applied all committed entries and
         the index `at_least`."""
-        latest = [self._samples.get(node.name) for node in self._nodes]
-        statuses = [sample.status for sample in latest if sample is not None and sample.time >= since_ns]
-        known = [status for status in statuses if status is not None and status.role != UNAVAILABLE]
-        committed = max([at_least, *(status.commit for status in known)])
-        if not committed and sum(status.role == "leader" for status in known) > 1:
-            return False  # without indexes, a deposed leader is the only sign that the cluster has not converged
-        replicas = [status for status in known if status.role != SUPPORTING]
-        return len(known) == len(self._nodes) and all(status.applied >= committed for status in replicas)
+        return self.why_not_caught_up(since_ns, at_least) is None
+
+    def why_not_caught_up(self, since_ns: int, at_least: int = 0) -> str | None:
+        """Returns what keeps `caught_up` from being true, as a lower-case phrase, or None."""
+        known = {}
+        for node in self._nodes:
+            sample = self._samples.get(node.name)
+            if sample is None or sample.time < since_ns or sample.status is None:
+                return f"{node.name} does not respond"
+            if sample.status.role == UNAVAILABLE:
+                return f"{node.name} does not serve requests ({sample.status.detail or UNAVAILABLE})"
+            known[node.name] = sample.status
+        groups = self.leadership.group_statuses()
+        for name, members in groups.items():
+            if reason := _disagreement({node: status for node, status in members.items() if status is not None}, 0):
+                return f"in the group {name}, {reason}"
+        if groups or self.leadership.several_leaders:  # the indexes of different groups cannot be compared
+            return None
+        return _disagreement({name: status for name, status in known.items() if status.role != SUPPORTING}, at_least)
 
     def poll_faster(self, seconds: float) -> None:
         """Polls the replicas at a higher rate for the next `seconds`."""
@@ -134,6 +154,15 @@ class Monitor:
         while True:
             await self._poll(node)
             await self._world.sleep(INTERVAL_S)
+
+    async def _locate_keys(self) -> None:
+        while self._error is None:
+            await self._world.sleep(INTERVAL_S)
+            try:
+                await self.leadership.locate_used_keys()
+            except Exception as error:
+                logging.getLogger("raftstorm").exception("the group of a key could not be read")
+                self._error = error
 
     async def _poll(self, node: Node) -> None:
         sent = self._world.now()
@@ -170,4 +199,15 @@ class Monitor:
         before = self._samples.get(node.name)
         if before is None or before.sent <= sent:  # otherwise a later request completed first
             self._samples[node.name] = StatusSample(status=status, time=received, sent=sent, offset_s=offset_s)
+        if not self._has_one_leader:
+            self.leadership.record(node.name, status, line)
         self._write(msgspec.json.encode(line) + b"\n")
+
+
+def _disagreement(replicas: Mapping[str, Status], at_least: int) -> str | None:
+    committed = max([at_least, *(status.commit for status in replicas.values())])
+    leaders = [name for name, status in replicas.items() if status.role == "leader"]
+    if not committed and len(leaders) > 1:  # without indexes, a deposed leader is the only sign of disagreement
+        return f"{' and '.join(leaders)} claim to lead"
+    behind = [name for name, status in replicas.items() if status.applied < committed]
+    return f"{behind[0]} has applied {replicas[behind[0]].applied} of {committed} entries" if behind else None

@@ -17,14 +17,15 @@ from raftstorm.checkers.fault_effects import Effects, effects_of
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Command, End, Load, Note, check_command
-from raftstorm.harness.nemesis.fault_arguments import target_names
-from raftstorm.harness.plugins.fault import ClusterView, FaultKind, all_variants
+from raftstorm.harness.nemesis.fault_arguments import FOLLOWER, KEY, select_group, target_names
+from raftstorm.harness.nemesis.targets import LEADER, without_leader
+from raftstorm.harness.plugins.fault import ClusterView, FaultKind, NoTarget, all_variants
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.steering import parser
 from raftstorm.harness.run.steering.client_stats import ClientStats
-from raftstorm.harness.run.steering.event_text import describe_event, leader_text
+from raftstorm.harness.run.steering.event_text import describe_event, group_text, leader_text, leadership_text
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, SIMULATOR_VERBS, help_text, simulator_only
 from raftstorm.harness.world import Future, World
 from raftstorm.results.model.fault_intervals import load_text
@@ -93,11 +94,14 @@ class Controller:
         self._closed = False
         self._count = 0
         self._last: parser.FaultRequest | None = None
-        self._leader: tuple[str, int] | None = None
+        self._leadership = monitor.leadership
+        self._leaders: dict[str | None, tuple[str, int]] = {}
+        """The last announced leader and term of each group. A system without groups has the one group None."""
+        self._claims: list[str] = []
         self._last_change: tuple[int, str] | None = None
         """The time and description of the latest start or end of a fault."""
-        self._leader_fault: tuple[int, str] | None = None
-        """The start of the latest fault that hit the current leader."""
+        self._leader_faults: dict[str | None, tuple[int, str]] = {}
+        """The start of the latest fault that hit each group's current leader."""
         self.polls_leader = True
         """False if the simulator calls `observe_leader` itself, at the exact time of each election."""
         self.drawn = drawn
@@ -122,7 +126,10 @@ class Controller:
             if verb in plugins.names("fault"):
                 raise BadInput(f"This run does not support {verb} faults. Available: {', '.join(self._kinds)}.")
             raise parser.unknown_word(verb, self.verbs, "command")
-        return await self._inject(parser.fault(request, self._kinds, self._nodes, self._topology))
+        several = self._leadership.several_leaders or bool(self._leadership.groups())
+        return await self._inject(
+            parser.fault(request, self._kinds, self._nodes, self._topology, several_leaders=several)
+        )
 
     @property
     def verbs(self) -> list[str]:
@@ -138,6 +145,7 @@ class Controller:
         except BadInput as error:
             raise BadInput(f"{str(error).rstrip('.')}.") from error
         self._last = request
+        leaders = self._leadership.leaders()
         self._monitor.poll_faster(FAST_POLL_PERIOD_S)
         event = await self._submit(fault, "begin", begin)
         if event.type is EventType.FAIL:
@@ -149,6 +157,9 @@ class Controller:
             self._world.spawn(self._end_after(fault, request.seconds), name=f"end-{fault}")
         lasts = "until undone" if request.seconds is None else f"for {request.seconds:g} s"
         text = f"{describe_event(event)} ({fault}, {lasts})"
+        named = (request.exact or {}).get("nodes")
+        if named and "group" not in event.value and all(word.startswith(FOLLOWER) for word in named):
+            text += "".join(f"; {node} also claimed to lead" for node in event.value["targets"] if node in leaders)
         if event.type is not EventType.OK:  # possibly active, but unverified
             raise BadInput(f"{text}.")
         return self._fault_response(event, text)
@@ -234,23 +245,46 @@ class Controller:
         return {"text": "random faults are on" if self.drawn else "random faults are off; active ones remain"}
 
     async def _status(self, rest: Sequence[str]) -> dict[str, Any]:
+        if len(rest) == 1 and self._leadership.groups():
+            return await self._group_status(rest[0])
         parser.check_no_arguments("status", rest)
         return status_response(self.status())
+
+    async def _group_status(self, wanted: str) -> dict[str, Any]:
+        await self._leadership.locate([wanted.removeprefix(KEY)] if wanted.startswith(KEY) else [])
+        try:
+            name = str(select_group(wanted, self._leadership.refine(ClusterView(self._nodes))).group)
+        except NoTarget as error:
+            raise BadInput(f"No status is available, because {error}.") from None
+        status = self.status()
+        group = status["groups"][name]
+        text = f"{group_text(name, group)}; its members are {', '.join(group['members'])}"
+        return {"text": text, "group": name, "status": status}
+
+    def _variants(self) -> dict[str, list[str]]:
+        """Returns the variants to offer for each kind. Those that need a leader are only offered if there is one."""
+        leaderless = self._leadership.leaderless
+        return {
+            name: [variant for variant in all_variants(kind) if not leaderless or without_leader(variant) == variant]
+            for name, kind in self._kinds.items()
+        }
 
     async def _words(self, rest: Sequence[str]) -> dict[str, Any]:
         parser.check_no_arguments("words", rest)
         return {
             "text": ", ".join(self.verbs),
             "verbs": self.verbs,
-            "kinds": {name: list(all_variants(kind)) for name, kind in self._kinds.items()},
+            "kinds": self._variants(),
             "grouping": [name for name, kind in self._kinds.items() if parser.takes_groups(kind)],
-            "nodes": target_names(ClusterView(self._nodes, topology=self._topology)),
+            "nodes": [
+                *target_names(ClusterView(self._nodes, topology=self._topology)),
+                *(f"{LEADER}@{group}" for group in self._leadership.groups()),
+            ],
             "load": self._initial_load,
         }
 
     async def _help(self, rest: Sequence[str]) -> dict[str, Any]:
-        variants = {name: all_variants(kind) for name, kind in self._kinds.items()}
-        return {"text": help_text(rest, variants, simulated=False)}
+        return {"text": help_text(rest, self._variants(), simulated=False)}
 
     def stop_response(self) -> dict[str, Any]:
         """Returns the response to `stop`, with a warning if the history is probably too short for a verdict."""
@@ -296,6 +330,7 @@ class Controller:
                 }
                 for name, status in seen.items()
             ],
+            **self._leadership_status(),
             "faults": [
                 {
                     "fault": active.fault,
@@ -316,6 +351,13 @@ class Controller:
             "waiting": self._stats.waiting,
             "seconds": msgspec.to_builtins(self._stats.seconds(now)),
         }
+
+    def _leadership_status(self) -> dict[str, Any]:
+        if self._leadership.leaderless:
+            return {"leaderless": True}
+        if groups := self._leadership.groups().items():
+            return {"groups": {name: {"members": each.members, "leaders": each.leaders} for name, each in groups}}
+        return {"leaders": self._leadership.leaders()} if self._leadership.several_leaders else {}
 
     def listen(self, listener: Listener) -> None:
         """Subscribes to events, which are dicts with `event`, `at_s` and `text`."""
@@ -341,8 +383,9 @@ class Controller:
             return
         if event.type is EventType.INVOKE:
             self._last_change = event.time, f"the {event.f}{' ended' if action == 'end' else ''}"
-            if action == "begin" and self._leader is not None and self._leader[0] in event.value.get("targets", ()):
-                self._leader_fault = self._last_change
+            for group, (leader, _) in self._leaders.items():
+                if action == "begin" and leader in event.value.get("targets", ()):
+                    self._leader_faults[group] = self._last_change
             return
         fault = event.fault.partition(".")[0]
         text = describe_event(event)
@@ -368,17 +411,30 @@ class Controller:
             await self._world.sleep(POLL_S)
 
     def _check_leader(self) -> None:
-        leader = self._monitor.leader()
-        if leader is not None and self.polls_leader:
-            self.observe_leader(leader.id, leader.term)
-
-    def observe_leader(self, node: str, term: int) -> None:
-        """Publishes a new leader, timed from the start of the fault that hit its predecessor, if there was one."""
-        if (node, term) == self._leader:
+        if not self.polls_leader:
             return
-        after_ms, since = _elapsed(self._world.now(), self._leader_fault, self._last_change)
-        self._leader, self._leader_fault = (node, term), None
-        self._publish("leader", leader_text(node, term) + since, node=node, term=term, after_ms=after_ms)
+        if groups := self._leadership.groups():
+            statuses = self._leadership.group_statuses()
+            for name, group in groups.items():
+                if group.leaders and (status := statuses[name][group.leaders[0]]):
+                    self.observe_leader(group.leaders[0], status.term, name)
+            return
+        claims, earlier = self._leadership.leaders(), self._claims
+        self._claims = claims
+        for node, status in self._monitor.view().items():
+            if status and node in claims and (len(claims) == 1 or node not in earlier):
+                self.observe_leader(node, status.term)
+
+    def observe_leader(self, node: str, term: int, group: str | None = None) -> None:
+        """Publishes a new leader, timed from the start of the fault that hit its predecessor, if there was one."""
+        if (node, term) == self._leaders.get(group):
+            return
+        after_ms, since = _elapsed(self._world.now(), self._leader_faults.pop(group, None), self._last_change)
+        self._leaders[group] = node, term
+        named = {} if group is None else {"group": group}
+        self._publish(
+            "leader", leader_text(node, term, group) + since, node=node, term=term, after_ms=after_ms, **named
+        )
 
     def _check_clients(self, quiet_since: int | None) -> int | None:
         """Reports the start or end of a client outage.
@@ -416,11 +472,9 @@ def status_response(status: dict[str, Any]) -> dict[str, Any]:
 def status_text(status: Mapping[str, Any]) -> str:
     newest = status["seconds"][-1] if status["seconds"] else {"ok": 0, "failed": 0, "p99_ms": None}
     slowest = "" if newest["p99_ms"] is None else f", p99 {newest['p99_ms']:g} ms"
-    leaders = [node for node in status["nodes"] if node["role"] == "leader"]
-    leader = max(leaders, key=lambda node: node["term"], default=None)
     faults = "; ".join(f"{fault['fault']} {fault['text']}" for fault in status["faults"])
     return (
-        f"{'no leader' if leader is None else leader_text(leader['name'], leader['term'])}; "
+        f"{leadership_text(status)}; "
         f"last second {newest['ok']} ok, {newest['failed']} not ok{slowest}; {faults or 'no active faults'}"
     )
 

@@ -9,6 +9,7 @@ from raftstorm.checkers.events import FINAL_RESTART, LOAD, NOTE, Event, EventTyp
 from raftstorm.checkers.fault_effects import Effect, Effects, effects_of
 from raftstorm.checkers.server_exits import FORCED
 from raftstorm.checkers.version_changes import VERSIONS
+from raftstorm.harness.plugins.system import READY
 from raftstorm.results.model.fault_intervals import load_text
 from raftstorm.results.storage.sanitize import printable
 
@@ -96,7 +97,7 @@ def _packets(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -
     how = ", ".join(
         f"{name} {shape:g}" if isinstance(shape, int | float) and shape is not True else str(name)
         for name, shape in value.items()
-        if name not in ("action", "kind", "variant", "targets", "links") and shape
+        if name not in ("action", "kind", "variant", "targets", "links", "group") and shape
     )
     links = value["links"]
     where = ", ".join(links) if len(links) <= 4 else f"{len(links)} links of {nodes(value)}"
@@ -128,6 +129,31 @@ _END_TEXT: Final = {
 }
 
 
-def leader_text(node: str, term: int | None) -> str:
+def leader_text(node: str, term: int | None, group: str | None = None) -> str:
     """Systems without terms report 0."""
+    if group is not None:
+        return printable(f"{node} leads group {group}") + (f" in term {term}" if term else "")
     return f"{node} leads term {term}" if term else f"{node} leads"
+
+
+def leadership_text(status: Mapping[str, Any]) -> str:
+    """Says who leads, according to a `status` object of the control protocol."""
+    nodes = status["nodes"]
+    if status.get("leaderless"):
+        return f"{sum(node.get('role') == READY for node in nodes)} of {len(nodes)} nodes ready"
+    if groups := status.get("groups"):
+        contested = [group_text(name, group) for name, group in groups.items() if len(group["leaders"]) > 1]
+        led = sum(bool(group["leaders"]) for group in groups.values())
+        return ", ".join([f"{led} of {len(groups)} groups have a leader", *contested[:1]])
+    terms = {node["name"]: node.get("term") or 0 for node in nodes if node.get("role") == "leader"}
+    leaders = status.get("leaders") or [name for name, term in terms.items() if term == max(terms.values())]
+    if len(leaders) > 1:
+        return f"{len(leaders)} nodes lead: {', '.join(leaders)}"
+    return leader_text(leaders[0], terms.get(leaders[0])) if leaders else "no leader"
+
+
+def group_text(name: str, group: Mapping[str, Any]) -> str:
+    """Says who leads one of the `groups` of a `status` object."""
+    leaders = group["leaders"]
+    verb = "lead" if len(leaders) > 1 else "leads"
+    return printable(f"{' and '.join(leaders) or 'no node'} {verb} group {name}")

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.durations import to_seconds
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.fault_arguments import roles, target_names
+from raftstorm.harness.nemesis.fault_arguments import is_target, roles, target_names
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, all_variants
 from raftstorm.harness.plugins.topology import Topology
 
@@ -49,9 +49,14 @@ def duration(text: str) -> float:
 
 
 def fault(
-    words: Sequence[str], kinds: Mapping[str, FaultKind], nodes: Sequence[str], topology: Topology | None = None
+    words: Sequence[str],
+    kinds: Mapping[str, FaultKind],
+    nodes: Sequence[str],
+    topology: Topology | None = None,
+    *,
+    several_leaders: bool = False,
 ) -> FaultRequest:
-    view = ClusterView(tuple(nodes), topology=topology)
+    view = ClusterView(tuple(nodes), topology=topology, several_leaders=several_leaders)
     rest, seconds = split_duration(words)
     name, *details = rest
     if name in SHORTCUTS:
@@ -123,7 +128,7 @@ def _exact(kind: FaultKind, words: Sequence[str], view: ClusterView) -> dict[str
         name, equals, value = word.partition("=")
         if equals:
             details[name] = _value(name, value)
-        elif word in target_names(view):
+        elif is_target(word, view):
             details.setdefault("nodes", []).append(word)
         elif getattr(kind, "positional", None) == "offset_s" and _DURATION.fullmatch(word):
             details["offset_s"] = duration(word)
@@ -176,7 +181,7 @@ def _groups(words: Sequence[str], view: ClusterView) -> list[list[str]]:
 
 
 def _node(word: str, view: ClusterView) -> str:
-    if word not in target_names(view):
+    if not is_target(word, view):
         raise unknown_word(word, target_names(view))
     return word
 
@@ -209,6 +214,8 @@ def _delay(words: Sequence[str], view: ClusterView) -> tuple[str, dict[str, Any]
 def _all_links(node: str, view: ClusterView) -> list[list[str]]:
     """Returns all links to and from a node or role."""
     everyone, positions = view.nodes, roles(view.replicas)
+    if node not in (*view.nodes, *view.tiers) and (view.several_leaders or node not in positions):
+        return [link for other in view.nodes for link in _both_ways("delay", [node, other])]
     if node not in view.nodes and node in positions:
         everyone = (*positions, *(name for name in view.nodes if name not in view.replicas))
     own = (node,) if node in everyone else view.tiers[node]

@@ -14,15 +14,25 @@
 
   const seconds = (value) => (value == null ? "" : `${value.toFixed(1)} s`);
 
+  function leadership(now) {
+    if (now.leaderless) return "";
+    const groups = Object.values(now.groups ?? {});
+    if (groups.length) return `${groups.filter((group) => group.leaders.length).length} of ${groups.length} groups have a leader`;
+    const claims = now.nodes.filter((node) => node.role === "leader"), term = Math.max(...claims.map((node) => node.term));
+    const names = now.leaders ?? claims.filter((node) => node.term === term).map((node) => node.name);
+    if (names.length > 1) return `${names.length} nodes lead: ${names.join(", ")}`;
+    return names.length ? `${names[0]} leads${term ? ` term ${term}` : ""}` : "no leader";
+  }
+
   function status(now) {
     if (!now) return;
     byId("running").hidden = false;
-    const last = now.seconds.at(-1), leader = now.nodes.find((node) => node.role === "leader");
+    const last = now.seconds.at(-1);
     byId("now").textContent = [
       `${phase}, ${seconds(now.at_s)}`,
       last ? `${last.ok + last.failed} ops/s` : "",
       `${now.ok.toLocaleString("en")} ok, ${now.not_ok.toLocaleString("en")} not ok, ${now.waiting} waiting`,
-      leader ? `${leader.name} leads term ${leader.term}` : "no leader",
+      leadership(now),
     ].filter(Boolean).join(" · ");
     byId("nodes").replaceChildren(...now.nodes.map(node));
     const faults = now.faults.map((fault) => element("li", `${fault.text}${fault.until_s == null ? "" : `, until ${seconds(fault.until_s)}`}`));
@@ -35,7 +45,7 @@
     const row = element("tr"), away = state.offset_s ? `${state.offset_s > 0 ? "+" : ""}${state.offset_s.toFixed(3)} s` : "";
     row.append(
       element("td", state.name), element("td", state.role ?? "no response", state.role ?? "down"),
-      ...[state.term, state.commit, state.applied, away].map((value) => element("td", value)),
+      ...[state.term, state.commit, state.applied, away].map((value) => element("td", value || "")),
     );
     return row;
   }

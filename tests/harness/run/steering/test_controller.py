@@ -10,6 +10,7 @@ import pytest
 from raftstorm.checkers.events import Event
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import Nemesis, Stop, load_kinds
+from raftstorm.harness.nemesis.leadership import Leadership
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.steering.controller import Controller, status_text
 from raftstorm.harness.world.sync import Queue
@@ -26,6 +27,7 @@ class FakeMonitor(Monitor):
     def __init__(self, cluster: FakeCluster) -> None:
         self.cluster = cluster
         self.looked_s: list[float] = []
+        self.leadership = Leadership(VirtualWorld(0), None, (), self.view)
 
     def view(self) -> Any:
         return self.cluster.statuses()
@@ -271,3 +273,9 @@ def test_nothing_is_done_after_the_main_phase() -> None:
 def test_status_omits_the_term_of_a_system_without_terms(term: int, text: str) -> None:
     status = {"seconds": [], "faults": [], "nodes": [{"name": "n1", "role": "leader", "term": term}]}
     assert status_text(status).startswith(text)
+
+
+@pytest.mark.parametrize(("terms", "text"), [((0, 0), "2 nodes lead: n1, n2; "), ((1, 2), "n2 leads term 2; ")])
+def test_status_shows_two_leaders_unless_a_term_decides(terms: tuple[int, int], text: str) -> None:
+    nodes = [{"name": f"n{number}", "role": "leader", "term": term} for number, term in enumerate(terms, start=1)]
+    assert status_text({"seconds": [], "faults": [], "nodes": nodes}).startswith(text)

@@ -1,0 +1,158 @@
+"""Follows who leads during a run on real nodes: one node, one in each replication group, several, or none.
+
+A system may declare its groups in `Status.groups`, and locate keys with `group_of`. Keys are located in the background,
+so that no operation waits for it. Without groups, several leaders count as healthy if they led before the first fault.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Final, Protocol, runtime_checkable
+
+from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.replication_groups import usual_leaders
+from raftstorm.harness.plugins.client import keys_of
+from raftstorm.harness.plugins.fault import ClusterView, Group
+from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.system import READY, UNAVAILABLE, Status, System
+from raftstorm.harness.world import World
+
+LEADER: Final = "leader"
+LOOKUP_TIMEOUT_S: Final = 1.0
+RECENT_USE_NS: Final = 5_000_000_000
+"""A group counts as in use for this long after an operation on one of its keys."""
+POLLS_KEPT_PER_NODE: Final = 100
+
+
+@runtime_checkable
+class LocatesKeys(Protocol):
+    async def group_of(self, world: World, node: Node, key: str, *, timeout_s: float) -> str | None: ...
+
+
+class Leadership:
+    """`statuses` returns each node's latest status. Until a poll is recorded, the system has one leader."""
+
+    def __init__(
+        self, world: World, system: System, nodes: Sequence[Node], statuses: Callable[[], Mapping[str, Status | None]]
+    ) -> None:
+        self._world = world
+        self._system = system
+        self._nodes = nodes
+        self._statuses = statuses
+        self._undisturbed: deque[Mapping[str, Any]] = deque(maxlen=POLLS_KEPT_PER_NODE * len(nodes))
+        """The last polls before the first fault."""
+        self._several: bool | None = None
+        """None until the first fault."""
+        self._roles: set[str] = set()
+        self._memberships: dict[str, tuple[str, ...]] = {}
+        """The groups that each node reported last. It stays a member while it is down."""
+        self._elected: dict[str, list[str]] = {}
+        """The nodes that have led each group, in the order of their latest election."""
+        self._claims: dict[str, set[str]] = {}
+        self._used_ns: dict[str, int] = {}
+        self._unrecorded: dict[str, str] = {}
+        self.key_groups: dict[str, str] = {}
+
+    def record(self, node: str, status: Status | None, line: dict[str, Any]) -> None:
+        """Takes note of a poll, and adds the groups and the newly located keys to its line of status.jsonl."""
+        if self._unrecorded:
+            line["keys"], self._unrecorded = self._unrecorded, {}
+        if self._several is None:
+            self._undisturbed.append(line)
+        if status is None or status.role == UNAVAILABLE:
+            return
+        self._roles.add(status.role)
+        if getattr(status, "groups", None) is None:
+            return
+        line["groups"] = {name: _recorded(own) for name, own in status.groups.items()}
+        self._memberships[node] = tuple(status.groups)
+        claims = {name for name, own in status.groups.items() if own.role == LEADER}
+        for name in claims - self._claims.get(node, set()):
+            self._elected[name] = [*(other for other in self._elected.get(name, ()) if other != node), node]
+        self._claims[node] = claims
+
+    def observe(self, event: Event) -> None:
+        if event.process == NEMESIS:
+            if event.fault is not None:
+                self.expect_faults()
+        elif self._memberships and event.type is EventType.INVOKE:
+            self._used_ns.update(dict.fromkeys(keys_of(event.f, event.key, event.value), event.time))
+
+    def expect_faults(self) -> None:
+        """Stops learning what is healthy from the polls."""
+        self._several = self.several_leaders
+
+    @property
+    def several_leaders(self) -> bool:
+        """True if several nodes lead in the healthy state, although the system declares no groups."""
+        if self._several is not None:
+            return self._several
+        return not self._memberships and len(usual_leaders(list(self._undisturbed), self._world.now())) > 1
+
+    @property
+    def leaderless(self) -> bool:
+        return READY in self._roles and LEADER not in self._roles
+
+    def leaders(self) -> list[str]:
+        """Returns the nodes that claim to lead, apart from those that a higher term has visibly deposed."""
+        terms = {name: status.term for name, status in self._statuses().items() if status and status.role == LEADER}
+        if len(terms) > 1 and self.several_leaders:
+            return list(terms)
+        return [name for name, term in terms.items() if term == max(terms.values())]
+
+    def group_statuses(self) -> dict[str, dict[str, Status | None]]:
+        """Returns the status of each member in each group. It is None for a member that does not respond."""
+        groups: dict[str, dict[str, Status | None]] = {}
+        for node, status in self._statuses().items() if self._memberships else ():
+            for name in self._memberships.get(node, ()):
+                groups.setdefault(name, {})[node] = (status.groups or {}).get(name) if status else None
+        return dict(sorted(groups.items()))
+
+    def groups(self) -> dict[str, Group]:
+        horizon = self._world.now() - RECENT_USE_NS
+        used = {self.key_groups.get(key) for key, time_ns in self._used_ns.items() if time_ns >= horizon}
+        return {name: self._group(name, members, name in used) for name, members in self.group_statuses().items()}
+
+    def _group(self, name: str, members: Mapping[str, Status | None], in_use: bool) -> Group:
+        terms = {node: status.term for node, status in members.items() if status and status.role == LEADER}
+        newest_first = [node for node in reversed(self._elected.get(name, ())) if node in members]
+        leaders = sorted((node for node in newest_first if node in terms), key=lambda node: -terms[node])
+        deposed = next((node for node in newest_first if [node] != leaders[:1]), None)
+        return Group(tuple(members), tuple(leaders), deposed, in_use)
+
+    def refine(self, view: ClusterView) -> ClusterView:
+        """Adds all that is known here to a view that assumes one leader."""
+        if not self._roles:
+            return view
+        return replace(
+            view,
+            leaders=tuple(self.leaders()),
+            several_leaders=self.several_leaders,
+            leaderless=self.leaderless,
+            groups=self.groups(),
+            key_groups=self.key_groups,
+        )
+
+    async def locate_used_keys(self) -> None:
+        await self.locate([key for key in self._used_ns if key not in self.key_groups])
+
+    async def locate(self, keys: Iterable[str]) -> None:
+        """Updates `key_groups` for these keys, asking the nodes in turn. A key that none can locate stays as it is."""
+        if not self._memberships or not isinstance(self._system, LocatesKeys):
+            return
+        statuses = self._statuses()
+        nodes = [node for node in self._nodes if (status := statuses[node.name]) and status.groups is not None]
+        for key in keys:
+            for node in tuple(nodes):
+                group = await self._system.group_of(self._world, node, key, timeout_s=LOOKUP_TIMEOUT_S)
+                if group is not None:
+                    self.key_groups[key] = self._unrecorded[key] = group
+                    break
+                nodes = [*(other for other in nodes if other is not node), node]
+
+
+def _recorded(status: Status) -> dict[str, Any]:
+    numbers = {"term": status.term, "commit": status.commit, "applied": status.applied}
+    return {"role": status.role} | {name: number for name, number in numbers.items() if number}
