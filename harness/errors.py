@@ -4,6 +4,7 @@ RaftstormError             reported to the user in one sentence, with exit code 
   BadInput                 an option or input file is invalid
   CannotRun                a prerequisite is missing: the engine, an image, a host
     PluginError            a plug-in raised an unexpected exception
+    StartFailed            the system cannot be built or started; in a nightly run, a failure of that commit
     ControlError           a node could not be controlled; a harness error, never a finding
       ServerEnded          a server exited immediately
   HealFailed               faults could not be healed in time
@@ -12,7 +13,8 @@ RaftstormError             reported to the user in one sentence, with exit code 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal
 
 from raftstorm.errors import RaftstormError as RaftstormError
 
@@ -27,6 +29,20 @@ class CannotRun(RaftstormError):
 
 class PluginError(CannotRun):
     """A plug-in raised an unexpected exception."""
+
+
+class StartFailed(CannotRun):
+    """The system under test could not be built, exited while starting, or did not become ready in time."""
+
+    def __init__(
+        self, message: str, stage: Literal["build", "start", "ready"] = "start", logs: Mapping[str, str] | None = None
+    ) -> None:
+        super().__init__(message)
+        self.stage = stage
+        self.logs = logs or {}
+        """The output of the failed build, by service."""
+        self.images: Mapping[str, Any] = {}
+        """The cluster's images, if it was created."""
 
 
 class ControlError(CannotRun):

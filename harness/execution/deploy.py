@@ -14,7 +14,7 @@ from typing import Any
 
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.harness import plugins
-from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.errors import CannotRun, StartFailed
 from raftstorm.harness.execution import tcpdump
 from raftstorm.harness.execution.first_start import FirstStart
 from raftstorm.harness.execution.log_collection import collect_logs
@@ -83,7 +83,9 @@ async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterato
                     await system.install(cluster.nodes, plan.system_options)
                     await asyncio.gather(*(system.start(node) for node in cluster.nodes))
                 await first_start.finish(cluster.nodes)
-            except Exception:
+            except Exception as error:
+                if isinstance(error, StartFailed):
+                    error.images = cluster.images()
                 if deployment.folder is not None:
                     await collect_logs(cluster, system, deployment.folder)
                 raise

@@ -15,7 +15,7 @@ import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event
 from raftstorm.checkers.server_exits import Downtime, ServerExit, downtimes, is_crash
-from raftstorm.harness.errors import CannotRun, PluginError
+from raftstorm.harness.errors import CannotRun, PluginError, StartFailed
 from raftstorm.harness.execution.watchdog import Watchdog
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import UNAVAILABLE, System, traits
@@ -64,7 +64,7 @@ class ExitWatcher:
         """Awaits `work`, and raises CannotRun as soon as a server crashes. Call it before any other method."""
 
         async def abort(crash: ServerExit) -> None:
-            raise CannotRun(f"A server crashed during start-up, {crash.describe()}")
+            raise StartFailed(f"A server crashed during start-up, {crash.describe()}")
 
         await self.inspect_all()
         try:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, ClassVar, Final, NamedTuple, Protocol
 
 import msgspec
@@ -170,6 +171,10 @@ class Backend:
     def other_services(self) -> Mapping[str, str]:
         """Returns the services that are not nodes, each with the reason."""
         return {}
+
+    def inputs(self) -> Sequence[Path]:
+        """Returns the files and directories from which it builds and configures the servers, the main source first."""
+        return ()
 
     def limitations(self) -> Mapping[str, Limitation]:
         """Returns those of `capabilities` that these options rule out."""
