@@ -25,6 +25,8 @@ Message = dict[str, Any]
 
 MAX_LINE_BYTES = 1 << 28
 CONNECT_TIMEOUT_S = 1.0
+INIT_HOLD_S = 1.0
+"""How long messages wait for the node to answer `init`. It may need one of them, such as a service's response."""
 CLIENTS_PER_START = 100_000
 LEADER_TIMEOUT_S = 1.5
 """The protocol has no status request, so a node counts as leader for this long after it has sent AppendEntries."""
@@ -55,10 +57,13 @@ class Config(NamedTuple):
 
 
 class Link:
-    """Sends lines to one peer, at most once each."""
+    """Sends lines to one peer, at most once each.
 
-    def __init__(self, host: str, port: int) -> None:
+    Until the node is `initialized`, they wait for the peer to listen, since nodes do not start at the same moment."""
+
+    def __init__(self, host: str, port: int, initialized: asyncio.Event) -> None:
         self._address = host, port
+        self._initialized = initialized
         self._transport: asyncio.Transport | None = None
         self._connecting: asyncio.Task[None] | None = None
         self._waiting: list[bytes] = []
@@ -71,6 +76,13 @@ class Link:
         self._connecting = self._connecting or asyncio.create_task(self._connect())
 
     async def _connect(self) -> None:
+        while not await self._flush():
+            if self._initialized.is_set():
+                break
+            await asyncio.sleep(PROBE_INTERVAL_S)
+        self._waiting, self._connecting = [], None
+
+    async def _flush(self) -> bool:
         with suppress(OSError, asyncio.TimeoutError):
             # Unlike a stream, the plain protocol closes when the peer does, so the next line reaches a restarted peer.
             connecting = asyncio.get_running_loop().create_connection(asyncio.Protocol, *self._address)
@@ -79,13 +91,17 @@ class Link:
             transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, timeout_ms)
             transport.write(b"".join(self._waiting))
             self._transport = transport
-        self._waiting, self._connecting = [], None
+            return True
+        return False
 
 
 class Bridge:
     def __init__(self, config: Config, node: NodeProcess) -> None:
         self._config, self._node, self._id = config, node, config.node_id
-        self._links = {peer: Link(*address) for peer, address in config.peers.items() if peer != self._id}
+        self._initialized = asyncio.Event()
+        self._links = {
+            peer: Link(*address, self._initialized) for peer, address in config.peers.items() if peer != self._id
+        }
         self._clients: dict[str, Callable[[Message], object]] = {}
         self._services = services.Services(Path(config.state, "services.jsonl"))
         # A node that deduplicates requests must never see a client id again, even after a restart.
@@ -93,7 +109,6 @@ class Bridge:
             self._client_numbers = count(starts.tell() * CLIENTS_PER_START + 1)
             starts.write(b".")
         self._leads_until, self._term = 0.0, 0
-        self._initialized = asyncio.Event()
         self._starting = True
         self._reported: set[str] = set()
 
@@ -175,7 +190,8 @@ class Bridge:
 
     async def _serve_peer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer), suppress(OSError):
-            await self._initialized.wait()
+            with suppress(asyncio.TimeoutError):
+                await asyncio.wait_for(self._initialized.wait(), INIT_HOLD_S)
             async for line in reader:
                 if message := _parse(line):
                     self._route(message)

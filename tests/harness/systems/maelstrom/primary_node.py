@@ -3,6 +3,7 @@
 
 Flags select deviations: `stale` lets the others serve reads from a copy that n0 updates without waiting, and `ticks`
 sends numbered messages to all peers, which log them. With `service`, all nodes forward to the lin-kv service instead.
+With `seed`, a node writes to that service before it answers init.
 """
 
 import json
@@ -55,6 +56,9 @@ def main():
     me, everyone = init["body"]["node_id"], init["body"]["node_ids"]
     assert everyone == [f"n{number}" for number in range(len(everyone))]
     peers = [peer for peer in everyone if peer != me]
+    if "seed" in FLAGS:
+        send(me, "lin-kv", {"type": "write", "key": me, "value": 1, "msg_id": 1})
+        assert json.loads(sys.stdin.readline())["body"]["type"] == "write_ok"
     send(me, init["src"], {"type": "init_ok", "in_reply_to": init["body"]["msg_id"]})
     if "ticks" in FLAGS:
         threading.Thread(target=tick, args=(me, peers), daemon=True).start()

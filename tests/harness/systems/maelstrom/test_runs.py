@@ -57,6 +57,11 @@ def test_correct_node_is_valid_and_partitions_lose_messages(tmp_path):
     assert gaps("n2", "n3") == gaps("n0", "n2") == []
 
 
+def test_a_node_may_call_a_service_before_it_answers_init(tmp_path):
+    code, out, err = run_node(tmp_path, wrapper("service", "seed"), "--workload lin-kv --time-limit 1")
+    assert code == 0, out + err
+
+
 def test_node_with_stale_reads_is_invalid(tmp_path):
     options = "--workload lin-kv --time-limit 2.2 --call-timeout 0.3"
     code, out, err = run_node(tmp_path, wrapper("stale"), options, PARTITION)
