@@ -7,6 +7,7 @@ assertions at startup, in records whose `hit` is false. Records have no time, so
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, Literal, NamedTuple
@@ -20,6 +21,7 @@ MAX_ANOMALIES: Final = 20
 MAX_LISTED: Final = 5
 MAX_DETAILS_CHARACTERS: Final = 300
 _MARKER: Final = "antithesis_assert"
+_BUFFERING_SDK: Final = re.compile(r'^(?=.*"name": *"C\+\+").*"sdk_version": *"0\.([0-3]\.\d+|4\.[0-5])"', re.MULTILINE)
 
 
 class Output(NamedTuple):
@@ -74,6 +76,7 @@ def check_assertions(outputs: Iterable[Output]) -> Result:
     failures: dict[str, list[tuple[Output, Record]]] = {}
     covered: dict[str, bool] = {}
     evaluated, unreadable = set[str](), list[str]()
+    outputs = list(outputs)
     for output in outputs:
         for record in _records(output, unreadable):
             if record.hit:
@@ -93,7 +96,7 @@ def check_assertions(outputs: Iterable[Output]) -> Result:
         details={
             "promise": "No `always` assertion of a server fails, and no `unreachable` one is reached.",
             "covered": covered,
-            "warnings": [summary] if summary else [],
+            "warnings": [warning for warning in (_describe_buffering(outputs), summary) if warning],
         },
     )
 
@@ -104,6 +107,16 @@ def describe_uncovered(covered: Mapping[str, bool], limit: int | None = None) ->
     listed = missed[:limit]
     more = f", and {len(missed) - len(listed)} more" if listed != missed else ""
     return f"{len(missed)} of {len(covered)} assertions never held: {', '.join(listed)}{more}." if missed else None
+
+
+def _describe_buffering(outputs: Sequence[Output]) -> str | None:
+    """Returns a warning if records may have stayed in a server's memory."""
+    lost = "does not flush its output, so failed assertions may be missing"
+    if nodes := sorted({output.node for output in outputs if _BUFFERING_SDK.search(output.text[:1000])}):
+        return f"The version of the Antithesis C++ SDK on {', '.join(nodes)} {lost}."
+    if nodes := sorted({output.node for output in outputs} - {output.node for output in outputs if output.text}):
+        return f"The assertion files of {', '.join(nodes)} are empty. The Antithesis C++ SDK up to 0.4.5 {lost}."
+    return None
 
 
 def _records(output: Output, unreadable: list[str]) -> Iterator[Record]:

@@ -21,16 +21,20 @@ def output_environment(layout: Layout) -> dict[str, str]:
 
 
 def rotate_command(layout: Layout) -> str:
-    """Returns a shell command that keeps the last start's file, and creates one that a server of any user can write."""
+    """Returns a shell command that keeps the last start's file, and lets a server of any user create the next one.
+
+    The server must own the file, or the C++ SDK cannot change its mode and writes nothing. A start without a file
+    leaves a placeholder, so that the files count the starts."""
     directory = shlex.quote(layout.assertions)
-    keep = f'[ ! -e {_CURRENT} ] || {{ set -- *; mv {_CURRENT} "assertions-$#.jsonl"; }}'
-    return f"(mkdir -p {directory} && cd {directory} && {{ {keep}; }} && umask 0 && : > {_CURRENT})"
+    keep = f'set -- *; if [ -e {_CURRENT} ]; then mv {_CURRENT} "assertions-$(($# - 1)).jsonl"; else : > "none-$#"; fi'
+    first = "if [ ! -e started ]; then chmod 1777 . && : > started"
+    return f"(mkdir -p {directory} && cd {directory} && {first}; else {keep}; fi)"
 
 
 async def list_outputs(node: Node) -> dict[str, str]:
-    """Maps the names of the files that are not empty to their paths, once the run is over. Raises ControlError."""
+    """Maps the names of the servers' files to their paths, once the run is over. Raises ControlError."""
     directory = node.layout.assertions
-    listing = f"find {shlex.quote(directory)} -name 'assertions-*.jsonl' -size +0"
+    listing = f"find {shlex.quote(directory)} -name 'assertions-*.jsonl'"
     result = await node.control.run(f"{rotate_command(node.layout)} && {listing}")
     if result.exit_code != 0:
         raise ControlError(f"Could not list the assertion files on {node.name}: {result.stderr.strip()}")

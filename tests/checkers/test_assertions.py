@@ -72,3 +72,21 @@ def test_one_start_of_one_node_covers_an_assertion(written):
 def test_damaged_files(written, damage, verdict):
     line = only(written, '"optional"', '"hit": true')
     assert check_assertions([Output("n1", 1, damage(line))]).verdict is verdict
+
+
+def sdk_record(language, version):
+    return f'{{"antithesis_sdk":{{"language":{{"name":"{language}"}},"sdk_version":"{version}"}}}}\n'
+
+
+@pytest.mark.parametrize(
+    ("texts", "warns"),
+    [
+        ([""], True),
+        ([sdk_record("C++", "0.4.5")], True),
+        ([sdk_record("C++", "0.4.50")], False),
+        (["", sdk_record("Go", "0.4.5")], False),
+    ],
+)
+def test_output_that_may_not_have_been_flushed_gets_a_warning(texts, warns):
+    result = check_assertions([Output("n1", start, text) for start, text in enumerate(texts, 1)])
+    assert ["does not flush" in warning for warning in result.details["warnings"]] == [True] * warns

@@ -1,4 +1,4 @@
-"""The assertion files of a service that is not root and truncates its file, on a real engine."""
+"""The assertion files of a service that is not root, and truncates its file and sets its mode as the C++ SDK does."""
 
 from __future__ import annotations
 
@@ -20,7 +20,13 @@ services:
     image: IMAGE
     user: "1000"
     environment: {ANTITHESIS_SDK_LOCAL_OUTPUT: /elsewhere}
-    command: sh -c 'echo >> /tmp/n; wc -l < /tmp/n > $$ANTITHESIS_SDK_LOCAL_OUTPUT; python3 -m http.server 8080'
+    command:
+      - sh
+      - -c
+      - |
+        out=$$ANTITHESIS_SDK_LOCAL_OUTPUT; echo >> /tmp/n; start=$$(wc -l < /tmp/n)
+        [ $$start = 2 ] || { : > $$out && chmod 644 $$out && echo $$start > $$out; }
+        python3 -m http.server 8080
     healthcheck: {test: ss -ltn | grep -q :8080}
 """
 
@@ -32,8 +38,9 @@ def test_every_start_keeps_its_file(tmp_path, name, node_image):
         try:
             await cluster.up()
             processes = cluster.capabilities(RealWorld(1), system).processes
-            assert (await processes.kill(["db"])).effective
-            assert (await processes.restart(["db"])).effective
+            for _ in range(2):
+                assert (await processes.kill(["db"])).effective
+                assert (await processes.restart(["db"])).effective
             tool = await run_beside_server(cluster.nodes[0], ": > $ANTITHESIS_SDK_LOCAL_OUTPUT", timeout_s=30)
             assert tool.exit_code == 0
             await collect_logs(cluster, system, folder)
@@ -41,4 +48,4 @@ def test_every_start_keeps_its_file(tmp_path, name, node_image):
             await cluster.down()
 
     asyncio.run(exercise())
-    assert folder.assertions() == [("db", 1, "1\n"), ("db", 2, "2\n")]
+    assert folder.assertions() == [("db", 1, "1\n"), ("db", 3, "3\n")]
