@@ -9,7 +9,8 @@ import shutil
 import subprocess
 import tempfile
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -17,10 +18,13 @@ import yaml
 
 from raftstorm.harness.backends.docker.engine_address import find_engine
 from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.results.storage.masking import known_secrets
 
 MAX_FILE_BYTES: Final = 1 << 20
 CONFIG_TIMEOUT_S: Final = 60.0
 _UNSET_VARIABLE: Final = re.compile(r'The [\\"]*(\w+)[\\"]* variable is not set')
+_DOTENV_NAME: Final = re.compile(r"^\s*(?:export\s+)?([A-Za-z_][A-Za-z0-9_]*)\s*[=:]", re.MULTILINE)
+_VARIABLE_KEY: Final = "x-environment"
 _WARNING: Final = re.compile(r"^(WARN|time=.* level=warn)")
 
 
@@ -35,35 +39,105 @@ def compose_command() -> list[str]:
 
 
 def resolve(path: str, variables: Mapping[str, str] = {}) -> tuple[dict[str, Any], list[str]]:
-    """Returns the resolved configuration and the names of the unset variables that it uses. Raises BadInput."""
+    """Returns the resolved configuration and the names of the unset variables that it uses. Raises BadInput.
+
+    A secret or config that comes from a variable gets its value as `content`. Secrets are masked from here on."""
     file = Path(path).absolute()
     if not file.is_file():
         raise BadInput(f"The compose file {path} {'is not a regular file' if file.exists() else 'does not exist'}.")
     if file.stat().st_size > MAX_FILE_BYTES:
         raise BadInput(f"The compose file {path} exceeds {MAX_FILE_BYTES >> 20} MiB.")
-    command = [*compose_command(), "-f", str(file), "config"]
+    command = compose_command()
+    try:
+        config, stderr = _config(command, path)
+    except BadInput as error:
+        if "'environment' does not match" not in str(error):
+            raise
+        config, stderr = _config(command, path, _for_compose_1(file))
+    definitions = [each for key in ("secrets", "configs") for each in (config.get(key) or {}).values() if each]
+    for definition in definitions:
+        if _VARIABLE_KEY in definition:
+            definition["environment"] = definition.pop(_VARIABLE_KEY)
+    dotenv = _DOTENV_NAME.findall(_read_text(file.with_name(".env")))
+    variables = {**os.environ, **_read_variables(command, path, dotenv)}
+    for definition in definitions:
+        if definition.get("environment") in variables:
+            definition["content"] = variables[definition["environment"]]
+    _register_secrets(config, variables, f"{file} {_read_text(file)}")
+    active = set(variables.get("COMPOSE_PROFILES", "").replace(" ", "").split(","))
+    config["services"] = {  # Compose 1 prints the services of all profiles
+        name: service
+        for name, service in (config.get("services") or {}).items()
+        if not service.get("profiles") or active & {"*", *service["profiles"]}
+    }
+    return config, sorted(set(_UNSET_VARIABLE.findall(stderr)))
+
+
+def _config(command: list[str], path: str, text: str | None = None) -> tuple[dict[str, Any], str]:
+    """Returns the output and warnings of `compose config` for a file, or for a text in its place. Raises BadInput."""
+    file = Path(path).absolute()
+    source, directory = (str(file), None) if text is None else ("-", file.parent)
     try:
         result = subprocess.run(
-            command,
-            stdin=subprocess.DEVNULL,
+            [*command, "-f", source, "config"],
+            cwd=directory,
+            input=(text or "").encode(),
             capture_output=True,
             timeout=CONFIG_TIMEOUT_S,
-            env={**os.environ, **variables},
         )
     except subprocess.TimeoutExpired as error:
         raise BadInput(f"Compose did not resolve {path} within {CONFIG_TIMEOUT_S:g} s.") from error
     stderr = result.stderr.decode(errors="replace").strip()
     if result.returncode != 0:
         raise BadInput(f"Compose rejected {path}: {_describe_error(stderr)}.")
-    config = _replace(yaml.load(result.stdout, _Loader) or {}, "$$", "$")
-    return config, sorted(set(_UNSET_VARIABLE.findall(stderr)))
+    return _replace(yaml.load(result.stdout, _Loader) or {}, "$$", "$"), stderr
+
+
+def _for_compose_1(file: Path) -> str | None:
+    """Returns the file's text with the `environment` of its secrets renamed, since Compose 1 lacks that key."""
+    with suppress(yaml.YAMLError, AttributeError, TypeError, ValueError, RecursionError):  # Compose explains the error
+        root = yaml.compose(_read_text(file), yaml.SafeLoader)
+        secrets = [secret for key, section in root.value if key.value == "secrets" for _, secret in section.value]
+        for key in [key for secret in secrets for key, _ in secret.value if key.value == "environment"]:
+            key.value = _VARIABLE_KEY
+        return str(yaml.serialize(root))
+    return None
+
+
+def _read_variables(command: list[str], path: str, names: Sequence[str]) -> dict[str, str]:
+    """Lets Compose resolve variables, since the syntax and precedence of .env depend on its version."""
+    if not names:
+        return {}
+    probe = {"services": {"probe": {"image": "probe", "environment": {name: f"${{{name}-}}" for name in names}}}}
+    environment = _config(command, path, json.dumps(probe))[0]["services"]["probe"]["environment"]
+    return {name: str(value) for name, value in environment.items()}
+
+
+def _register_secrets(config: Mapping[str, Any], variables: Mapping[str, str], public_text: str) -> None:
+    secrets = known_secrets()
+    secrets.add_variables(variables)
+    for service in (config.get("services") or {}).values():  # values that the file lacks come from an `env_file`
+        environment = (service.get("environment") or {}).items()
+        secrets.add_variables({name: str(value) for name, value in environment if str(value) not in public_text})
+    for name, definition in (config.get("secrets") or {}).items():
+        source = definition or {}
+        secrets.add(source.get("environment", name), source.get("content") or _read_text(Path(source.get("file", ""))))
+    secrets.declare_public(public_text)
+
+
+def _read_text(file: Path) -> str:
+    """Returns the text of a small regular file, or else nothing."""
+    with suppress(OSError):
+        if file.is_file() and file.stat().st_size <= MAX_FILE_BYTES:
+            return file.read_text("utf-8", "replace")
+    return ""
 
 
 def _describe_error(stderr: str) -> str:
     """Returns Compose's error without its warnings, of which only the names of unset variables can explain it."""
     lines = [line for line in stderr.splitlines() if not _WARNING.search(line) and not _UNSET_VARIABLE.search(line)]
     reason = lines[-1] if "Traceback" in stderr else " ".join(" ".join(lines).split())
-    reason = "".join(filter(str.isprintable, reason))[:500].rstrip(".")
+    reason = "".join(filter(str.isprintable, known_secrets().mask(reason)))[:500].rstrip(".")
     unset = sorted(set(_UNSET_VARIABLE.findall(stderr)))
     return f"{reason} (unset variables: {', '.join(unset)})" if unset else reason
 
@@ -94,6 +168,10 @@ def build(
     engine = find_engine()
     # Compose does not look for the sockets of Podman and rootless Docker by itself.
     environment = {**os.environ, **({} if engine.named_by else {"DOCKER_HOST": engine.url})}
+    secrets = {name: dict(definition or {}) for name, definition in (secrets or {}).items()}
+    for definition in secrets.values():
+        if "content" in definition:  # the build does not see .env
+            environment[definition["environment"]] = definition.pop("content")
     tail: deque[str] = deque(maxlen=4)
     with tempfile.TemporaryDirectory(prefix="raftstorm-compose-") as directory:
         file = Path(directory) / "compose.json"

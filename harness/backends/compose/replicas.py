@@ -15,7 +15,7 @@ def expand_replicas(path: str, config: Config) -> tuple[dict[str, Config], dict[
     """Returns the containers of the enabled services, and their names by service. Raises BadInput.
 
     The replicas of `db` are db-1, db-2 and so on. They also have the DNS names that Compose would give them."""
-    enabled = {name: service for name, service in sorted((config.get("services") or {}).items()) if _enabled(service)}
+    enabled = dict(sorted((config.get("services") or {}).items()))
     names = {name: _replica_names(path, name, service) for name, service in enabled.items()}
     project = config.get("name") or os.path.basename(os.path.dirname(os.path.abspath(path))).lower()
     containers: dict[str, Config] = {}
@@ -28,12 +28,6 @@ def expand_replicas(path: str, config: Config) -> tuple[dict[str, Config], dict[
             aliases += [alias for target, _, alias in links if target == name and alias]
             containers[replica] = {**service, **_references(service, names), "x-aliases": aliases}
     return containers, names
-
-
-def _enabled(service: Config) -> bool:
-    """Applies profiles, which the `config` command of Compose 1 ignores."""
-    active = set(os.environ.get("COMPOSE_PROFILES", "").split(","))
-    return not service.get("profiles") or bool(active & {"*", *service["profiles"]})
 
 
 def _replica_names(path: str, name: str, service: Config) -> list[str]:

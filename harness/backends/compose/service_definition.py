@@ -238,7 +238,7 @@ def _files(config: Config, project: Config) -> Iterator[Volume]:
             _check_keys(use, ("source", "target"), f"{key}.")
             definition = project.get(key, {}).get(use["source"]) or {}
             target = os.path.join(directory, use.get("target") or use["source"])
-            content = definition.get("content", os.environ.get(definition.get("environment", "")))
+            content = definition.get("content")
             if os.path.exists(definition.get("file", "")):
                 yield Volume("bind", os.path.realpath(definition["file"]), target, read_only=True)
             elif content is not None:

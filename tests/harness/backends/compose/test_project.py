@@ -133,6 +133,21 @@ services:
     assert project.unset_variables == ("RAFTSTORM_UNSET",)
 
 
+@pytest.mark.usefixtures("compose_installed")
+def test_profiles_and_secrets_come_from_dotenv(tmp_path: Path) -> None:
+    (tmp_path / ".env").write_text("COMPOSE_PROFILES=cluster\nPHRASE='made up'\n")
+    (tmp_path / "c.yml").write_text("""
+services:
+  db1: {image: x, secrets: [phrase], volumes: ["./conf:/conf:ro"]}
+  db2: {image: x, profiles: [cluster]}
+  db3: {image: x, profiles: [other]}
+secrets: {phrase: {environment: PHRASE}}
+""")
+    project = read_project(str(tmp_path / "c.yml"))
+    assert project.nodes == ("db1", "db2")
+    assert [volume.source for volume in project.services["db1"].volumes] == [str(tmp_path / "conf"), "made up"]
+
+
 def test_an_image_volume_enables_power_faults() -> None:
     assert "power" not in single().unsupported_capabilities(None, lambda name: ["/data"])
     assert "power" in single(tmpfs="/data").unsupported_capabilities(None, lambda name: ["/data"])

@@ -1,0 +1,110 @@
+"""Decides which values are secrets, and masks them in what this process stores or prints.
+
+Secrets are the values of secret-looking environment variables, and whatever a backend registers. Each becomes
+`[masked NAME]`. A *distinctive* value is replaced everywhere. An ordinary word or number could also be a key in
+run.json or part of a timestamp, so it is replaced only in *foreign* text: logs and errors of servers and clients.
+"""
+
+from __future__ import annotations
+
+import html
+import json
+import os
+import re
+from collections.abc import Mapping
+from functools import cache
+from typing import AnyStr, Final
+from urllib.parse import quote, quote_plus, unquote
+
+from raftstorm.results.storage.errors import StoreError
+
+MIN_LENGTH: Final = 6
+MIN_LINE_LENGTH: Final = 12
+"""The lines of a longer secret, such as a private key, are masked one by one."""
+_SECRET_NAME: Final = re.compile(
+    r"PASSWORD|PASSWD|PASSPHRASE|SECRET|CREDENTIAL|(TOKEN|APIKEY|COOKIE|[_.-](PASS|PWD?|KEY|AUTH)|^PASS|^KEY)(_?\d+)?$",
+    re.IGNORECASE,
+)
+_PUBLIC_NAME: Final = re.compile(r"_(FILE|PATH|DIR|NAME|ID|USER|ENABLED)$|(PUBLIC|CACHE)_KEY$", re.IGNORECASE)
+_URL_PASSWORD: Final = re.compile(r"://[^\s/:@]*:([^\s/@]+)@")
+_ORDINARY: Final = re.compile(rb".{,7}|[A-Za-z][a-z_ -]{,14}|[\d.]{,19}")
+_MASK: Final = re.compile(r"\[masked ([\w.-]+)\]")
+
+
+class Secrets:
+    def __init__(self) -> None:
+        self._values: dict[str, str] = {}
+        self._foreign: dict[bytes, bytes] = {}
+        """The mask for each spelling of each secret, longest first."""
+        self._distinctive: dict[bytes, bytes] = {}
+
+    def add(self, name: str, value: str) -> None:
+        name, value = re.sub(r"[^\w.-]", "_", name, flags=re.ASCII), value.strip()
+        lines = [line for line in map(str.strip, value.splitlines()) if len(line) >= MIN_LINE_LENGTH]
+        if len(value) >= MIN_LENGTH:
+            self._values.setdefault(name, value)
+            masks = {text: f"[masked {name}]".encode() for part in (value, *lines) for text in _spellings(part)}
+            self._use(masks | self._foreign)
+
+    def add_variables(self, variables: Mapping[str, str]) -> None:
+        """Registers the variables whose names look secret, and the passwords in URLs."""
+        for name, value in variables.items():
+            if looks_secret(name) and not (os.path.isabs(value) and os.path.exists(value)):
+                self.add(name, value)
+            for password in _URL_PASSWORD.findall(value):
+                self.add(f"{name}.password", password)
+                self.add(f"{name}.password", unquote(password))
+
+    def declare_public(self, text: str) -> None:
+        """Stops masking the ordinary words in a text that is not secret, such as "postgres" in an image's name.
+
+        Masking them could hide a log line that a checker looks for."""
+        public = _encode(text)
+        self._use({key: mask for key, mask in self._foreign.items() if key in self._distinctive or key not in public})
+
+    def _use(self, masks: Mapping[bytes, bytes]) -> None:
+        self._foreign = dict(sorted(masks.items(), key=lambda item: -len(item[0])))
+        self._distinctive = {key: mask for key, mask in self._foreign.items() if not _ORDINARY.fullmatch(key)}
+
+    def mask(self, text: AnyStr, *, foreign: bool = False, keep_length: bool = False) -> AnyStr:
+        masks = self._foreign if foreign else self._distinctive
+        data = _encode(text) if isinstance(text, str) else text
+        if not (found := [re.escape(key) for key in masks if key in data]):
+            return text
+        data = re.sub(b"|".join(found), lambda match: b"*" * len(match[0]) if keep_length else masks[match[0]], data)
+        return data.decode("utf-8", "surrogatepass") if isinstance(text, str) else data
+
+    def reveal(self, text: str) -> str:
+        """Restores the secrets in a stored option, for a replay. Raises StoreError if one is not known here."""
+        if missing := [name for name in _MASK.findall(text) if name not in self._values]:
+            variable = missing[0].removesuffix(".password")
+            raise StoreError(f"The option {text!r} needs a secret: set {variable} in the environment.")
+        return _MASK.sub(lambda match: self._values[match[1]], text)
+
+
+def looks_secret(name: str) -> bool:
+    return bool(_SECRET_NAME.search(name)) and not _PUBLIC_NAME.search(name)
+
+
+def _spellings(value: str) -> set[bytes]:
+    """Returns a value as it appears in plain text, JSON, a Python literal, HTML and a URL."""
+    raw = _encode(value)
+    escaped = (json.dumps(value), json.dumps(value, ensure_ascii=False), repr(value))
+    forms = (*(text[1:-1] for text in escaped), html.escape(value), quote(raw, safe=""), quote_plus(raw))
+    return {raw, *map(_encode, forms)}
+
+
+def _encode(text: str) -> bytes:
+    return text.encode("utf-8", "surrogatepass")
+
+
+@cache
+def known_secrets() -> Secrets:
+    """Returns the secrets of this process, which start as those in its environment."""
+    secrets = Secrets()
+    secrets.add_variables(os.environ)
+    return secrets
+
+
+def mask(text: AnyStr, *, foreign: bool = False) -> AnyStr:
+    return known_secrets().mask(text, foreign=foreign)
