@@ -15,9 +15,9 @@ from raftstorm.checkers.history import Operation
 
 Poll = Mapping[str, Any]
 
-MAX_POLL_AGE_NS: Final = 2_000_000_000
-ELECTION_OVERLAP_NS: Final = 1_000_000_000
-"""For this long, the latest polls may show both a leader and its successor."""
+MAX_IDLE_NS: Final = 1_000_000_000
+DECLARE_GROUPS: Final = "If they lead different shards, let status() return a role per group: {GROUP: ROLE}."
+"""The hint for a system in which several nodes lead without any fault."""
 
 
 def polls_by_group(polls: Sequence[Poll]) -> dict[str, list[Poll]]:
@@ -48,26 +48,29 @@ def groups_of_operation(operation: Operation, groups: Mapping[str, str]) -> set[
     return {groups[str(key)] for key in keys if str(key) in groups}
 
 
+def operations_by_group(operations: Iterable[Operation], polls: Iterable[Poll]) -> dict[str, list[Operation]]:
+    """Returns the operations of each group that had any."""
+    located = key_groups(polls)
+    found: dict[str, list[Operation]] = {}
+    for operation in operations if located else ():
+        for group in groups_of_operation(operation, located):
+            found.setdefault(group, []).append(operation)
+    return dict(sorted(found.items()))
+
+
+def was_in_demand(operations: Iterable[Operation], begin_ns: int, end_ns: int) -> bool:
+    """Returns whether clients kept sending these operations throughout a period.
+
+    Workloads move from key to key. The time until a group responds again says nothing if nobody asked it."""
+    for operation in operations:
+        if begin_ns >= end_ns or operation.invoke.time > begin_ns + MAX_IDLE_NS:
+            break
+        begin_ns = max(begin_ns, operation.done_ns)
+    return begin_ns + MAX_IDLE_NS >= end_ns
+
+
 def first_fault_ns(nemesis: Iterable[Event]) -> float:
     return next((event.time for event in nemesis if event.fault is not None), float("inf"))
-
-
-def usual_leaders(polls: Sequence[Poll], before_ns: float) -> list[str]:
-    """Returns the nodes that led just before the first fault, which began at `before_ns`.
-
-    More than one means that several leaders are the system's healthy state."""
-    earlier = [poll for poll in polls if isinstance(poll.get("time"), int) and poll["time"] <= before_ns]
-    now_ns = max((poll["time"] for poll in earlier), default=0)
-    terms = _leader_terms(earlier, now_ns)
-    lasting = _leader_terms(earlier, now_ns - ELECTION_OVERLAP_NS)
-    newest = [node for node, term in terms.items() if term == max(terms.values())]
-    return sorted(terms if terms.keys() <= lasting.keys() else newest)
-
-
-def _leader_terms(polls: Iterable[Poll], at_ns: int) -> dict[str, int]:
-    latest = {str(poll.get("node")): poll for poll in polls if at_ns - MAX_POLL_AGE_NS <= poll["time"] <= at_ns}
-    leading = {node: poll.get("term") for node, poll in latest.items() if poll.get("role") == "leader"}
-    return {node: term if isinstance(term, int) else 0 for node, term in leading.items()}
 
 
 def _section(poll: Poll, name: str) -> Mapping[str, Any]:

@@ -15,9 +15,18 @@ from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.failover_time import measure_failovers, summarize_failovers
 from raftstorm.checkers.invariants.findings import Findings
-from raftstorm.checkers.invariants.outages import NS, done_ns, node_of, served_row, width_s, without_follower_rejections
+from raftstorm.checkers.invariants.outages import (
+    NS,
+    done_ns,
+    is_write,
+    node_of,
+    served_row,
+    width_s,
+    without_follower_rejections,
+)
 from raftstorm.checkers.invariants.recovery_time import Recovery, by_kind
 from raftstorm.checkers.operation_text import fault_label
+from raftstorm.checkers.replication_groups import operations_by_group, was_in_demand
 from raftstorm.checkers.verdict import Result
 
 INFORMATIONAL: Final = "Informational: the share of operations served, and the recovery time after faults."
@@ -49,10 +58,14 @@ class Availability:
         budget.spend()
         nodes = [served_row(node, own, width, end_ns) for node, own in sorted(_by_node(operations).items())]
         recovery = Recovery(operations, recording.history.nemesis)
+        by_group = operations_by_group(operations, recording.statuses)
+        group_rows = [served_row(name, own, width, end_ns) for name, own in by_group.items()]
         recovered = recovery.rows()
+        for own in by_group.values():
+            _keep_slower(recovered, Recovery(own, recording.history.nemesis).rows(), own)
         failovers = measure_failovers(operations, recovery.windows, recording.statuses, recovery.pauses)
         findings = Findings()
-        self._check_limits(findings, rows)
+        self._check_limits(findings, [*rows, *(row | {"name": f"group {row['name']}"} for row in group_rows)])
         warnings = self._check_recoveries(findings, recovered, recovery.last_calls_ns)
         return findings.result(
             self.name,
@@ -67,6 +80,7 @@ class Availability:
             recovery_by_kind=by_kind(recovered),
             failovers=failovers,
             failover_ms=summarize_failovers(failovers),
+            **({"groups": group_rows} if group_rows else {}),
         )
 
     def _check_recoveries(
@@ -107,6 +121,19 @@ class Availability:
                 since = f"{row['longest_gap_from_s']:.3f} s"
                 text = f"{row['name']}: nothing was served for {gap_s:.3f} s starting at {since}"
                 _report(findings, "long-gap", f"{text}; the limit is {self.longest_gap_s:g} s")
+
+
+def _keep_slower(
+    rows: Sequence[dict[str, Any]], group_rows: Sequence[Mapping[str, Any]], operations: Sequence[Operation]
+) -> None:
+    """Raises each recovery time to that of a replication group, since the cluster recovers with its last group."""
+    writes = list(filter(is_write, operations))
+    for row, own in zip(rows, group_rows, strict=True):
+        for name, requests in (("first_ok_ms", operations), ("first_write_ms", writes)):
+            if None not in (row[name], own[name]) and own[name] > row[name]:
+                healed_ns = round(row["lifted_s"] * NS)
+                if was_in_demand(requests, healed_ns, healed_ns + round(own[name] * 1e6)):
+                    row[name], row["meanwhile"] = own[name], [*dict.fromkeys([*row["meanwhile"], *own["meanwhile"]])]
 
 
 def _check_recovery(findings: Findings, limit_s: float, row: Mapping[str, Any], last_calls_ns: Sequence[int]) -> None:

@@ -5,6 +5,7 @@ is not afterwards, while some other node still is. If the leader outlasts the fa
 
 Nodes of a supporting tier, such as a lock service, never lead, and each such tier has its own majority. The leader
 needs all of them. The replicas may need no majority of their own, which shows if a new leader appears during the fault.
+The same holds for a replication group, whose leader other groups may elect. Only writes to its own keys count for it.
 
 A real fault takes effect somewhere between its request and its confirmation. The time counts from the request, but only
 writes invoked after the confirmation end it. An isolated leader may acknowledge even those, so a write must also go
@@ -15,7 +16,7 @@ bound, whose resolution depends on the write rate. A failover during which the u
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from itertools import islice
 from math import inf
 from statistics import median_high
@@ -23,15 +24,17 @@ from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.outages import NS, done_ns, is_served, is_write, node_of
+from raftstorm.checkers.invariants.outages import NS, done_ns, is_served, is_write
 from raftstorm.checkers.invariants.recovery_time import Window, any_overlaps
+from raftstorm.checkers.leadership import MAX_POLL_AGE_NS, ReplicationGroup
+from raftstorm.checkers.node_timelines import NodeState, timelines_from_statuses
+from raftstorm.checkers.replication_groups import operations_by_group, polls_by_group, was_in_demand
 
 STOPPING: Final = frozenset({Effect.STOPS_PROCESS, Effect.PAUSES_PROCESS})
 OPAQUE: Final = frozenset({Effect.CHANGES_MEMBERSHIP, Effect.RESTARTS_PROCESS})
 """While a fault with one of these effects is active, the history does not show which nodes can vote."""
 DEFERRED: Final = ("after_effects", "torn")
 """Faults with these parameters wait for the node to act, so they start only when they are confirmed."""
-MAX_STATUS_AGE_NS: Final = 2 * NS
 
 Status = Mapping[str, Any]
 
@@ -50,45 +53,64 @@ def measure_failovers(
     load_pauses: Sequence[Window] = (),
 ) -> list[dict[str, Any]]:
     """Returns one row per failover. `meanwhile` lists further outages that began before the first write succeeded."""
-    polls = sorted(filter(_is_well_formed, statuses), key=lambda status: status["time"])
-    tiers = _tiers(polls)
     outages = [window for window in windows if _stopped(window) or _cut(window) or window.effects & OPAQUE]
-    writes = [operation for operation in operations if is_write(operation)] if outages else []
+    if not outages:
+        return []
+    polls = sorted(filter(_is_well_formed, statuses), key=lambda status: status["time"])
+    writes = [operation for operation in operations if is_write(operation)]
+    writes_of = {"": writes} | operations_by_group(writes, polls)
+    supporting = _tiers(polls)[1:]
+    rows = []
+    for name, own in (polls_by_group(polls) or {"": polls}).items():
+        if name in writes_of:
+            group = ReplicationGroup(timelines_from_statuses(own), name, windows[0].begin_ns)
+            tiers = [_tiers(own)[0], *supporting]
+            rows += _failovers(group, own, tiers, writes_of[name], outages, load_pauses)
+    order = [window.fault for window in outages]
+    return sorted(rows, key=lambda row: order.index(row["fault"]))
+
+
+def _failovers(
+    group: ReplicationGroup,
+    polls: Sequence[Status],
+    tiers: Sequence[Set[str]],
+    writes: Sequence[Operation],
+    outages: Sequence[Window],
+    load_pauses: Sequence[Window],
+) -> Iterator[dict[str, Any]]:
     served = sorted(filter(is_served, writes), key=done_ns)
     last_write_ns = max((write.invoke.time for write in writes), default=0)
-    rows = []
     for index, window in enumerate(outages):
         if window.confirmed_ns is None or last_write_ns <= window.confirmed_ns:
             continue
         start_ns = window.confirmed_ns if any(map(window.details.get, DEFERRED)) else window.begin_ns
-        leader = _leader_at(polls, start_ns)
+        leader = group.leader_at(start_ns)
         active = [other for other in outages[:index] if other.end_ns > start_ns]
-        if leader is None or not _removes_leader(window, active, leader["node"], tiers):
+        if leader is None or not _removes_leader(window, active, leader.node, tiers):
             continue
         election = _next_election(polls, leader, start_ns)
-        elected = len(tiers) > 1 and election is not None and election.seen_ns <= window.end_ns
+        elected = bool(tiers[1:] or group.name) and election is not None and election.seen_ns <= window.end_ns
         if not _with_quorum(tiers[0], tiers[1:] if elected else tiers, [*active, window]):
             continue
         later = [other.begin_ns for other in outages[index + 1 :] if other.begin_ns > window.end_ns]
-        settled_ns = min(window.end_ns + MAX_STATUS_AGE_NS, polls[-1]["time"], *later)
-        if (election is None or election.seen_ns > settled_ns) and _next_leader(polls, settled_ns) == leader["node"]:
+        settled_ns = min(window.end_ns + MAX_POLL_AGE_NS, polls[-1]["time"], *later)
+        if (election is None or election.seen_ns > settled_ns) and _next_leader(
+            group, polls, settled_ns
+        ) == leader.node:
             continue
-        end_ns = election and _first_write_ns(served, window.confirmed_ns, election.after_ns, leader["node"])
+        end_ns = election and _first_write_ns(served, window.confirmed_ns, election.after_ns, leader.node)
         if any_overlaps(load_pauses, start_ns, inf if end_ns is None else end_ns):
             continue
-        rows.append(
-            {
-                "fault": window.fault,
-                "kind": window.kind,
-                "leader": leader["node"],
-                "began_s": round(start_ns / NS, 3),
-                "failover_ms": None if end_ns is None else round((end_ns - start_ns) / 1e6, 1),
-                "meanwhile": [
-                    other.fault for other in outages[index + 1 :] if end_ns is None or other.begin_ns < end_ns
-                ],
-            }
-        )
-    return rows
+        if group.name and election and not was_in_demand(writes, election.seen_ns, end_ns or polls[-1]["time"]):
+            continue
+        yield {
+            "fault": window.fault,
+            "kind": window.kind,
+            "leader": leader.node,
+            "began_s": round(start_ns / NS, 3),
+            "failover_ms": None if end_ns is None else round((end_ns - start_ns) / 1e6, 1),
+            "meanwhile": [other.fault for other in outages[index + 1 :] if end_ns is None or other.begin_ns < end_ns],
+        } | ({"group": group.name} if group.name else {})
 
 
 def summarize_failovers(rows: Iterable[Mapping[str, Any]]) -> dict[str, float] | None:
@@ -113,33 +135,21 @@ def _tiers(polls: Sequence[Status]) -> list[set[str]]:
     return list(tiers.values())
 
 
-def _leader_at(polls: Sequence[Status], time_ns: int) -> Status | None:
-    """Returns the latest poll of the node that reported itself leader in the highest term, if there is exactly one."""
-    first, last = (
-        bisect_left(polls, at, key=lambda poll: poll["time"]) for at in (time_ns - MAX_STATUS_AGE_NS, time_ns + 1)
-    )
-    latest = {poll["node"]: poll for poll in polls[first:last]}
-    terms: dict[str, int] = {node: poll.get("term", 0) for node, poll in latest.items() if poll.get("role") == "leader"}
-    leaders = [node for node, term in terms.items() if term == max(terms.values())]
-    return latest[leaders[0]] if len(leaders) == 1 else None
-
-
-def _next_leader(polls: Sequence[Status], time_ns: int) -> str | None:
+def _next_leader(group: ReplicationGroup, polls: Sequence[Status], time_ns: int) -> str | None:
     """Returns the node that is the leader at this time, or else the first one afterwards."""
-    later = (poll for poll in polls if poll["time"] > time_ns and poll.get("role") == "leader")
-    leader = _leader_at(polls, time_ns) or next(later, None)
-    return None if leader is None else str(leader["node"])
+    if (leader := group.leader_at(time_ns)) is not None:
+        return leader.node
+    return next((poll["node"] for poll in polls if poll["time"] > time_ns and poll.get("role") == "leader"), None)
 
 
-def _next_election(polls: Sequence[Status], old: Status, start_ns: int) -> Election | None:
+def _next_election(polls: Sequence[Status], old: NodeState, start_ns: int) -> Election | None:
     """Returns when another node first replaced the `old` leader. In a system without terms, they are all 0."""
     following_ns: dict[str, int] = {}
-    old_term = old.get("term", 0)
     for poll in islice(polls, bisect_left(polls, start_ns, key=lambda poll: poll["time"]), None):
         node, role, term = poll["node"], poll.get("role"), poll.get("term", 0)
-        if role == "leader" and node != old["node"] and term >= old_term:
+        if role == "leader" and node != old.node and term >= old.term:
             return Election(following_ns.get(node, start_ns), poll["time"])
-        if role is not None and term <= old_term:
+        if role is not None and term <= old.term:
             following_ns[node] = poll["time"]
     return None
 
@@ -147,7 +157,7 @@ def _next_election(polls: Sequence[Status], old: Status, start_ns: int) -> Elect
 def _first_write_ns(served: Sequence[Operation], invoked_ns: int, done_after_ns: int, old_leader: str) -> int | None:
     """Returns the first completion of a write through another node, among those invoked and done after these times."""
     writes = islice(served, bisect_left(served, done_after_ns, key=done_ns), None)
-    return next((done_ns(op) for op in writes if op.invoke.time > invoked_ns and node_of(op) != old_leader), None)
+    return next((done_ns(op) for op in writes if op.invoke.time > invoked_ns and op.node != old_leader), None)
 
 
 def _removes_leader(window: Window, active: Sequence[Window], leader: str, tiers: Sequence[Set[str]]) -> bool:

@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any, Final, Protocol, runtime_checkable
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.replication_groups import usual_leaders
+from raftstorm.checkers.leadership import polled_groups
 from raftstorm.harness.plugins.client import keys_of
 from raftstorm.harness.plugins.fault import ClusterView, Group
 from raftstorm.harness.plugins.node import Node
@@ -23,7 +23,7 @@ LEADER: Final = "leader"
 LOOKUP_TIMEOUT_S: Final = 1.0
 RECENT_USE_NS: Final = 5_000_000_000
 """A group counts as in use for this long after an operation on one of its keys."""
-POLLS_KEPT_PER_NODE: Final = 100
+POLLS_KEPT_PER_NODE: Final = 30
 
 
 @runtime_checkable
@@ -89,7 +89,7 @@ class Leadership:
         """True if several nodes lead in the healthy state, although the system declares no groups."""
         if self._several is not None:
             return self._several
-        return not self._memberships and len(usual_leaders(list(self._undisturbed), self._world.now())) > 1
+        return not self._memberships and len(polled_groups(self._undisturbed, ())[""].usual_leaders) > 1
 
     @property
     def leaderless(self) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 _LABELS: Final = {
+    "waiting for a leader": "waiting for the cluster",  # not every system has a leader
     "peace": "fault-free period",
     "probing": "checking liveness",
     "coming to rest": "checking quiescence",

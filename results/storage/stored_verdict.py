@@ -100,7 +100,7 @@ class Interruption(Struct):
 
 
 class Served(Struct):
-    """The availability of one workload or node. `shares` has the fraction served in each time bucket."""
+    """The availability of one workload, node or group. `shares` has the fraction served in each time bucket."""
 
     name: str = ""
     operations: int = 0
@@ -114,6 +114,7 @@ class Failover(Struct):
     fault: str = ""
     kind: str = ""
     leader: str = ""
+    group: str = ""
     began_s: float = 0.0
     failover_ms: float | None = None
     meanwhile: list[str] = []
@@ -146,6 +147,7 @@ class KindRecovery(Struct):
 class Availability(Struct):
     workloads: list[Served] = []
     nodes: list[Served] = []
+    groups: list[Served] = []
     width_s: int = 1
     normal_per_s: float | None = None
     recovery: list[Recovery] = []

@@ -81,7 +81,7 @@ def failover_rows(measured: Availability) -> list[dict[str, str]]:
         {
             "fault": plain(f"{fault_label(row.fault)} {row.kind}", 40),
             "kind": plain(row.kind, 40),
-            "leader": plain(row.leader, 20),
+            "leader": plain(row.leader, 20) + (f" of group {plain(row.group, 40)}" if row.group else ""),
             "start": f"{row.began_s:.3f} s",
             "time": time_text(row.failover_ms),
             "overlaps": plain(" ".join(map(fault_label, row.meanwhile[:MAX_OVERLAPS]))),
@@ -111,7 +111,7 @@ def by_kind(measured: Availability) -> list[list[str]]:
 
 
 def strips(measured: Availability) -> list[dict[str, Any]]:
-    """Returns a row for each workload and node, with its totals and the fraction served in each time bucket."""
+    """Returns a row for each workload, group and node, with its totals and the fraction served in each time bucket."""
     return [
         {
             "what": what,
@@ -122,7 +122,7 @@ def strips(measured: Availability) -> list[dict[str, Any]]:
             "bars": [(at, share) for at, share in enumerate(row.shares) if share is not None],
             "length": len(row.shares),
         }
-        for what, rows in (("workload", measured.workloads), ("node", measured.nodes))
+        for what, rows in (("workload", measured.workloads), ("group", measured.groups), ("node", measured.nodes))
         for row in rows
     ]
 

@@ -127,7 +127,7 @@ def _statistics(verdict: StoredVerdict) -> Iterator[Field]:
     yield "Operations", _operations(verdict.operations)
     yield "Faults", "" if verdict.faults is None else _faults(verdict.faults)
     yield "Reads", "; ".join(dict.fromkeys(_reads(mode) for mode in modes(verdict) if mode.reads != 0))
-    yield "Availability", _served(details.workloads)
+    yield "Availability", _served(details.workloads, details.groups)
     if failover := availability_text.failover_text(details):
         yield "Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}"
     if recovery := availability_text.recovery_text(details):
@@ -174,13 +174,15 @@ def _reads(mode: Mode) -> str:
     return text
 
 
-def _served(workloads: Sequence[Served]) -> str:
+def _served(workloads: Sequence[Served], groups: Sequence[Served]) -> str:
     total = sum(row.operations for row in workloads)
     if not total:
         return ""
     share = availability_text.share_text(sum((row.share or 0) * row.operations for row in workloads) / total)
-    gap_s = max(row.longest_gap_s or 0 for row in workloads)
-    return f"{share} of operations served, longest gap {availability_text.time_text(1000 * gap_s)}"
+    worst = max([*groups, *workloads], key=lambda row: row.longest_gap_s or 0)
+    gap = availability_text.time_text(1000 * (worst.longest_gap_s or 0))
+    where = f" in group {plain(worst.name, 40)}" if worst in groups else ""
+    return f"{share} of operations served, longest gap {gap}{where}"
 
 
 def _footer(verdict: StoredVerdict, report: Path | None) -> list[str]:

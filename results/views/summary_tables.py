@@ -43,6 +43,7 @@ def tables(verdict: StoredVerdict, columns: int) -> list[str]:
         _failovers(failover_rows(details)),
         _recovery(by_kind(details)),
         _served(details.workloads),
+        _served(details.groups, "served by group"),
         _latencies(verdict.latencies),
     ]
 
@@ -112,9 +113,9 @@ def _recovery(rows: Sequence[Sequence[str]]) -> str:
     return f"Recovery time (from the end of the fault; median, max)\n{table}" if rows else ""
 
 
-def _served(workloads: Sequence[Served]) -> str:
+def _served(workloads: Sequence[Served], title: str = "served") -> str:
     rows = [[plain(row.name, 30), row.operations, share_text(row.share), gap_text(row)] for row in workloads]
-    headers = ["served", "operations", "share", "longest gap"]
+    headers = [title, "operations", "share", "longest gap"]
     return tabulate(rows, headers=headers, intfmt=",", colalign=("left", "right", "right", "left")) if rows else ""
 
 

@@ -7,12 +7,11 @@ from typing import Any
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History
-from raftstorm.checkers.replication_groups import first_fault_ns, polls_by_group, usual_leaders
+from raftstorm.checkers.leadership import polled_groups
 from raftstorm.harness.nemesis.fault_arguments import role_of
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.checking.missing_files import parse_metadata
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.driver.status_monitor import MAX_SAMPLE_AGE_NS
 from raftstorm.harness.schedules.from_history import Roles
 
 
@@ -21,31 +20,20 @@ def roles_in(statuses: Sequence[Mapping[str, Any]], nodes: Sequence[str], histor
 
     In a sharded system, it maps "NODE@GROUP" to "ROLE@GROUP" instead."""
     supporting = {each.get("node") for each in statuses if "tier" in each}
-    nodes = [node for node in nodes if node not in supporting]
-    members = {group: {poll["node"] for poll in polls} for group, polls in polls_by_group(statuses).items()}
-    groups = {group: [node for node in nodes if node in names] for group, names in members.items()}
-    several_leaders = history is not None and len(usual_leaders(statuses, first_fault_ns(history.nemesis))) > 1
+    groups = polled_groups(statuses, history.nemesis if history else ())
 
     def roles_at(time_ns: int) -> Mapping[str, str]:
-        latest = {
-            each.get("node"): each for each in statuses if 0 <= time_ns - each.get("time", 0) <= MAX_SAMPLE_AGE_NS
-        }
-        if not groups:
-            return {} if several_leaders else _roles(latest, nodes)
-        return {
-            f"{node}@{group}": f"{role}@{group}"
-            for group, polls in polls_by_group(list(latest.values())).items()
-            for node, role in _roles({poll["node"]: poll for poll in polls}, groups[group]).items()
-        }
+        roles = {}
+        for name, group in groups.items():
+            members = [node for node in nodes if (node in group.timelines if name else node not in supporting)]
+            terms = {state.node: state.term for state in group.claims_at(time_ns) if group.leaderships}
+            # Without terms the first one counts, as it did for the fault that targeted "the leader" (`leader_of`).
+            if leaders := [node for node in members if node in terms and terms[node] == max(terms.values())]:
+                suffix = f"@{name}" if name else ""
+                roles |= {node + suffix: role_of(node, leaders[0], members, leaders) + suffix for node in members}
+        return roles
 
     return roles_at
-
-
-def _roles(latest: Mapping[Any, Mapping[str, Any]], nodes: Sequence[str]) -> dict[str, str]:
-    terms = {node: latest[node].get("term") or 0 for node in nodes if latest.get(node, {}).get("role") == "leader"}
-    # Without terms the first one counts, as it did for the fault that targeted "the leader" (`Monitor.leader`).
-    leaders = [node for node, term in terms.items() if term == max(terms.values())]
-    return {node: role_of(node, leaders[0], nodes, leaders) for node in nodes} if leaders else {}
 
 
 def last_fault_start(history: History, before_ns: int) -> int:

@@ -5,8 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
+from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.failover_time import measure_failovers, summarize_failovers
 from raftstorm.checkers.invariants.recovery_time import Recovery, Window, load_pauses
 from raftstorm.harness import plugins
@@ -132,6 +134,39 @@ def times_of_healed_partition(statuses: list[dict[str, Any]]) -> list[float | No
 )
 def test_only_a_new_leader_ends_a_failover(statuses: list[dict[str, Any]], times_ms: list[int]) -> None:
     assert times_of_healed_partition(statuses) == times_ms
+
+
+def sharded(at_s: float, **leaders: str) -> list[dict[str, Any]]:
+    """Polls of group a on n1 and n2, and of group b on n2 and n3."""
+    members = {"n1": "a", "n2": "ab", "n3": "b"}
+    roles = {
+        node: {group: "leader" if leaders.get(group) == node else "follower" for group in members[node]}
+        for node in members
+    }
+    return [
+        {"time": round(at_s * 1e9), "node": node, "groups": {group: {"role": role} for group, role in own.items()}}
+        for node, own in roles.items()
+    ]
+
+
+@pytest.mark.parametrize(
+    ("writes_to_a", "times_ms"),
+    [
+        pytest.param([(2.2, 3.2, "write", "info"), (3.3, 3.4, "write", "ok")], [1400], id="its own first write"),
+        pytest.param([(2.2, 2.3, "write", "info"), (9.3, 9.4, "write", "ok")], [], id="clients used other groups"),
+        pytest.param([], [], id="it has no keys"),
+    ],
+)
+def test_a_group_of_two_fails_over_while_another_serves(writes_to_a: list[Any], times_ms: list[int]) -> None:
+    def on_key(key: str, rows: list[Any]) -> list[Operation]:
+        events = [replace(event, key=key, node="n2") for event in timed(rows).events]
+        return list(History(events).operations)
+
+    operations = [*on_key("x", writes_to_a), *on_key("y", [(2.2, 2.3, "write", "ok"), (2.6, 2.7, "write", "ok")])]
+    statuses = [*sharded(1, a="n1", b="n3"), *sharded(2.5, a="n2", b="n3")]
+    statuses[0]["keys"] = {"x": "a", "y": "b"}
+    rows = measure_failovers(operations, [KILL_LEADER], statuses)
+    assert [(row["group"], row["leader"], row["failover_ms"]) for row in rows] == [("a", "n1", ms) for ms in times_ms]
 
 
 def test_nothing_is_measured_without_a_known_leader_or_writes() -> None:
