@@ -74,7 +74,7 @@ def schedule(
         begins_ns=begins_ns,
         ends_ns=ends_ns,
         operations=operations,
-        roles=roles_in(folder.statuses(), [node.name for node in metadata.nodes], history),
+        roles=roles_in(folder.statuses(), [node.name for node in metadata.nodes], history.nemesis),
         by_role=lambda fault: roles or fault in metadata.manual_faults,
         requests=None if roles else metadata.manual_faults,
     )

@@ -186,7 +186,7 @@ def _recorded_timeline(
         history,
         begins_ns=begins_ns,
         ends_ns=ends_ns,
-        roles=roles_in(folder.statuses(), [node.name for node in metadata.nodes], history),
+        roles=roles_in(folder.statuses(), [node.name for node in metadata.nodes], history.nemesis),
         requests={**{begin.fault: begin.exact for begin in scripted}, **metadata.manual_faults},
         start_at_request=True,
     )

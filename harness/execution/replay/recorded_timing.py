@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from raftstorm.checkers.events import EventType
+from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.leadership import polled_groups
 from raftstorm.harness.nemesis.fault_arguments import role_of
@@ -15,12 +15,12 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.schedules.from_history import Roles
 
 
-def roles_in(statuses: Sequence[Mapping[str, Any]], nodes: Sequence[str], history: History | None = None) -> Roles:
+def roles_in(statuses: Sequence[Mapping[str, Any]], nodes: Sequence[str], nemesis: Sequence[Event]) -> Roles:
     """Returns a function that gives each node's role at a time, according to the samples in status.jsonl.
 
     In a sharded system, it maps "NODE@GROUP" to "ROLE@GROUP" instead."""
     supporting = {each.get("node") for each in statuses if "tier" in each}
-    groups = polled_groups(statuses, history.nemesis if history else ())
+    groups = polled_groups(statuses, nemesis)
 
     def roles_at(time_ns: int) -> Mapping[str, str]:
         roles = {}

@@ -127,7 +127,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recordin
     run, history, statuses = folder.run(), folder.history(), folder.statuses()
     metadata, verdict = parse_metadata(run), decode_verdict(folder.verdict())
     begins_ns, ends_ns = fault_period(run, history, parse_options(run))
-    roles = roles_in(statuses, [node.name for node in metadata.nodes], history)
+    roles = roles_in(statuses, [node.name for node in metadata.nodes], history.nemesis)
     spellings: tuple[Roles, ...] = (_last_known(roles, statuses), roles, lambda time_ns: {})
     by_role, as_seen, by_name = (
         script_from_history(history, begins_ns=begins_ns, ends_ns=ends_ns, roles=each, start_at_request=True)

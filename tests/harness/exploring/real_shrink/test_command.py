@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from raftstorm.checkers.events import Event, EventType
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.replay.recorded_timing import roles_in
@@ -219,8 +220,11 @@ def test_a_role_replaces_all_of_its_nodes():
 
 
 def test_of_two_leaders_without_terms_the_role_goes_to_the_one_that_faults_target():
-    polls = [{"time": 0, "node": node, "role": "leader", "term": 0} for node in ("n2", "n1")]
-    assert roles_in(polls, ["n1", "n2"])(0) == {"n1": "leader", "n2": "follower-1"}
+    polls = [{"time": 0, "node": "n2", "role": "leader"}, {"time": 2, "node": "n1", "role": "leader"}]
+    fault = Event(index=0, time=1, process="nemesis", type=EventType.OK, f="partition", value=None, fault="f1")
+    nodes = ["n1", "n2", "n3"]
+    assert roles_in(polls, nodes, [fault])(2) == {"n1": "leader", "n3": "follower-1", "n2": "follower-2"}
+    assert roles_in(polls, nodes, [])(2) == {}  # both led without a fault, so the system has shards
 
 
 @pytest.mark.slow

@@ -62,10 +62,10 @@ def test_rewinding_by_time_keeps_earlier_commands(tmp_path: Path) -> None:
         simulation.execute("run 1s")
         assert simulation.digest() == killed
         simulation.execute(f"back {simulation.send(['status'])['at_s']}s")
-        assert simulation.execute("status") == "0.000 s: waiting for a leader"
+        assert simulation.execute("status") == "0.000 s: waiting for the cluster"
         assert simulation.execute("kill leader") == "'kill' is not available before the first leader is elected."
         simulation.execute("run until leader changes")
-        assert simulation.execute("status").endswith(" s: waiting for a leader")
+        assert simulation.execute("status").endswith(" s: waiting for the cluster")
 
 
 def test_refused_commands_change_nothing(tmp_path: Path) -> None:
