@@ -63,6 +63,18 @@ def test_client_system(stored: Path) -> None:
     assert verdicts["register: linearizable"] == "valid"
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
+@releases_with("one_file.py")
+def test_one_file(stored: Path) -> None:
+    options = "--cluster local --system one_file.py --param largest=9 --nemesis announce --nemesis-interval 1"
+    verdicts = run_with_plug_ins(options)
+    assert verdicts["custom: linearizable"] == verdicts["within-bounds"] == "valid"
+    events = map(json.loads, Path("results/runs/latest/history.jsonl").read_text().splitlines())
+    assert any(event["type"] == "ok" and event["f"] == "announce" for event in events)
+    check = [sys.executable, "-m", "raftstorm", "check", "runs/one-file", "--system", "one_file.py"]
+    assert subprocess.run(check, capture_output=True, check=False).returncode == 0
+
+
 @releases_with("adapter.jsonl.xz")
 def test_node_protocol(stored: Path) -> None:
     """The simulator sends an adapter the requests that the release sent, and accepts the same responses."""

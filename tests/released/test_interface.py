@@ -75,8 +75,9 @@ def test_json_fields(stored: Path, command: str, fields: list[str]) -> None:
     ("command", "digest"),
     [
         pytest.param(command, digest, id=command.split()[4], marks=[pytest.mark.slow] * (int(command.split()[4]) > 5))
-        for interface in INTERFACES.values()
-        for command, digest in interface.get("histories", {}).items()
+        for command, digest in dict.fromkeys(
+            pair for interface in INTERFACES.values() for pair in interface.get("histories", {}).items()
+        )
     ],
 )
 def test_a_seed_gives_the_same_history(command: str, digest: str) -> None:
