@@ -70,9 +70,9 @@ class Event(msgspec.Struct, kw_only=True, omit_defaults=True, frozen=True, gc=Fa
     """Sequential reads, on completion: the highest log index the client had seen, as sent with the request."""
     session: str | None = None
     read: str | None = None
-    """Reads, on invoke and completion: the requested mode: linearizable, lease, sequential or stale."""
+    """Reads, on invoke and completion: the requested mode: linearizable, lease, sequential, stale or eventual."""
     final: bool = False
-    """Marks a read that was made after the system had time to converge."""
+    """Marks a read that tests convergence after healing. If it is repeated, the last one through each node counts."""
     fault: str | None = None
     """Nemesis: the id that pairs a fault's begin with its end ("f1", "f2", ...)."""
     evidence: Any = None

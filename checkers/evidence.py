@@ -7,14 +7,15 @@ is only stated. Any other gap makes the verdict unknown. Checkers add their own 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from raftstorm.checkers.checker import Recording
-from raftstorm.checkers.events import EventType
+from raftstorm.checkers.events import FINAL_RESTART, NOT_LEADER, EventType
 from raftstorm.checkers.gaps import Finding, unread_gap
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.outages import NS, is_served, is_write, longest_gap
+from raftstorm.checkers.replica_agreement import convergence_time_s
 from raftstorm.checkers.run_outline import RunOutline
 from raftstorm.checkers.unread_writes import Key, read_keys, unread_writes, written_keys
 from raftstorm.checkers.verdict import Gap
@@ -29,9 +30,12 @@ NOT_CONNECTED: Final = ("connect", "connection-refused", "no-hello")
 
 
 def assess_run(recording: Recording, run: RunOutline) -> Iterator[Finding]:
+    yield from _planned_steps(run)
     if not run.simulated:
         yield from _read_back(recording.history, run)
         yield from _nodes_reached(recording, run)
+        if (seconds := convergence_time_s(recording.history)) is not None:
+            yield f"All nodes agreed within {seconds:.1f} s of healing."
     if omitted := run.omitted_workloads:
         text = f"Swarm testing left out {', '.join(omitted)} for this seed. Add --no-swarm to run every workload."
         yield Gap("omitted-workloads", text, count=len(omitted))
@@ -45,6 +49,15 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[Finding]:
             f"{delay.measured_s:.0f} s, up to {delay.max_s:.2f} s at once. Timeouts and outages may not be the "
             "system's fault. Stop other jobs or lower --rate.",
         )
+
+
+def _planned_steps(run: RunOutline) -> Iterator[Finding]:
+    skipped: dict[tuple[str, bool], list[str]] = defaultdict(list)
+    for step in run.steps:
+        if not step.done:
+            skipped[step.skipped or "no reason was recorded", step.harmless].append(step.name)
+    for (reason, harmless), names in skipped.items():
+        yield Gap("skipped-steps", f"Not done: {', '.join(names)} ({reason}).", harmless, len(names))
 
 
 def _read_back(history: History, run: RunOutline) -> Iterator[Finding]:
@@ -91,17 +104,40 @@ def _nodes_reached(recording: Recording, run: RunOutline) -> Iterator[Finding]:
         yield Gap("unreached-nodes", text, False, len(unreached))
     if unused := [node for node in idle if not by_node[node] and node not in unreached]:
         yield Gap("unused-nodes", f"No client used {', '.join(unused)}. Raise --concurrency.", count=len(unused))
-    if run.client_nodes and not unreached and not unused:
+    lapsed = [*_lapsed_nodes(recording, run, {node: by_node[node] for node in run.client_nodes if node not in idle})]
+    yield from lapsed
+    if run.client_nodes and not unreached and not unused and not lapsed:
         errors = ", ".join(dict.fromkeys(_commonest_error(by_node[node]) for node in idle))
         rejecting = f"; {', '.join(idle)} rejected every request ({errors})" if idle else ""
         yield f"Clients reached every node{rejecting}."
+
+
+def _lapsed_nodes(recording: Recording, run: RunOutline, served: Mapping[str, Sequence[Operation]]) -> Iterator[Gap]:
+    """Finds the nodes that once served clients, but failed all their requests in the last round of final reads.
+
+    That is harmless if the node reports a role: it may be a former primary that now refuses clients."""
+    if run.final_reads_ns is None:
+        return
+    roles = {poll.get("node"): poll.get("role") for poll in recording.statuses}
+    for node, operations in served.items():
+        last = [op for op in operations if op.invoke.time >= run.final_reads_ns]
+        if last and not any(is_served(op) or _error_code(op) == NOT_LEADER for op in last):
+            restarted = any(event.f == FINAL_RESTART for event in recording.history.nemesis)
+            text = (
+                f"{node} failed {'its only read' if len(last) == 1 else f'all {len(last):,} reads'} after "
+                f"{'the final restart' if restarted else 'healing'} ({_commonest_error(last)})."
+            )
+            if roles.get(node, "") in (None, "unavailable"):
+                yield Gap("unrecovered-node", f"{text} It was still unavailable at the end: see its log.", False, 1)
+            else:
+                yield Gap("unrecovered-node", text, count=1)
 
 
 def _answers(operations: Sequence[Operation], running: bool) -> bool:
     """A published port accepts connections even if nothing listens behind it, so only a definite error is an answer."""
     requests = [*filter(is_write, operations)] or operations  # a read fails whatever its error
     errors = {_error_code(op) for op in requests if op.outcome is EventType.FAIL} - {*NOT_CONNECTED}
-    return any(_error_code(op) == "not-leader" for op in operations) or (running and (bool(errors) or not operations))
+    return any(_error_code(op) == NOT_LEADER for op in operations) or (running and (bool(errors) or not operations))
 
 
 def _error_code(op: Operation) -> str:

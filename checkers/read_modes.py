@@ -19,6 +19,7 @@ GUARANTEES: Final[Guarantees] = {
     "lease": (Level.LINEARIZABLE,),
     "sequential": (Level.SEQUENTIAL, Level.EVENTUAL),
     "stale": (Level.MONOTONIC_WRITES, Level.WRITES_FOLLOW_READS, Level.EVENTUAL),
+    "eventual": (Level.EVENTUAL,),
 }
 """The consistency levels that each read mode guarantees."""
 GRADED_MODELS: Final = ("register", "cas-register")

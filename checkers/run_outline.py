@@ -25,6 +25,17 @@ class SchedulingDelay(msgspec.Struct):
         return self.total_s > MAX_LATE_SHARE * max(self.measured_s, MAX_DELAY_S) or self.max_s > MAX_DELAY_S
 
 
+class PlannedStep(msgspec.Struct, omit_defaults=True):
+    """Something that a run is to do after its main phase. It is neither done nor skipped if the run ended before it."""
+
+    name: str
+    done: bool = False
+    skipped: str | None = None
+    """Why the step was left out or given up."""
+    harmless: bool = False
+    """True if the verdict stands without the step."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class RunOutline:
     """What the questions need from run.json. Times are nanoseconds since the run began."""
@@ -41,3 +52,4 @@ class RunOutline:
     omitted_workloads: Sequence[str] = ()
     """The requested workloads that swarm testing did not choose for this seed."""
     delay: SchedulingDelay | None = None
+    steps: Sequence[PlannedStep] = ()

@@ -128,6 +128,8 @@ class SessionClient:
         self._sessions.clear()
 
     def _node_for(self, invocation: Invocation, kind: Hashable) -> Node:
+        if invocation.node is not None:
+            return next(node for node in self._nodes if node.name == invocation.node)
         if not self._spread_reads or invocation.f != "read":
             return self._search.node_for(self, self._nodes[0], kind)
         self._reads += 1

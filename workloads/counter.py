@@ -11,6 +11,7 @@ from typing import Final
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.invariants import CounterBounds
+from raftstorm.checkers.invariants.convergence import ConvergentCounter
 from raftstorm.checkers.objects import ObjectLinearizability
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Invocation
@@ -19,7 +20,7 @@ from raftstorm.harness.plugins.session import Counters
 from raftstorm.harness.plugins.system import Response
 from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.workloads.guarantees import StrongReads
-from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload, half_read, read_by_all
+from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload, half_read, only_converges, read_by_all
 
 AMOUNTS: Final = (1, 2, 3, 5, -1, -2, -3)
 
@@ -41,6 +42,8 @@ async def call(session: Counters, invocation: Invocation, min_index: int) -> Res
 
 
 def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
+    if only_converges(options):
+        return (ConvergentCounter(),)
     return (StrongReads(ObjectLinearizability("counter")), StrongReads(CounterBounds()))
 
 

@@ -2,7 +2,7 @@
 
 A stale read returns the state after some prefix of the log, so it never shows a write without its causal predecessors.
 It may miss the client's own writes or go back in time, after a restart or on another node. All nodes converge once
-writes stop and faults are healed.
+writes stop and faults are healed. An eventual read promises only that, and its writes need not be linearizable.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from raftstorm.checkers.consistency import ReadConsistency
 from raftstorm.checkers.history import History
 from raftstorm.checkers.linearizability import Linearizability
 from raftstorm.checkers.read_modes import GUARANTEES
+from raftstorm.checkers.replica_agreement import settled_reads
 from raftstorm.checkers.sequential import LinearizableByIndex, SequentialByIndex, SequentialByValue, StaleByIndex
 from raftstorm.checkers.verdict import Result
 from raftstorm.checkers.written_values import NoInventedValues
@@ -24,15 +25,18 @@ LINEARIZABLE: Final = "linearizable"
 LEASE: Final = "lease"
 SEQUENTIAL: Final = "sequential"
 STALE: Final = "stale"
+EVENTUAL: Final = "eventual"
 
 
 def checkers_for_mode(mode: str, check_as: str | None = None) -> Sequence[Checker]:
-    """Returns the checkers for a read mode, or for `check_as` if given. Writes are always checked as linearizable."""
+    """Returns the checkers for a read mode, or for `check_as` if given."""
     guarantees = GUARANTEES if check_as is None else dict.fromkeys(GUARANTEES, GUARANTEES[check_as])
     mode = check_as or mode
     read_consistency = ReadConsistency({**guarantees, None: GUARANTEES[mode]})
     if is_strong(mode):
         return (Linearizability(), LinearizableByIndex(), read_consistency)
+    if mode == EVENTUAL:
+        return (NoInventedValues(), read_consistency)
     writes = WithoutReads(Linearizability(name="linearizable-writes"))
     if mode == SEQUENTIAL:
         return (writes, SequentialByIndex(), SequentialByValue(), read_consistency)
@@ -54,7 +58,7 @@ def apply_read_override(checkers: Sequence[Checker], check_as: str | None) -> Se
 
 @dataclass(frozen=True)
 class StrongReads:
-    """Wraps a checker and hides the reads that do not claim to be linearizable."""
+    """Wraps a checker and hides the reads that do not claim to be linearizable, except those of a converged state."""
 
     checker: Checker
 
@@ -63,7 +67,10 @@ class StrongReads:
         return self.checker.name
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        events = [event for event in recording.history.events if event.read is None or is_strong(event.read)]
+        events = recording.history.events
+        reads = settled_reads(recording.history.operations) if any(event.final for event in events) else []
+        settled = {event.index for read in reads for event in (read.invoke, read.completion) if event is not None}
+        events = [event for event in events if event.read is None or is_strong(event.read) or event.index in settled]
         return self.checker.check(replace(recording, history=replace(recording.history, events=events)), budget)
 
 

@@ -21,7 +21,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.workloads.client import Call, client_factory
-from raftstorm.workloads.guarantees import LINEARIZABLE, apply_read_override, is_strong
+from raftstorm.workloads.guarantees import EVENTUAL, LINEARIZABLE, apply_read_override, is_strong
 from raftstorm.workloads.register_generator import PROCESSES_PER_KEY, is_key, key_name
 
 CheckerFactory = Callable[[WorkloadOptions], Sequence[Checker]]
@@ -92,6 +92,10 @@ def mode_of(options: WorkloadOptions) -> str:
     return options.read_mode or LINEARIZABLE
 
 
+def only_converges(options: WorkloadOptions) -> bool:
+    return (options.check_reads_as or mode_of(options)) == EVENTUAL
+
+
 def half_read(updates: Source, options: WorkloadOptions, processes: int) -> Source:
     """Assigns half of the processes to updates and the other half to reads only.
 
@@ -105,9 +109,10 @@ def half_read(updates: Source, options: WorkloadOptions, processes: int) -> Sour
 def read_by_all(options: WorkloadOptions, keys: Sequence[str]) -> Source:
     """Reads every key once to detect late losses, then lets every process read the most recent keys.
 
-    These reads establish the final state, so they are linearizable even if the run uses a weaker mode.
+    These reads establish the final state, so they are linearizable even if the run uses a weaker mode, provided that
+    the system offers that.
     """
-    mode = mode_of(options) if is_strong(mode_of(options)) else LINEARIZABLE
+    mode = options.convergent_mode or (mode_of(options) if is_strong(mode_of(options)) else LINEARIZABLE)
     reads = [Invocation(f="read", key=key, read=mode) for key in keys]
     return [*reads, gen.each_process(reads[-2 * options.keys :])]
 

@@ -10,6 +10,7 @@ from typing import Final
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.invariants import SetFull
+from raftstorm.checkers.invariants.convergence import ConvergentSet
 from raftstorm.checkers.objects import ObjectLinearizability
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Invocation
@@ -17,8 +18,8 @@ from raftstorm.harness.plugins.generator import Context, Source
 from raftstorm.harness.plugins.session import Sets
 from raftstorm.harness.plugins.system import Response
 from raftstorm.harness.plugins.workload import WorkloadOptions
-from raftstorm.workloads.guarantees import StrongReads
-from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload, half_read, read_by_all
+from raftstorm.workloads.guarantees import EVENTUAL, StrongReads
+from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload, half_read, mode_of, only_converges, read_by_all
 
 REMOVE_SHARE: Final = 0.15
 """Share of the updates that remove an element."""
@@ -35,7 +36,8 @@ def additions(number: int, context: Context) -> Invocation:
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
-    update = additions if "set_remove" in options.omitted_operations else updates
+    # Without an order of updates, a remove need not affect an add that its node has not seen.
+    update = additions if "set_remove" in options.omitted_operations or mode_of(options) == EVENTUAL else updates
     return half_read(gen.numbered(update), options, processes)
 
 
@@ -50,6 +52,8 @@ async def call(session: Sets, invocation: Invocation, min_index: int) -> Respons
 
 
 def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
+    if only_converges(options):
+        return (ConvergentSet(),)
     return (StrongReads(ObjectLinearizability("set")), StrongReads(SetFull()))
 
 

@@ -6,8 +6,10 @@ that all processes agree at the end:
 - The history is *quiet* after the last event of any possible write and of the nemesis. It has *settled* if that event
   confirms the final heal, after which a run waits for all nodes to catch up.
 - A process's *final* read of a key is its last one invoked in the quiet period. Without any, the result is unknown.
+  If the history marks reads of the key as final, only those count (see replica_agreement.py).
 - Final reads of a key must agree, and must not return a value that an acknowledged write replaced. If they fail this in
-  a history that has not settled, the result is unknown.
+  a history that has not settled, the result is unknown. The mode "eventual" promises no order of writes, so there
+  only the initial value counts as replaced.
 - An indeterminate write may take effect between two final reads, so its value is always accepted.
 - A value with several possible writers is accepted if any of them may have been last.
 """
@@ -22,6 +24,7 @@ from raftstorm.checkers.consistency.reads_from import is_write
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.history import READS, History, Operation
 from raftstorm.checkers.operation_text import when, with_key
+from raftstorm.checkers.replica_agreement import settled_reads
 from raftstorm.checkers.sequential.steps import Step
 from raftstorm.checkers.verdict import Anomaly
 
@@ -67,12 +70,18 @@ def check_convergence(steps: Sequence[Step], quiet: QuietPeriod, initial: bytes)
     by_key: dict[str | None, list[Step]] = {}
     for (key, _, _), step in final.items():
         by_key.setdefault(key, []).append(step)
+    settled = {op.invoked for op in settled_reads(step.operation for step in steps)}
+    marked: dict[str | None, list[Step]] = {}
+    for step in steps:
+        if step.operation.invoked in settled:
+            marked.setdefault(step.key, []).append(step)
+    by_key |= marked
     writes: dict[str | None, list[Step]] = {key: [] for key in by_key}
     for step in steps:
         if step.writes is not None and step.key in writes:
             writes[step.key].append(step)
     anomalies = [found for key, reads in by_key.items() for found in _disagreement(reads, writes[key], initial)]
-    return Convergence(len(final), anomalies)
+    return Convergence(sum(map(len, by_key.values())), anomalies)
 
 
 def _disagreement(reads: Sequence[Step], writes: Sequence[Step], initial: bytes) -> Iterator[Anomaly]:
@@ -107,7 +116,7 @@ def _replaced(read: Step, certain: Sequence[Step], latest: Step | None, initial:
     if any(step.operation.returned >= latest.operation.invoked for step in written):
         return None
     source = max(written, key=lambda step: step.operation.returned, default=None)
-    if source is None and read.reads != initial:
+    if read.reads != initial and (source is None or read.operation.invoke.read == "eventual"):
         return None
     from_where = "the initial value" if source is None else _written_by(source.operation)
     return Anomaly(

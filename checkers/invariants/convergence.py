@@ -20,6 +20,7 @@ from raftstorm.checkers.invariants.findings import Findings, listing
 from raftstorm.checkers.invariants.set_full import SetFull
 from raftstorm.checkers.operation_text import value
 from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.replica_agreement import is_final, settled_reads
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 MAX_SUMS: Final = 1 << 22
@@ -67,7 +68,7 @@ class ConvergentCounter:
         lowest = [*accumulate((min(add.value, 0) for add in adds), initial=min(self.initial, 0))]
         highest = [*accumulate((max(add.value, 0) for add in adds), initial=max(self.initial, 0))]
         for read in operations:
-            if read.f != "read" or read.outcome is not EventType.OK or _is_final(read):
+            if read.f != "read" or read.outcome is not EventType.OK or is_final(read):
                 continue
             if type(read.value) not in (int, float):
                 raise ModelMismatch(read.invoked, f"a read must return an integer, not {value(read.value)}")
@@ -123,7 +124,7 @@ class ConvergentSet:
 
 
 def _missing_element(operations: Sequence[Operation], read: Operation) -> Anomaly | None:
-    seen = {*map(canonical, read.value)}
+    seen = {*map(canonical, read.value), *(canonical(op.value) for op in operations if op.f == "remove")}
     for op in operations:
         acknowledged = op.f == "add" and op.outcome is EventType.OK and op.returned < read.invoked
         if acknowledged and canonical(op.value) not in seen:
@@ -133,12 +134,7 @@ def _missing_element(operations: Sequence[Operation], read: Operation) -> Anomal
 
 
 def _final_reads(operations: Sequence[Operation]) -> list[Operation]:
-    reads = (op for op in operations if op.f == "read" and op.outcome is EventType.OK)
-    return [*filter(_is_final, reads)]
-
-
-def _is_final(op: Operation) -> bool:
-    return op.invoke.final or (op.completion is not None and op.completion.final)
+    return settled_reads(op for op in operations if op.f == "read")
 
 
 def _last_reads(operations: Sequence[Operation]) -> list[Operation]:

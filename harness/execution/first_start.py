@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Sequence
 
-from raftstorm.harness.plugins.hooks import HasStartHooks
+from raftstorm.harness.plugins.hooks import HasStartHooks, UsesAllNodes
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.shell.server import node_pid, run_after_start
@@ -24,6 +24,8 @@ class FirstStart:
         """Runs the hooks for a node whose server has just been started. Raises PluginError."""
         repeated = node.name in self._seen
         self._seen.add(node.name)
+        if isinstance(self._system, UsesAllNodes):
+            self._system.use_nodes(nodes)
         if not isinstance(self._system, HasStartHooks) or node.name not in self._client_nodes:
             return
         clients = [each for each in nodes if each.name in self._client_nodes]

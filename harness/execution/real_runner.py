@@ -240,6 +240,7 @@ class Runner:
             for task in background:
                 task.cancel()
             self._save_run(scheduling_delay=msgspec.to_builtins(delay))
+            self._save_run(steps=msgspec.to_builtins([*self._coordinator.steps.values()]))
             if self._coordinator.stopped_after_s is not None:
                 self._experiment = msgspec.structs.replace(
                     self._experiment, time_limit=self._coordinator.stopped_after_s

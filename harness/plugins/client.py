@@ -25,6 +25,10 @@ class Invocation(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     read: str | None = None
     time: int = 0
     process: int | str = 0
+    node: str | None = None
+    """The node to send it to. By default, the client chooses."""
+    final: bool = False
+    """Marks a read that tests convergence."""
 
 
 class Completion(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -43,7 +47,8 @@ class Completion(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 NULL: Final = object()
 """The value of a response or completion whose result is null. With None, the history repeats the argument."""
-READ_MODES: Final = ("linearizable", "lease", "sequential", "stale")
+READ_MODES: Final = ("linearizable", "lease", "sequential", "stale", "eventual")
+"""From the strongest guarantee to the weakest."""
 READ_ONLY: Final = ("read", "get", "contains", "watch", "catch-up")
 
 

@@ -313,6 +313,8 @@ class Traits:
     """The prefixes of the supported fault variants, for each capability that the system offers only in part."""
     durable: bool = True
     """False if servers may keep nothing on disk. Faults that stop them, and the final restart, are then opt-in."""
+    convergence_timeout_s: float = 30.0
+    """How long nodes may take to agree after healing, if the system has no linearizable reads."""
     default_backend: str | None = None
     """The backend of `--cluster auto`, if it should not depend on whether Docker is available."""
     client_only: bool = False

@@ -49,6 +49,8 @@ class WorkloadOptions:
     """True if the watch workload may delete keys, and change several at once."""
     extra_checkers: Sequence[str] = ()
     """The names that `--checker` gives. Those checkers see the operations of all workloads."""
+    convergent_mode: str | None = None
+    """The mode of final reads, if they cannot be linearizable. The harness then repeats them until all nodes agree."""
 
 
 class Workload(Protocol):

@@ -99,6 +99,7 @@ def _run_metadata(plan: Plan, folder: RunFolder, simulated: Simulated, command: 
         "wall_base_ns": WALL_BASE_NS,
         "mono_base_ns": 0,
         "phases": simulated.phases,
+        "steps": msgspec.to_builtins(simulated.planned_steps),
         "run_seconds": simulated.end / 1e9,
         **({} if simulated.interrupted is None else {"interrupted": msgspec.to_builtins(simulated.interrupted)}),
         **({} if simulated.states is None else {"states": msgspec.to_builtins(simulated.states)}),

@@ -20,6 +20,7 @@ import msgspec
 
 from raftstorm.checkers.events import NEMESIS, NOTE, Event, EventType
 from raftstorm.checkers.raft_invariants import APPLICATION, INVARIANTS, describe_violation
+from raftstorm.checkers.run_outline import PlannedStep
 from raftstorm.harness.errors import CannotRun, HealFailed, RaftstormError
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.trigger import is_triggered
@@ -84,6 +85,7 @@ class Simulated:
     invariants: dict[str, Any] = field(default_factory=dict)
     """Statements of the `checked` invariants and reasons for the `not_applicable` ones, by id."""
     interrupted: Interrupted | None = None
+    planned_steps: list[PlannedStep] = field(default_factory=list)
     states: States | None = None
     """Each node's final state, or None if the run ended early."""
     end: int = 0
@@ -346,6 +348,7 @@ class Simulation:
         if self.coordinator is not None:
             outcome.interrupted = self.coordinator.interrupted
             outcome.states = self.coordinator.states
+            outcome.planned_steps = [*self.coordinator.steps.values()]
             if self.coordinator.stopped_after_s is not None:
                 outcome.experiment = msgspec.structs.replace(
                     outcome.experiment, time_limit=self.coordinator.stopped_after_s

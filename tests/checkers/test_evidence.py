@@ -7,7 +7,7 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.evidence import assess_run
 from raftstorm.checkers.gaps import assess_file
 from raftstorm.checkers.history import History
-from raftstorm.checkers.run_outline import RunOutline, SchedulingDelay
+from raftstorm.checkers.run_outline import PlannedStep, RunOutline, SchedulingDelay
 from raftstorm.checkers.verdict import Gap
 
 NS = 10**9
@@ -130,3 +130,31 @@ def test_a_leader_that_outlasts_all_faults_is_stated(faults, later, expected):
 def test_outages_and_overload(last_s, outline, expected):
     writes = [op(at, "write", "ok" if at <= last_s else "fail") for at in range(31)]
     assert gaps(assess(*writes, op(32, "read"), **outline)) == expected
+
+
+@pytest.mark.parametrize(
+    ("step", "expected"),
+    [
+        (PlannedStep("a later step", done=True), []),
+        (PlannedStep("a later step"), [("skipped-steps", False, 1)]),
+        (PlannedStep("a later step", skipped="no time"), [("skipped-steps", False, 1)]),
+        (PlannedStep("a later step", skipped="no need", harmless=True), [("skipped-steps", True, 1)]),
+    ],
+)
+def test_a_planned_step_is_done_or_reported(step, expected):
+    assert gaps(assess(steps=[step])) == expected
+
+
+@pytest.mark.parametrize(
+    ("error", "role", "expected"),
+    [
+        ("refused", "unavailable", [("unrecovered-node", False, 1)]),
+        ("refused", "replica", [("unrecovered-node", True, 1)]),
+        ("not-leader", "replica", []),
+    ],
+)
+def test_a_node_that_fails_every_final_read_is_named(error, role, expected):
+    reads = op(1, "read"), op(32, "read", "fail", error=error)
+    findings = assess(*reads, client_nodes=["n1"], statuses=[poll(33, "n1", role)])
+    assert gaps(findings) == expected
+    assert ("Clients reached every node." in findings) == (not expected)

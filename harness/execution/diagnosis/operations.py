@@ -148,7 +148,7 @@ async def _run_script(world: World, system: System, client: Any, script: list[St
             return
         arguments = [value if argument == TOKEN else argument for argument in step.arguments]
         for keywords in _keywords(step.method, system):
-            if keywords.get("mode") in ("sequential", "stale"):
+            if keywords.get("mode") in ("sequential", "stale", "eventual"):
                 await world.sleep(WEAK_READ_DELAY_S)
             mode = [f"mode={keywords['mode']!r}"] if "mode" in keywords and len(system.read_modes) > 1 else []
             item = f"{step.method}({', '.join([*map(repr, arguments), *mode])})"

@@ -55,6 +55,8 @@ def fill(invocation: Invocation, context: Context) -> Invocation:
         read=invocation.read,
         time=context.time,
         process=context.processes[context.some_free_thread()],
+        node=invocation.node,
+        final=invocation.final,
     )
 
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.checker import Recording
-from raftstorm.checkers.run_outline import RunOutline, SchedulingDelay
+from raftstorm.checkers.run_outline import PlannedStep, RunOutline, SchedulingDelay
 from raftstorm.checkers.server_exits import ServerExit
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.errors import BadInput
@@ -21,7 +21,7 @@ from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.system import ReplicaSummary
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.driver.coordinator import Interrupted
-from raftstorm.harness.run.driver.final_restart import READS_PHASE
+from raftstorm.harness.run.driver.final_restart import PHASE, READS_PHASE
 from raftstorm.results.storage.recorded_cluster import RecordedBackend
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import listing
@@ -79,6 +79,7 @@ class RunMetadata(msgspec.Struct):
 
     options: Any = None
     phases: list[Phase] = []
+    steps: list[PlannedStep] | None = None
     nodes: list[NodeMetadata] = []
     topology: list[NodeMetadata] = []
     scheduling_delay: SchedulingDelay | None = None
@@ -113,7 +114,23 @@ class RunMetadata(msgspec.Struct):
             chosen_faults=experiment.schedule is not None or bool(self.manual_faults),
             omitted_workloads=[str(name) for name in requested if name not in experiment.workload],
             delay=self.scheduling_delay,
+            steps=self._steps(experiment),
         )
+
+    def _steps(self, experiment: Experiment) -> list[PlannedStep]:
+        """An error or a violation that ends a run early decides its verdict, so the steps after it do not."""
+        ended_early = self.trouble is not None or bool(self.simulation and self.simulation.findings)
+        if self.steps is not None:
+            return [
+                PlannedStep(step.name, skipped="the run ended early", harmless=True)
+                if ended_early and not (step.done or step.skipped)
+                else step
+                for step in self.steps
+            ]
+        # Releases before 0.4.0 recorded no steps, but their phases show whether a requested restart took place.
+        if not experiment.final_restart or self.simulation or ended_early or self.interrupted or self.phase(PHASE):
+            return []
+        return [PlannedStep(PHASE, skipped="--final-restart was given, but not every node had caught up")]
 
 
 def parse_metadata(run: Mapping[str, Any]) -> RunMetadata:

@@ -23,6 +23,7 @@ from raftstorm.checkers.evidence import assess_run
 from raftstorm.checkers.fault_coverage import FaultCoverage
 from raftstorm.checkers.history import History, HistoryError, Operation
 from raftstorm.checkers.invariants import Availability, UnhandledExceptions
+from raftstorm.checkers.replica_agreement import ReplicaAgreement
 from raftstorm.checkers.server_exits import check_exits
 from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
@@ -223,6 +224,8 @@ def run_checkers(
         *(each for each in plugins.contributed(system, "checker") if each.name not in experiment.checker),
         *own_checkers(experiment),
     ]
+    if any(event.final for event in recording.history.events):
+        common.insert(0, ReplicaAgreement())
     if experiment.fault_kinds:
         common.insert(0, FaultCoverage())
     with budgets(time_limit_s, len(recording.history.operations), jobs) as budget:

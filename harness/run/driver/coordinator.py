@@ -3,7 +3,9 @@
     wait for a leader -> main phase (clients, faults) -> heal and verify -> final reads -> compare member states
         -> crash and restart all nodes -> read and compare again
 
-The caller starts and stops the nodes and stores the results: see harness/execution/ and harness/simulation/.
+Each step after the main phase is planned in `steps`, and then marked as done, or as skipped with a reason. The verdict
+reports every step that was not done. The caller starts and stops the nodes and stores the results: see
+harness/execution/ and harness/simulation/.
 """
 
 from __future__ import annotations
@@ -11,7 +13,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 from typing import Any, Final
 
@@ -19,6 +21,7 @@ import msgspec
 
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
 from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.run_outline import PlannedStep
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, PluginError
 from raftstorm.harness.nemesis.by_role import by_role
@@ -27,11 +30,13 @@ from raftstorm.harness.nemesis.nemesis import HEAL_DEADLINE_S, Nemesis
 from raftstorm.harness.nemesis.schedule import ScheduledCommand, generate_schedule, play_schedule, splice_schedules
 from raftstorm.harness.plugins.fault import FaultKind, any_declares
 from raftstorm.harness.plugins.generator import Generator
+from raftstorm.harness.plugins.hooks import PreparesFinalReads
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.system import ReportsState, Status, System, traits
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver import final_restart
+from raftstorm.harness.run.driver.convergence import Convergence, convergent_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.read_back import ReadBack
 from raftstorm.harness.run.driver.recorder import Recorder
@@ -56,6 +61,11 @@ CATCH_UP_S: Final = 30.0
 """How long healed nodes get to catch up before the final reads."""
 FINAL_READS_S: Final = 30.0
 POLL_INTERVAL_S: Final = 0.05
+
+HEALING: Final = "healing"
+CATCHING_UP: Final = "catching up"
+FINAL_READS: Final = "final reads"
+COMPARISON: Final = "comparing members"
 
 Phase = Callable[..., AbstractContextManager[None]]
 """`phase(name, seconds)` returns a context manager that spans one phase of the run."""
@@ -110,6 +120,7 @@ class Coordinator:
         self.caught_up = True
         """False if some node had not applied all committed entries before the final reads."""
         self.restarted = False
+        self.steps = {step.name: step for step in planned_steps(plan, environment.system)}
         self.states: States | None = None
         """The members' final states; None if the run ended early or the system does not report them."""
         self._skipped_faults: set[str] = set()
@@ -118,7 +129,8 @@ class Coordinator:
         """True while the schedule has changed the request rate from its configured value."""
         self.manual_requests: dict[str, Mapping[str, Any] | None] = {}
         """The details of the user's faults by id. Unlike the history, they show whether a node or a role was named."""
-        options = experiment.workload_options(traits(plan.system))
+        mode = convergent_mode(plan)
+        options = replace(experiment.workload_options(traits(plan.system)), convergent_mode=mode)
         self._workload_mix = WorkloadMix(plan.workloads, experiment, options, plan.script)
         self._commands: Queue[Any] = Queue(environment.world)
         manual_faults = None if manual_faults is None else by_role(manual_faults, plan.topology)
@@ -136,6 +148,9 @@ class Coordinator:
         self._read_back: ReadBack | None = None
         if not plan.backend.simulated:  # the simulator verifies committed entries directly
             self._read_back = ReadBack(environment.world, recorder, self.interpreter, self._workload_mix)
+        self._convergence: Convergence | None = None
+        if mode is not None:
+            self._convergence = Convergence(plan, mode, self._world, recorder, self.interpreter, self._workload_mix)
         recorder.subscribe(self._observe)
         self.steering = None if manual_faults is None else self._create_steering(manual_faults, environment, recorder)
         self.stopped_after_s: float | None = None
@@ -202,14 +217,18 @@ class Coordinator:
             began = self._world.now()
             self._main_ns = began, began + int(self._experiment.time_limit * 1e9)
             await self._run_main_phase()
-        with self._phase("healing"):
+        with self._phase(HEALING):
             await self._nemesis.heal_all(deadline_s=self._at_least_startup(HEAL_DEADLINE_S))
             await wait_leader(self._world, self._monitor, self._at_least_startup(LEADER_AFTER_HEAL_S))
+            self.steps[HEALING].done = True
             await self._wait_caught_up(CATCH_UP_S)
-        await self._read_and_compare("final reads")
-        healthy = (before_restart is None or await before_restart()) and self.caught_up
-        if healthy and self.interrupted is None and final_restart.wants_final_restart(self._plan):
-            await self._verify_durability()
+        await self._read_and_compare(FINAL_READS)
+        passed = before_restart is None or await before_restart()
+        if final_restart.PHASE in self.steps:
+            if reason := self._reason_not_to_restart(passed):
+                self._skip(reason, final_restart.PHASE, final_restart.READS_PHASE)
+            else:
+                await self._verify_durability()
         await self.interpreter.close()
         if hasattr(self._system, "wait_closed"):  # its sessions close in the background
             await self._system.wait_closed()
@@ -217,19 +236,41 @@ class Coordinator:
         if (error := self.interpreter.close_error) is not None:
             raise PluginError(f"Closing a client raised {plugins.describe(error)}.") from error
 
+    def _reason_not_to_restart(self, passed: bool) -> str | None:
+        if self.interrupted is not None:
+            return "the run was interrupted"
+        if not passed or (self._plan.backend.simulated and not self.caught_up):
+            return "an invariant was already violated"
+        if self._convergence is not None and self._convergence.diverged:
+            return "a restart could hide that the nodes disagree"
+        return None
+
+    def _skip(self, reason: str, *names: str) -> None:
+        """Records steps as not done, for a reason that does not weaken the verdict or that decides it already."""
+        for name in names:
+            self.steps[name] = PlannedStep(name, skipped=reason, harmless=True)
+
     def _at_least_startup(self, seconds: float) -> float:
         """Recovery may take as long as a start: a supervisor such as Patroni restarts its server after a failover."""
         return max(seconds, traits(self._system).startup_timeout_s)
 
     async def _read_and_compare(self, phase: str) -> None:
         with self._phase(phase, FINAL_READS_S):
+            if isinstance(self._system, PreparesFinalReads):
+                clients = self._plan.topology.client_nodes
+                await self._system.before_final_reads([node for node in self._nodes if node.name in clients])
             reads = self._workload_mix.final(FINAL_READS_S, self.interpreter.keys)
-            await (self._read_back.run(reads, FINAL_READS_S) if self._read_back else self.interpreter.run(reads))
+            if self._read_back is None:
+                await self.interpreter.run(reads)
+            else:
+                await self._read_back.run(reads, FINAL_READS_S, self._convergence)
+        self.steps[phase].done = True
         diverged = self.states is not None and compare_states(self.states).anomalies  # a restart could hide this
         if isinstance(self._system, ReportsState) and not diverged:
-            with self._phase("comparing members", CONVERGENCE_TIMEOUT_S):
+            with self._phase(COMPARISON, CONVERGENCE_TIMEOUT_S):
                 replicas = [node for node in self._nodes if node.name not in self._plan.topology.supporting_nodes]
                 self.states = await collect_final_states(self._world, self._system, replicas)
+            self.steps[COMPARISON].done = True
 
     async def _verify_durability(self) -> None:
         committed = max((status.commit for status in self._monitor.view().values() if status is not None), default=0)
@@ -239,7 +280,7 @@ class Coordinator:
             if traits(self._system).expected_exit_codes and self._capabilities.processes is not None:
                 await self._capabilities.processes.restart(names)  # one may be waiting for the watchdog
             await final_restart.restart_all(names, self._capabilities, self._recorder, power_loss=power_loss)
-            self.restarted = True
+            self.restarted = self.steps[final_restart.PHASE].done = True
             self._monitor.forget()
             await wait_leader(self._world, self._monitor, self._at_least_startup(LEADER_AFTER_HEAL_S))
             await self._wait_caught_up(CATCH_UP_S, committed)
@@ -305,15 +346,27 @@ class Coordinator:
     async def _wait_caught_up(self, seconds: float, committed: int = 0) -> None:
         """Waits until every node has applied all committed entries, and at least up to `committed`.
 
-        A timeout is only logged: the final reads show what a lagging node returns.
+        A timeout does not end the run: the final reads show what a lagging node returns.
         """
         began = self._world.now()
         while not self._monitor.caught_up(began, committed):
             if self._world.now() > began + int(seconds * 1e9):
                 self.caught_up = False
                 log.warning("not every node caught up within %g s: %s", seconds, describe_nodes(self._monitor))
+                self._skip(f"after {seconds:g} s, {describe_nodes(self._monitor)}", CATCHING_UP)
                 return
             await self._world.sleep(POLL_INTERVAL_S)
+        self.steps[CATCHING_UP].done = self.caught_up
+
+
+def planned_steps(plan: Plan, system: System) -> list[PlannedStep]:
+    """Returns what a run is to do after its main phase, in order."""
+    names = [HEALING, CATCHING_UP, FINAL_READS]
+    if isinstance(system, ReportsState):
+        names.append(COMPARISON)
+    if final_restart.wants_final_restart(plan):
+        names += [final_restart.PHASE, final_restart.READS_PHASE]
+    return [PlannedStep(name) for name in names]
 
 
 def _log(message: str, error: BaseException | None) -> None:

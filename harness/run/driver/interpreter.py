@@ -162,6 +162,7 @@ class Interpreter:
             key=invocation.key,
             value=invocation.value,
             read=invocation.read,
+            final=invocation.final,
         )
         self._generator = self._generator.update(self._context(), event)
         thread.submit(invocation)
@@ -220,6 +221,7 @@ class Interpreter:
             session=completion.session,
             served_by=completion.served_by,
             read=invocation.read,
+            final=invocation.final,
         )
         self._generator = self._generator.update(self._context(), event)
 

@@ -9,7 +9,7 @@ The reads are copies of the workload's own, so plug-in workloads need no code fo
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -19,6 +19,7 @@ from raftstorm.checkers.unread_writes import Key, read_keys, written_keys
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator import PENDING, Context, Generator, Step, fill
 from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.harness.run.driver.convergence import Convergence
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
@@ -43,15 +44,17 @@ class ReadBack:
         self._last_read_ns = 0
         recorder.subscribe(self._observe)
 
-    async def run(self, final_reads: Generator, timeout_s: float) -> None:
+    async def run(self, final_reads: Generator, timeout_s: float, convergence: Convergence | None = None) -> None:
         """Runs the workloads' final reads, then reads what they missed until no read has succeeded for `timeout_s`."""
         self._unread = dict(self._written)  # a write that was read before a heal or a restart can still be lost
         await self._interpreter.run(final_reads)
+        if convergence is not None:
+            await convergence.run(self._reads(self._written))
         self._last_read_ns = self._world.now()
-        while reads := self._reads():
+        while reads := self._reads(self._unread):
             rounds = {number: Round(tuple(own)) for number, own in reads.items()}
             await self._interpreter.run(self._mix.combine(timeout_s, rounds))
-            if not self._reads() or self._world.now() > self._last_read_ns + timeout_s * NS:
+            if not self._reads(self._unread) or self._world.now() > self._last_read_ns + timeout_s * NS:
                 return
             await self._interpreter.replace_processes()
             await self._world.sleep(ROUND_PAUSE_S)
@@ -71,15 +74,15 @@ class ReadBack:
             for key in written_keys(event):
                 self._written[key] = self._unread[key] = None
 
-    def _reads(self) -> Mapping[int, Sequence[Invocation]]:
-        """Returns the missing reads by the index of their workload.
+    def _reads(self, keys: Collection[Key]) -> Mapping[int, Sequence[Invocation]]:
+        """Returns a read of each key, by the index of their workload.
 
         A workload that never reads a key that it writes, such as that of locks, has no read to copy."""
         examples = ((key, read) for key, read in self._last_reads.items() if key in self._written)
         latest = {self._mix.owner(_read_of(key, read)): read for key, read in examples}
         reads: dict[int, list[Invocation]] = {}
         for number, example in latest.items():
-            for key in self._unread:
+            for key in keys:
                 read = _read_of(key, self._last_reads.get(key, example))
                 if number is not None and self._mix.owner(read) == number:
                     reads.setdefault(number, []).append(read)

@@ -66,6 +66,7 @@ class Recorder:
         evidence: Any = None,
         effects: list[str] | None = None,
         served_by: str | None = None,
+        final: bool = False,
     ) -> Event:
         """Appends one event, and returns it with its index and time. Raises CannotRun if it cannot be written. The
         recorder is then closed, since the next line would follow a broken one."""
@@ -89,6 +90,7 @@ class Recorder:
             evidence=evidence,
             effects=effects,
             served_by=served_by,
+            final=final,
         )
         self._append(encode(event))
         self._index += 1

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from typing import Any
 
 from raftstorm.harness.plugins.node import CommandResult, Node
@@ -29,6 +30,7 @@ class Client:
     The common operations are `read(key)`, `write(key, value)` and `cas(key, expected, new)`; `raftstorm docs
     test-your-system` lists all of them. An optional `status()` returns the node's role, such as "leader". The
     optional hooks `setup_cluster()` and `after_start()` run once per cluster, and after every start of a node.
+    `before_final_reads()` runs on every node after healing, for example to start a repair.
     """
 
     client_ports: Sequence[int] = ()
@@ -39,6 +41,8 @@ class Client:
     """Exceptions with which a node that is not the leader rejects an operation. They must be definite too."""
     read_modes: Sequence[str] = ("linearizable",)
     """The guarantees that reads offer. With more than one, read methods need a `mode` parameter."""
+    convergence_timeout_s: float = 30.0
+    """How long nodes may take to agree after healing, if `read_modes` has no linearizable mode."""
     isolation: str | None = None
     """The isolation level that transactions promise, such as "read-committed". The default is strict-serializable."""
     failure_log_patterns: Sequence[str] = ()
@@ -61,8 +65,14 @@ class Client:
     """`host` and `port` lead from the harness to the node's first client port."""
     timeout: float
     """The harness abandons a call after this many seconds. Pass it to your library too."""
+    _nodes: Mapping[str, Node] = {}
     _harness_loop: asyncio.AbstractEventLoop
     _resolved: frozenset[tuple[str, int]] = frozenset()
+
+    @cached_property  # unlike a property, it gives way to a subclass's own attribute of this name
+    def nodes(self) -> Mapping[str, Node]:
+        """All nodes of the cluster, by name."""
+        return self._nodes
 
     def connect(self) -> Any:
         """Opens the connection. If this raises or times out, the operation counts as not sent."""
@@ -81,12 +91,16 @@ class Client:
         self._resolved |= {address}
         return address
 
-    def run_command(self, command: str | Sequence[str], *, node: Node | None = None) -> Any:
+    def run_command(self, command: str | Sequence[str], *, node: Node | str | None = None) -> Any:
         """Runs a command in the service's own container and returns its stdout. In an `async` method, await it.
 
         A string is run by `sh`; pass a list if the image has no shell. Without a compose file, the command runs on the
-        node. `node` defaults to this client's. Raises CommandFailed if the exit code is not zero."""
-        target, timeout_s = node or self.node, self.timeout
+        node. `node` is one of `nodes` or its name, and defaults to this client's. Raises CommandFailed if the exit code
+        is not zero."""
+        if isinstance(node, str) and node not in self._nodes:
+            raise ValueError(f"there is no node {node!r}: choose from {', '.join(self._nodes)}")
+        target = self._nodes[node] if isinstance(node, str) else node or self.node
+        timeout_s = self.timeout
 
         async def run() -> str:
             result = await run_beside_server(target, command, timeout_s=timeout_s)

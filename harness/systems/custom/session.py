@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from traceback import walk_tb
@@ -39,6 +39,8 @@ class ClientErrors:
     """Classifies and logs the exceptions of one client class during one run."""
 
     client: type[Any]
+    nodes: Mapping[str, Node] = field(default_factory=dict)
+    """The run's nodes, which every instance of the class can address."""
     logged: set[tuple[str, type]] = field(default_factory=set)
     closing: set[Future[Outcome]] = field(default_factory=set)
     close_bug: BaseException | None = None
@@ -142,7 +144,7 @@ class ClientSession:
     def _create(self, connection: _Connection) -> Any:
         client = connection.client = self._errors.client()
         vars(client).update(node=self._node, host=self._node.host, port=self._node.port, timeout=self._timeout_s)
-        client._harness_loop = connection.harness_loop
+        client._harness_loop, client._nodes = connection.harness_loop, self._errors.nodes
         return client
 
     async def _run(self, connection: _Connection, method: str, function: Callable[[], Any]) -> Any:

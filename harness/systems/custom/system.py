@@ -83,6 +83,14 @@ class ClientSystem(BaseSystem):
     async def start(self, node: Node) -> int:
         raise BadInput(f"The system {self.name} defines only a client: add --compose FILE to provide its servers.")
 
+    def use_nodes(self, nodes: Sequence[Node]) -> None:
+        self._errors.nodes = {node.name: node for node in nodes}
+
+    async def before_final_reads(self, nodes: Sequence[Node]) -> None:
+        await asyncio.gather(
+            *(run_hook(self._errors, "before_final_reads", [node], self.startup_timeout_s) for node in nodes)
+        )
+
     async def setup_cluster(self, nodes: Sequence[Node]) -> None:
         await run_hook(self._errors, "setup_cluster", nodes, self.startup_timeout_s)
 
@@ -121,4 +129,5 @@ class ClientSystem(BaseSystem):
     def _enter(self, world: World) -> None:
         """Resets the state of the previous run, since one system object serves a whole series of runs."""
         if world is not self._world:
-            self._world, self._pollers, self._errors = world, {}, ClientErrors(self._errors.client)
+            self._world, self._pollers = world, {}
+            self._errors = ClientErrors(self._errors.client, self._errors.nodes)

@@ -15,7 +15,6 @@ from raftstorm.checkers.disk_fault_handling import DiskFaultResponse
 from raftstorm.checkers.node_logs import NodeLogs
 from raftstorm.checkers.traces import ElectionSafety, LeaderSafety, StateMachineSafety
 from raftstorm.harness.plugins import unknown
-from raftstorm.harness.plugins.client import READ_MODES
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.bundle import node_files, pack, shipped_source
 from raftstorm.harness.plugins.node.capabilities import FileKind, Membership, Processes
@@ -53,7 +52,7 @@ class RaftSystem:
 
     name = "raft"
     packages: Final[Sequence[str]] = ()
-    read_modes: Final[Sequence[str]] = READ_MODES
+    read_modes: Final[Sequence[str]] = ("linearizable", "lease", "sequential", "stale")
     unsupported: Final[Mapping[str, str]] = {}
     sends_on_outbound_only: Final = True
     supports_clock_drift: Final = True

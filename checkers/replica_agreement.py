@@ -1,0 +1,108 @@
+"""Checks that the nodes of a system without linearizable reads agree in the end.
+
+After healing, the harness reads each key through every node, in rounds, until the nodes agree or the time that the
+system declares has passed. Those reads are marked `final`. Only the last one through each node counts, because the
+earlier rounds show replicas that were still catching up.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from raftstorm.checkers.canonical_json import canonical
+from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.events import FINAL_RESTART, EventType
+from raftstorm.checkers.history import History, Operation
+from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns, listing
+from raftstorm.checkers.operation_text import value
+from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.verdict import Result
+
+GUARANTEE: Final = "Once faults and writes have ended, all nodes return the same value for each key."
+
+
+def is_final(op: Operation) -> bool:
+    return op.invoke.final or (op.completion is not None and op.completion.final)
+
+
+def settled_reads(operations: Iterable[Operation]) -> list[Operation]:
+    """Returns the successful final reads that no later attempt through the same node has replaced."""
+    last: dict[Hashable, Operation] = {}
+    for op in filter(is_final, operations):
+        node = op.completion and op.completion.node
+        last[op.invoked if node is None else (op.key, node)] = op
+    return sorted((op for op in last.values() if op.outcome is EventType.OK), key=lambda op: op.invoked)
+
+
+def comparable(result: Any) -> Hashable:
+    """Returns a form of a read's result in which the order of a listing does not matter."""
+    if isinstance(result, list | tuple):
+        return frozenset(Counter(map(canonical, result)).items())
+    return canonical(result)
+
+
+def convergence_time_s(history: History) -> float | None:
+    """Returns the time from healing until all nodes were seen to agree, or None if they never were."""
+    restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), len(history.events))
+    before = [op for op in history.operations if op.invoked < restart]
+    reads = settled_reads(before)
+    nodes = {op.completion.node for op in before if is_final(op) and op.completion}
+    keys = by_key(reads).values()
+    if not reads or any(len(each) < len(nodes) or len(_by_result(each)) > 1 for each in keys):
+        return None
+    return (max(map(completed_ns, reads)) - _healed_ns(history, reads[0])) / 1e9
+
+
+@dataclass(frozen=True)
+class ReplicaAgreement:
+    name: str = "replica-agreement"
+
+    def check(self, recording: Recording, budget: Budget) -> Result:
+        findings, reads = Findings(), settled_reads(recording.history.operations)
+        for key, each in by_key(reads).items():
+            if len(groups := _by_result(each)) > 1:
+                description = _describe(groups, _healed_ns(recording.history, each[0]))
+                findings.add("diverged", lambda known=description: known, key=key)  # type: ignore[misc]
+        unknown = None if reads else "no final read succeeded"
+        seconds = convergence_time_s(recording.history)
+        return findings.result(self.name, GUARANTEE, operations=len(reads), unknown=unknown, converged_s=seconds)
+
+
+def _by_result(reads: Sequence[Operation]) -> list[list[Operation]]:
+    """Groups the reads of one key by their result, the largest group first."""
+    groups: dict[Hashable, list[Operation]] = defaultdict(list)
+    for read in reads:
+        groups[comparable(read.value)].append(read)
+    return sorted(groups.values(), key=len, reverse=True)
+
+
+def _healed_ns(history: History, read: Operation) -> int:
+    """Returns when the last fault before a final read ended."""
+    return max((event.time for event in history.nemesis if event.index < read.invoked), default=read.invoke.time)
+
+
+def _describe(groups: Sequence[Sequence[Operation]], healed_ns: int) -> Description:
+    reads = [read for group in groups for read in group]
+    if all(isinstance(read.value, list | tuple) for read in reads):
+        elements = {canonical(element): element for read in reads for element in read.value}
+        missing = [_missing(elements, group[0]) for group in groups]
+        parts = [
+            f"{_nodes(group)} lacked {listing(lacks)}" if lacks else f"{_nodes(group)} had every element"
+            for group, lacks in zip(groups, missing, strict=True)
+        ]
+    else:
+        parts = [f"{_nodes(group)} returned {value(group[0].value)}" for group in groups]
+    waited_s = (min(read.invoke.time for read in reads) - healed_ns) / 1e9
+    return f"{waited_s:.1f} s after all faults and writes had ended, {'; '.join(parts)}", reads
+
+
+def _missing(elements: dict[Hashable, Any], read: Operation) -> list[Any]:
+    present = {*map(canonical, read.value)}
+    return [element for name, element in elements.items() if name not in present]
+
+
+def _nodes(reads: Sequence[Operation]) -> str:
+    return " and ".join(sorted(str(read.completion and read.completion.node) for read in reads))

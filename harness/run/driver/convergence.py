@@ -1,0 +1,115 @@
+"""Waits for the nodes of a system without linearizable reads to converge, by reading every key through each of them.
+
+No single read of such a system shows its final state. checkers/replica_agreement.py checks the last round.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.checkers.canonical_json import canonical
+from raftstorm.checkers.events import NEMESIS, NOT_LEADER, Event, EventType
+from raftstorm.checkers.replica_agreement import comparable
+from raftstorm.checkers.unread_writes import Key
+from raftstorm.harness.plugins import generator as gen
+from raftstorm.harness.plugins.client import Invocation
+from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.harness.plugins.system import traits
+from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.config.plugin_selection import default_read_mode
+from raftstorm.harness.run.driver.interpreter import Interpreter
+from raftstorm.harness.run.driver.recorder import Recorder
+from raftstorm.harness.run.driver.workload_mix import WorkloadMix
+from raftstorm.harness.world import World
+
+ROUND_PAUSE_S: Final = 0.25
+ROUND_TIMEOUT_S: Final = 30.0
+
+
+def convergent_mode(plan: Plan) -> str | None:
+    """Returns the mode of a run's final reads, or None if they are linearizable."""
+    mode = "eventual" if plan.experiment.read_mode == "eventual" else default_read_mode(plan.system)
+    return None if mode == "lease" else mode
+
+
+class Convergence:
+    """Repeats final reads through each node that clients use."""
+
+    def __init__(
+        self, plan: Plan, mode: str, world: World, recorder: Recorder, interpreter: Interpreter, mix: WorkloadMix
+    ) -> None:
+        self._world = world
+        self._interpreter = interpreter
+        self._mix = mix
+        self._nodes = plan.topology.client_nodes
+        self._timeout_s = traits(plan.system).convergence_timeout_s
+        self._mode = mode
+        self._updates: dict[Key, list[Event]] = defaultdict(list)
+        self._responses: dict[Key, dict[str | None, Event]] = defaultdict(dict)
+        """The latest response to a final read, by key and node."""
+        recorder.subscribe(self._observe)
+
+    @property
+    def diverged(self) -> bool:
+        return any(len({*map(comparable, self._results(key))}) > 1 for key in self._responses)
+
+    async def run(self, reads: Mapping[int, Sequence[Invocation]]) -> None:
+        """Repeats the reads, which are given by workload, until all keys have settled.
+
+        If some have not, the last round begins after the system's `convergence_timeout_s`."""
+        deadline = self._world.now() + self._timeout_s * NS
+        self._responses.clear()
+        pending = {number: [read for read in own if read.read is not None] for number, own in reads.items()}
+        while any(pending.values()):
+            is_last = self._world.now() >= deadline
+            rounds = {number: gen.lift(self._through_every_node(own)) for number, own in pending.items()}
+            await self._interpreter.run(self._mix.combine(ROUND_TIMEOUT_S, rounds))
+            pending = {number: [read for read in own if not self._settled(read.key)] for number, own in pending.items()}
+            if is_last or not any(pending.values()):
+                return
+            await self._world.sleep(ROUND_PAUSE_S)
+
+    def _through_every_node(self, reads: Sequence[Invocation]) -> list[Invocation]:
+        return [
+            msgspec.structs.replace(read, read=self._mode, node=node, final=True)
+            for read in reads
+            for node in self._nodes
+        ]
+
+    def _observe(self, event: Event) -> None:
+        if event.process == NEMESIS or event.type is EventType.INVOKE:
+            return
+        if event.final:
+            self._responses[event.key][event.node] = event
+        elif event.read is None and event.type is not EventType.FAIL:
+            self._updates[event.key].append(event)
+
+    def _results(self, key: Key) -> list[Any]:
+        return [event.value for event in self._responses[key].values() if event.type is EventType.OK]
+
+    def _settled(self, key: Key) -> bool:
+        """A follower that rejects all reads has no state to compare."""
+        errors = [event.error or "" for event in self._responses[key].values() if event.type is not EventType.OK]
+        results = self._results(key)
+        if not all(error.startswith(NOT_LEADER) for error in errors) or len({*map(comparable, results)}) != 1:
+            return False
+        return _reflects(self._updates[key], results[0])
+
+
+def _reflects(updates: Sequence[Event], result: Any) -> bool:
+    """Returns False if a result evidently misses an acknowledged update.
+
+    Nodes can agree and still all be behind, for example until a search index is refreshed."""
+    acknowledged = [event for event in updates if event.type is EventType.OK]
+    added = [event.value for event in acknowledged if event.f in ("add", "send")]
+    if isinstance(result, list | tuple):
+        removed = [event.value for event in updates if event.f == "remove"]
+        return {*map(canonical, added)} <= {*map(canonical, [*result, *removed])}
+    if added and all(type(amount) is int for amount in [result, *(event.value for event in updates)]):
+        uncertain = [event.value for event in updates if event.type is EventType.INFO]
+        return bool(sum(min(n, 0) for n in uncertain) <= result - sum(added) <= sum(max(n, 0) for n in uncertain))
+    return result is not None or not any(event.f == "write" for event in acknowledged)
