@@ -47,7 +47,7 @@ def test_weak_reads_keep_the_writes_to_their_keys(names_mode_again: bool) -> Non
     ("model", "mode", "sentence"),
     [
         ("set", "stale", "line 7: the set model cannot check stale reads"),
-        ("register", "eventual", "line 7: unknown read mode 'eventual': choose from linearizable, lease"),
+        ("register", "casual", "line 7: unknown read mode 'casual': choose from linearizable, lease"),
     ],
 )
 def test_unsupported_modes_are_rejected(model: str, mode: str, sentence: str) -> None:
