@@ -24,6 +24,11 @@ BYPASS: Final = "bypass"
 AFFECTED: Final = "affected"
 """The evidence key that counts, by link, the traffic other than probes that a fault has met so far."""
 NO_TRAFFIC: Final = "no-traffic: the nodes sent nothing over the affected links"
+NOT_FIRED: Final = "no-effect: the trigger ended before its event occurred on an available node"
+OPTIONAL: Final = "optional"
+"""The field of a begin event that is true if the run does not depend on this fault taking effect."""
+TRIGGERED_BY: Final = "triggered_by"
+"""The field of a fault's events that has the id of the trigger that started it."""
 
 
 @dataclass(frozen=True)
@@ -32,9 +37,8 @@ class FaultCoverage:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         table = coverage(recording.history.nemesis, recording.requested_faults)
-        requested = [
-            row for row in table if row["kind"] in recording.requested_faults
-        ]  # the rest were injected manually
+        required = set(recording.requested_faults) - _optional_kinds(recording.history.nemesis)
+        requested = [row for row in table if row["kind"] in required]  # the rest were manual or triggered
         idle = [row["kind"] for row in requested if not row["effective"] and row["reason"] == NO_TRAFFIC]
         reasons = [reason for row in requested if row["kind"] not in idle and (reason := _missing(row))]
         if idle:
@@ -49,8 +53,24 @@ class FaultCoverage:
             verdict=Verdict.UNKNOWN if reasons else Verdict.VALID,
             reason="; ".join(reasons) or None,
             operations=sum(row["asked"] for row in table),
-            details={"faults": table},
+            details={"faults": table, **_unfired_warning(recording.history.nemesis)},
         )
+
+
+def _optional_kinds(nemesis: Sequence[Event]) -> set[str]:
+    """Returns the kinds of which every fault was optional."""
+    begins = [event for event in nemesis if _action(event) == "begin"]
+    return {event.f for event in begins} - {event.f for event in begins if event.value.get(OPTIONAL) is not True}
+
+
+def _unfired_warning(nemesis: Sequence[Event]) -> dict[str, list[str]]:
+    unfired = [event for event in nemesis if event.error == NOT_FIRED]
+    if not unfired:
+        return {}
+    events = list(dict.fromkeys(repr(event.value["steps"][0]["on"]) for event in unfired))
+    named = ", ".join(events[:3]) + (f" and {len(events) - 3} more" if len(events) > 3 else "")
+    subject = "A trigger" if len(unfired) == 1 else f"{len(unfired)} triggers"
+    return {"warnings": [f"{subject} did not fire, waiting for {named}."]}
 
 
 def _missing(row: Mapping[str, Any]) -> str | None:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, NoTarget, all_variants, declared_by
-from raftstorm.harness.plugins.node.capabilities import Capabilities
+from raftstorm.harness.plugins.node.capabilities import Capabilities, NodeEvents
 
 
 @dataclass(frozen=True)
@@ -78,7 +78,9 @@ def load_kinds(names: Sequence[str]) -> dict[str, FaultKind]:
 
 
 def kinds_for(capabilities: Capabilities) -> dict[str, FaultKind]:
-    """Returns the installed kinds of fault that these capabilities support."""
+    """Returns the installed kinds of fault that these capabilities support without a schedule."""
+    if isinstance(capabilities.triggers, NodeEvents):
+        capabilities = replace(capabilities, triggers=None)
     installed = load_kinds(plugins.names("fault"))
     return {name: kind for name, kind in installed.items() if getattr(capabilities, kind.needs, None) is not None}
 

@@ -19,6 +19,7 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.checkers.fault_coverage import affected_traffic
+from raftstorm.checkers.fault_effects import Effect
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.fault_arguments import EXACT, KEY, named_groups, select_group
@@ -94,6 +95,8 @@ class FaultLifecycle:
         self._attempts = 0
         self._missed = False
         self._given_up = Event(context.world)
+        self._interruptions: list[Task[None]] = []
+        self.is_healing = False
         self.fault = command.fault
         """The id of the latest attempt."""
         self.heal_error: str | None = None
@@ -119,6 +122,14 @@ class FaultLifecycle:
     @property
     def is_given_up(self) -> bool:
         return self._given_up.is_set()
+
+    @property
+    def is_pausing(self) -> bool:
+        return not self.is_healing and Effect.PAUSES_PROCESS in (declared_by(self._kind, self._injection) or ())
+
+    def postpone_healing(self, interruption: Task[None]) -> None:
+        """Tells a fault that is healing that another one has taken a node from it, until this task ends."""
+        self._interruptions.append(interruption)
 
     def request_end(self) -> None:
         """Ends the fault as soon as possible. Idempotent."""
@@ -276,6 +287,7 @@ class FaultLifecycle:
         """Heals the fault and records the outcome. A failure sets `heal_error`."""
         if self._injection is None:
             return
+        self.is_healing = True
         entry = self._entry("end", self._injection)
         evidence = await self._end_repeatedly(self._injection)
         self._note_traffic(evidence)
@@ -298,10 +310,16 @@ class FaultLifecycle:
         return evidence
 
     async def _end_once(self, injection: Injection) -> Evidence:
-        try:
-            return await injection.end(self.fault, self._context.capabilities)
-        except ControlError as error:
-            return Evidence(effective=False, details={"control": str(error)}, reason=str(error))
+        """Makes one attempt. One that another fault has interrupted does not count."""
+        while True:
+            while self._interruptions:
+                await self._interruptions.pop()
+            try:
+                evidence = await injection.end(self.fault, self._context.capabilities)
+            except ControlError as error:
+                evidence = Evidence(effective=False, details={"control": str(error)}, reason=str(error))
+            if evidence.effective or not self._interruptions:
+                return evidence
 
     def _entry(self, action: str, injection: Injection | None) -> LoggedAction:
         value: dict[str, Any] = {"action": action, "kind": self._kind.name, "variant": self._recorded_variant}

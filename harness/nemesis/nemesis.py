@@ -28,9 +28,11 @@ from raftstorm.harness.nemesis.commands import (
 from raftstorm.harness.nemesis.fault_lifecycle import FaultContext, FaultLifecycle
 from raftstorm.harness.nemesis.history_logging import EventSink, LoggedAction
 from raftstorm.harness.nemesis.leadership import LEADER, Leadership
+from raftstorm.harness.nemesis.node_trigger import NodeTrigger
 from raftstorm.harness.nemesis.quorum_recovery import QuorumRecovery
+from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind
-from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
+from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, NodeEvents
 from raftstorm.harness.plugins.system import READY, Status
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.world import Task, World
@@ -143,9 +145,21 @@ class Nemesis:
     def _begin(self, command: Begin) -> None:
         if command.fault in self._lifecycles:
             raise BadInput(f"The fault id {command.fault!r} is already in use: each fault needs its own id.")
-        lifecycle = FaultLifecycle(self._context, self._kinds[command.kind], command)
-        self._lifecycles[command.fault] = lifecycle
-        self._tasks[command.fault] = self._world.spawn(lifecycle.run(), name=f"fault-{command.fault}")
+        kind, events = self._kinds[command.kind], self._capabilities.triggers
+        if is_triggered(kind) and isinstance(events, NodeEvents):
+            self.start(NodeTrigger(self._context, command, events, self._kinds, self))
+        else:
+            self.start(FaultLifecycle(self._context, kind, command))
+
+    def start(self, lifecycle: FaultLifecycle) -> Task[None]:
+        """Runs a fault in the background. It holds its nodes, and is healed at the end, like any other."""
+        fault = lifecycle.fault
+        self._lifecycles[fault] = lifecycle
+        self._tasks[fault] = self._world.spawn(lifecycle.run(), name=f"fault-{fault}")
+        return self._tasks[fault]
+
+    def holders(self, node: str) -> list[FaultLifecycle]:
+        return [lifecycle for lifecycle in self._lifecycles.values() if node in lifecycle.held]
 
     def _on_idle(self, idle: Begin) -> None:
         task = f"extra-{idle.kind}"

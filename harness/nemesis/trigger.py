@@ -2,31 +2,34 @@
 
 A fault at a random time rarely falls into the millisecond between a vote and its sync, and two almost never do. A chain
 waits for such a moment, acts, and waits for the next. Events, actions and targets are combined at random; no chain is
-designed for a particular bug.
+designed for a particular bug. On real nodes, node_trigger.py runs the steps that a schedule gives.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from random import Random
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import msgspec
 
+from raftstorm.checkers.fault_coverage import OPTIONAL
 from raftstorm.checkers.fault_effects import Effect, Effects
 from raftstorm.checkers.raft_invariants import APPLICATION
 from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import STEPS, check_names
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, Variant, require
-from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, TriggerChain
+from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, TriggerChain, Triggers
 from raftstorm.harness.plugins.node.trigger_steps import (
     ACTIONS,
     CHAIN_EVENTS,
     EVENTS,
     FOCUS_ACTIONS,
+    LOG_PREFIX,
     MEMBERSHIP_ACTIONS,
     MESSAGE_ACTIONS,
     MESSAGE_EVENTS,
@@ -62,6 +65,7 @@ Table = dict[str, Any]
 class Chain:
     steps: tuple[Step, ...]
     timeout_s: float
+    optional: bool = False
     running: TriggerChain | None = None
 
     @property
@@ -74,10 +78,10 @@ class Chain:
         return () if self.running is None else self.running.held
 
     def describe(self) -> Mapping[str, Any]:
-        return {STEPS: _to_tables(self.steps)}
+        return {STEPS: _to_tables(self.steps), **({OPTIONAL: True} if self.optional else {})}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        self.running = require(capabilities.triggers).arm(fault, self.steps)
+        self.running = cast(Triggers, require(capabilities.triggers)).arm(fault, self.steps)
         return await self.running.wait_first_step(self.timeout_s)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
@@ -108,21 +112,28 @@ class TriggerFault:
 
     def from_schedule(self, details: Mapping[str, Any], view: ClusterView) -> Chain:
         """Builds a scripted trigger fault from `steps`, a list of tables with the fields of `Step`."""
-        check_names(details, [STEPS], "a trigger")
-        try:
-            steps = msgspec.convert(details.get(STEPS, ()), tuple[Step, ...])
-        except msgspec.ValidationError as error:
-            raise BadInput(f"'steps' is invalid: {describe_validation_error(error)}") from error
+        check_names(details, [STEPS, OPTIONAL], "a trigger")
+        steps, optional = parse_steps(details), details.get(OPTIONAL, False)
+        if not isinstance(optional, bool):
+            raise BadInput(f"'optional' takes true or false, not {optional!r}")
         if not steps:
             raise BadInput("'steps' takes at least one step")
         for step in steps:
             _check_step(step, view.nodes)
         if _depends_on_previous(steps[0]):
             raise BadInput("the first step has no previous step to refer to")
-        return Chain(steps, EXACT_TIMEOUT_S)
+        return Chain(steps, EXACT_TIMEOUT_S, optional)
 
     def to_schedule(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
         return {STEPS: list(value[STEPS])}
+
+
+def parse_steps(details: Mapping[str, Any]) -> tuple[Step, ...]:
+    """Returns the steps in the details of a trigger. Raises BadInput."""
+    try:
+        return msgspec.convert(details.get(STEPS, ()), tuple[Step, ...])
+    except msgspec.ValidationError as error:
+        raise BadInput(f"'steps' is invalid: {describe_validation_error(error)}") from error
 
 
 def is_triggered(kind: FaultKind) -> bool:
@@ -169,8 +180,12 @@ def _depends_on_previous(step: Step) -> bool:
 
 
 def _check_step(step: Step, nodes: Sequence[str]) -> None:
+    try:
+        re.compile(step.pattern or "")
+    except re.error as error:
+        raise BadInput(f"{step.pattern!r} is not a regular expression: {error}") from error
     fields = [
-        ("on", step.on, (*EVENTS, *PROTOCOLS)),
+        *([] if step.pattern else [("on", step.on, (*EVENTS, *PROTOCOLS, f"{LOG_PREFIX}PATTERN"))]),
         ("do", step.do, (*ACTIONS, *FOCUS_ACTIONS)),
         ("node", step.node, (*NODE_FILTERS, *nodes)),
         ("target", step.target, (*TARGETS, *nodes)),

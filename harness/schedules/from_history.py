@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Any
 
 from raftstorm.checkers.events import LOAD, NOTE, Event, EventType
+from raftstorm.checkers.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.history import History
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
@@ -68,8 +69,9 @@ def script_from_history(
 def _begun(history: History) -> Iterator[Event]:
     """Yields the beginning of each fault that took effect, or that was still being applied when the run ended.
 
-    Such a fault has no outcome, but may be what ended the run."""
+    Such a fault has no outcome, but may be what ended the run. A trigger's actions are left to the trigger."""
     begins = [event for event in history.nemesis if event.fault is not None and _action(event) == "begin"]
+    begins = [event for event in begins if TRIGGERED_BY not in event.value]
     decided = {event.fault for event in begins if event.type is not EventType.INVOKE}
     for event in begins:
         if event.type is EventType.OK:

@@ -10,6 +10,7 @@ from raftstorm.harness.plugins.system import ChangesMembers, ReplacesNodes, Syst
 from raftstorm.harness.shell.clock_faults import ShellClocks
 from raftstorm.harness.shell.disk_faults import ShellDisks, ShellPower
 from raftstorm.harness.shell.link_blocking import PacketFilter
+from raftstorm.harness.shell.node_events import ShellNodeEvents
 from raftstorm.harness.shell.packet_faults import ShellPackets
 from raftstorm.harness.shell.partitions import ShellNetwork
 from raftstorm.harness.shell.process_faults import ShellProcesses
@@ -39,4 +40,5 @@ def capabilities(world: World, nodes: Sequence[Node], system: System, *, faulty_
         power=ShellPower(world, nodes, system) if faulty_disks else None,
         disks=ShellDisks(world, nodes, system) if faulty_disks else None,
         shell=ShellCommands(world, nodes, system),
+        triggers=ShellNodeEvents(world, nodes, system),
     )

@@ -14,6 +14,7 @@ import docker
 from docker.types import LogConfig, Mount
 
 from raftstorm.harness.backends.compose.images import Image
+from raftstorm.harness.backends.compose.log_mirror import start_mirror
 from raftstorm.harness.backends.compose.service_definition import Service
 from raftstorm.harness.backends.docker.engine import engine_errors
 from raftstorm.harness.backends.uncancellable_tasks import in_thread
@@ -109,6 +110,9 @@ class ServiceContainer:
     async def log(self) -> bytes:
         """Returns stdout and stderr, across all restarts."""
         return self._earlier_log + await self.call("read the log of", lambda: self._api.logs(self.name))
+
+    async def start_log_mirror(self) -> None:
+        await self.call("attach to", partial(start_mirror, self._api, self.name))
 
     async def log_tail(self) -> str:
         tail = await self.call("read the log of", lambda: self._api.logs(self.name, tail=5))

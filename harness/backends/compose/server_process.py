@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from raftstorm.checkers.server_exits import ServerExit
-from raftstorm.harness.backends.compose import clock_launcher
+from raftstorm.harness.backends.compose import clock_launcher, log_mirror
 from raftstorm.harness.backends.compose.container import POLL_INTERVAL_S, ServiceContainer, container_spec
 from raftstorm.harness.backends.compose.images import Upgrade
 from raftstorm.harness.errors import CannotRun, ControlError, ServerEnded
@@ -76,6 +76,8 @@ class ContainerServer:
         self._started_ns: tuple[int, int] | None = None
         """The times between which the container last started, until its exit is recorded."""
         self._recording = asyncio.Lock()
+        self._mirroring = asyncio.Lock()
+        self._mirrored = False
 
     async def start(self, node: Node) -> int:
         if (pid := await server_pid(node)) is not None:
@@ -131,6 +133,14 @@ class ContainerServer:
 
     async def log_tail(self) -> str:
         return await self._container.log_tail()
+
+    async def mirror_log(self) -> str:
+        async with self._mirroring:
+            if not self._mirrored:
+                with _as_control_error():
+                    await self._container.start_log_mirror()
+                self._mirrored = True
+        return log_mirror.PATH
 
     async def exits(self, now: Callable[[], int]) -> list[ServerExit]:
         await self._record_exit()

@@ -34,7 +34,7 @@ from raftstorm.harness.shell.execution import atomic_write_command
 T = TypeVar("T")
 
 THREADS: Final = 8
-"""The maximum number of concurrent commands per node."""
+"""The default limit of concurrent commands per node. OpenSSH allows ten unless it is configured otherwise."""
 CONNECT_TIMEOUT_S: Final = 10.0
 FILE_TIMEOUT_S: Final = 120.0
 _RETRY_INTERVAL_S: Final = 0.04
@@ -51,9 +51,9 @@ logging.getLogger(LOG).setLevel(logging.CRITICAL)
 class SshControl:
     """A `Control` over SSH. It connects on first use."""
 
-    def __init__(self, endpoint: Endpoint) -> None:
+    def __init__(self, endpoint: Endpoint, *, threads: int = THREADS) -> None:
         self._endpoint = endpoint
-        self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix=f"ssh-{endpoint.name}")
+        self._threads = ThreadPoolExecutor(threads, thread_name_prefix=f"ssh-{endpoint.name}")
         self._opening = ThreadPoolExecutor(THREADS, thread_name_prefix=f"ssh-open-{endpoint.name}")
         """A separate pool for opening channels, which cannot be cancelled."""
         self._connect_lock = threading.Lock()

@@ -15,7 +15,7 @@ class DockerBackend(Backend):
     name = "docker"
     capabilities = (
         *("network", "processes", "clocks", "packets", "power", "disks"),
-        *("membership", "replacements", "limits", "shell", "shutdowns", "upgrades"),
+        *("membership", "replacements", "limits", "shell", "shutdowns", "upgrades", "triggers"),
     )
     accepts: ClassVar[Collection[str]] = ("image", "tcpdump")
     shares_clock = runs_on_workers = True

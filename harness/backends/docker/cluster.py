@@ -57,6 +57,8 @@ from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.disk_faults import wait_for_disk
 from raftstorm.harness.world import World
 
+CONTROL_CHANNELS: Final = 32
+"""The concurrent commands per node. Each armed trigger occupies one."""
 SSH_PORT: Final = 22
 STORE: Final = "/var/lib/raftstorm-store"
 """The mount point of the volume that backs a faulty disk."""
@@ -258,7 +260,7 @@ class DockerCluster(Cluster):
             raise _exited_error(self.client, container, name)
         self._add_routes(container, spec.aliases)
         endpoint = Endpoint(name, self._host, published_port(container, SSH_PORT), (host_key,), (client_key,))
-        self._controls[name] = SshControl(endpoint)
+        self._controls[name] = SshControl(endpoint, threads=CONTROL_CHANNELS)
         return Node(
             name=name,
             host=self._host,

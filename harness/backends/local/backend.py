@@ -18,7 +18,7 @@ class LocalBackend(Backend):
     name = "local"
     capabilities = (
         *("network", "processes", "clocks", "packets", "resets", "power", "disks"),
-        *("membership", "replacements", "shell", "shutdowns", "upgrades"),
+        *("membership", "replacements", "shell", "shutdowns", "upgrades", "triggers"),
     )
     shares_clock = runs_on_workers = True
 

@@ -103,6 +103,7 @@ class LocalCluster(Cluster):
             membership=common.membership,
             replacements=common.replacements,
             shell=common.shell,
+            triggers=common.triggers,
             power=common.power,
             disks=common.disks or LocalDisks(world, self._nodes, system),
             resets=LocalResets(world, self._relay),

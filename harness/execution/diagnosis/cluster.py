@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass
-from itertools import groupby
+from itertools import filterfalse, groupby
 from pathlib import Path
 from typing import Final
 
@@ -17,6 +17,7 @@ from raftstorm.harness.execution.diagnosis.failover import check_failover
 from raftstorm.harness.execution.diagnosis.operations import check_operations
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.execution.log_collection import collect_logs, logs_notice
+from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, FaultKind, NoTarget, has_single_target
 from raftstorm.harness.plugins.node import Node
@@ -74,7 +75,7 @@ async def _check_cluster(plan: Plan, cluster: Cluster, report: Callable[[Check],
 
 def _trials(kinds: Iterable[FaultKind]) -> Iterator[tuple[FaultKind, str, str]]:
     """Yields a variant for each kind and role: the first that hits a single node or link, if there is one."""
-    for kind in kinds:
+    for kind in filterfalse(is_triggered, kinds):  # a trigger's actions are among the kinds
         for role, variants in groupby(kind.variants, key=lambda name: name.partition(IN_ROLE)[2]):
             yield kind, role, min(variants, key=lambda name: not has_single_target(name))
 

@@ -77,6 +77,9 @@ class ManagedServer(Protocol):
 
     async def log_tail(self) -> str: ...
 
+    async def mirror_log(self) -> str:
+        """Returns the path of a file on the node that receives the server's output from now on. Raises ControlError."""
+
     async def exits(self, now: Callable[[], int]) -> list[ServerExit]:
         """Returns all of the server's exits so far, in order, timed by the clock `now`. Raises CannotRun."""
 

@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 
 from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.plugins.node.trigger_steps import Step
+from raftstorm.harness.world import Future
 
 IN_FORCE: Final = "in_force_after_s"
 """The evidence key for how soon a fault became active, used when verification takes much longer."""
@@ -231,6 +232,28 @@ class Triggers(Protocol):
     async def verify_healed(self) -> Evidence: ...
 
 
+class NodeEvent(NamedTuple):
+    """A log line or a change of status on a real node."""
+
+    node: str
+    details: Mapping[str, Any]
+    frozen: tuple[int, ...] = ()
+    """The pids of the processes that were stopped because of it."""
+
+
+@runtime_checkable
+class NodeEvents(Protocol):
+    """What real backends offer instead of `Triggers`. They observe events, and the nemesis applies the actions."""
+
+    async def wait(self, name: str, step: Step, stop: Future[None], *, freeze: bool) -> NodeEvent | None:
+        """Waits for the step's event on one node, and for its delay. Returns None once `stop` is done.
+
+        With `freeze`, a log line stops the server until `thaw` is called."""
+
+    async def thaw(self, event: NodeEvent) -> None: ...
+    async def verify_healed(self) -> Evidence: ...
+
+
 class Resets(Protocol):
     """Resets TCP connections between nodes."""
 
@@ -305,7 +328,7 @@ class Capabilities:
     resets: Resets | None = None
     limits: Limits | None = None
     shell: Shell | None = None
-    triggers: Triggers | None = None
+    triggers: Triggers | NodeEvents | None = None
     shutdowns: Shutdowns | None = None
     upgrades: Upgrades | None = None
 

@@ -1,6 +1,7 @@
 """The steps of a `trigger` fault: each waits for a protocol event, then applies an action for some time.
 
-docs/guides/schedules.md describes the fields. The nemesis generates and validates steps, and the simulator runs them.
+docs/reference/schedule-format.md describes the fields. The nemesis generates and validates steps. The simulator runs
+them, or on real nodes the nemesis itself.
 """
 
 from __future__ import annotations
@@ -23,6 +24,10 @@ HEALED: Final = "healed"
 CHAIN_EVENTS: Final = (APPLIED, HEALED)
 """The start and the end of the previous step's action, on its first target."""
 EVENTS: Final = (*MESSAGE_EVENTS, *NODE_EVENTS, *CHAIN_EVENTS)
+STATUS_EVENTS: Final = ("elected", "campaign", "step-down", "new-term")
+"""The events that also show in the status of a real node."""
+LOG_PREFIX: Final = "log "
+"""Followed by a regular expression, it is the event that a real server logs a matching line."""
 
 PROTOCOLS: Final = {
     **dict.fromkeys(("candidacy", "vote-cast", "new-leader"), "election"),
@@ -89,3 +94,8 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid
     """How old the messages are that `replay` delivers again."""
     voters: tuple[str, ...] = ()
     learners: tuple[str, ...] = ()
+
+    @property
+    def pattern(self) -> str | None:
+        """The regular expression, if the step waits for a log line."""
+        return self.on.removeprefix(LOG_PREFIX) if self.on.startswith(LOG_PREFIX) else None

@@ -178,6 +178,7 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
     if script is None:
         check_focus(experiment, kind_names(faults))
     plan = create_plan(msgspec.structs.replace(experiment, nemesis=faults, swarm=swarm), script, backend=backend)
+    check_faults(list(plan.kinds), experiment, backend, limitations)  # triggers add the kinds of their actions
     server, upgrade = (
         None if path is None or backend.provides_servers else read_program(path)
         for path in (experiment.server, experiment.upgrade_to)

@@ -14,6 +14,8 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.fault_alignment import Coincidence
+from raftstorm.harness.nemesis.node_trigger import MAX_ARMED, action_kinds
+from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.plugins.backend import Backend, Limitation
 from raftstorm.harness.plugins.fault import FaultKind
@@ -100,6 +102,7 @@ def create_plan(experiment: Experiment, script: Script | None = None, *, backend
     if backend is None:
         backend = load_backend(experiment.cluster, experiment.compose)(msgspec.to_builtins(experiment), system)
     kinds, limitations = load_kinds(experiment.fault_kinds), find_limitations(experiment, backend)
+    kinds |= load_kinds(_trigger_actions(kinds, script, backend))
     optional = optional_capabilities(experiment, backend, limitations)
     faulty_disks = backend.uses_faulty_disks({kind.needs for kind in kinds.values()}, optional)
     topology = read_topology(backend)
@@ -115,6 +118,18 @@ def create_plan(experiment: Experiment, script: Script | None = None, *, backend
         faulty_disks=faulty_disks,
         script=script,
     )
+
+
+def _trigger_actions(kinds: Mapping[str, FaultKind], script: Script | None, backend: Backend) -> list[str]:
+    """Returns the kinds of fault that a run's triggers start. Raises BadInput if the backend cannot run a trigger."""
+    names = [name for name, kind in kinds.items() if is_triggered(kind)]
+    if script is None:
+        return action_kinds([None] * len(names), simulated=backend.simulated)
+    triggers = [fault for fault in script.faults if fault.kind in names]
+    for fault in () if backend.simulated else triggers:
+        if sum(other.at_s <= fault.at_s < other.until_s for other in triggers) > MAX_ARMED:
+            raise BadInput(f"The schedule has more than {MAX_ARMED} triggers at {fault.at_s:g} s: remove some.")
+    return action_kinds([fault.exact for fault in triggers], simulated=backend.simulated)
 
 
 def read_topology(backend: Backend) -> Topology:

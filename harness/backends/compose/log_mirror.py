@@ -1,0 +1,60 @@
+"""Copies a service's output, as it appears, to a file in its holder, where a trigger can watch it.
+
+The engine keeps a container's output to itself. A thread attaches to the container, and forwards what it reads to a
+`cat` in the holder. It does not use the event loop, whose delay under load would add to that of every trigger. The
+engine ends an attachment when the container stops, and accepts the next one before it starts again, so the first lines
+of a restart are not missed. The thread ends with the holder.
+"""
+
+from __future__ import annotations
+
+import select
+import threading
+from contextlib import closing, suppress
+from typing import Any, Final
+
+import docker
+from docker.utils.socket import SocketError, next_frame_header, read, read_exactly
+
+PATH: Final = "/var/tmp/raftstorm-service.log"
+RETRY_INTERVAL_S: Final = 0.02
+_OUTPUT: Final = {"stdout": 1, "stderr": 1, "stream": 1}
+
+
+def start_mirror(api: docker.APIClient, container: str) -> None:
+    """Returns once the container's output is being copied to `PATH`. Raises the errors of the Docker library."""
+    inspected = api.inspect_container(container)
+    holder = inspected["HostConfig"]["PidMode"].removeprefix("container:")
+    copier = api.exec_create(holder, ["sh", "-c", f"exec cat >> {PATH}"], stdin=True)
+    sink = api.exec_start(copier["Id"], socket=True)
+    output = api.attach_socket(container, _OUTPUT)
+    arguments = (api, container, output, sink, inspected["Config"]["Tty"])
+    threading.Thread(target=_mirror, args=arguments, name=f"log-{container}", daemon=True).start()
+
+
+def _mirror(api: docker.APIClient, container: str, output: Any, sink: Any, tty: bool) -> None:
+    with suppress(OSError), closing(_raw(sink)), closing(sink):
+        while True:
+            if output is not None:
+                with suppress(SocketError), closing(_raw(output)), closing(output):
+                    _forward(output, sink, tty)
+            if select.select([sink], [], [], RETRY_INTERVAL_S)[0]:  # `cat` prints nothing, so it has ended
+                return
+            try:
+                output = api.attach_socket(container, _OUTPUT)
+            except docker.errors.DockerException:  # it is being replaced, or the cluster is being removed
+                output = None
+
+
+def _forward(output: Any, sink: Any, tty: bool) -> None:
+    """Returns when either side ends."""
+    while sink not in select.select([output, sink], [], [])[0]:
+        data = read(output) if tty else read_exactly(output, max(0, next_frame_header(output)[1]))
+        if not data:
+            return
+        _raw(sink).sendall(data)
+
+
+def _raw(connection: Any) -> Any:
+    """The library wraps a plain socket in a read-only file."""
+    return getattr(connection, "_sock", connection)

@@ -1,0 +1,128 @@
+"""Observes the events on real nodes that a trigger can wait for: log lines and changes of status.
+
+A log is watched by a program on the node (on_nodes/log_watcher.py), which freezes the server. Its result is always
+awaited, never cancelled, since only the result tells whether there is a server to thaw.
+"""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+from typing import Final
+
+from raftstorm.harness.errors import ControlError
+from raftstorm.harness.on_nodes import log_watcher
+from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.node.capabilities import Evidence, NodeEvent
+from raftstorm.harness.plugins.node.trigger_steps import Step
+from raftstorm.harness.plugins.system import Status, System
+from raftstorm.harness.shell.execution import NodeCapability, python_command, reason
+from raftstorm.harness.shell.node_status import node_status
+from raftstorm.harness.shell.process_faults import STATUS_TIMEOUT_S
+from raftstorm.harness.shell.server import LOG, PID_FILE, log_path, node_pid
+from raftstorm.harness.world import Cancelled, Future, World
+from raftstorm.harness.world.gather import wait_at_most
+
+POLL_INTERVAL_S: Final = 0.05
+WATCH_S: Final = 3600.0
+"""How long one watcher runs, so that it cannot outlive a killed harness for ever."""
+PID_POLLS: Final = 40
+_WATCHER: Final = Path(log_watcher.__file__).read_text("utf-8")
+_CHANGES: Final[Mapping[str, Callable[[Status, Status], bool]]] = {
+    "elected": lambda old, new: new.role == "leader" and (old.role != "leader" or new.term > old.term),
+    "campaign": lambda old, new: new.role == "candidate" and (old.role != "candidate" or new.term > old.term),
+    "step-down": lambda old, new: old.role == "leader" and new.role != "leader",
+    "new-term": lambda old, new: new.term > old.term,
+}
+
+
+class ShellNodeEvents(NodeCapability):
+    def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
+        super().__init__(world, nodes, system)
+        self._numbers = count(1)
+
+    async def wait(self, name: str, step: Step, stop: Future[None], *, freeze: bool) -> NodeEvent | None:
+        node = self._nodes[name]
+        if step.pattern is None:
+            return await self._wait_for_status(node, step, stop)
+        event = None
+        while event is None and not stop.done():
+            event = await self._wait_for_line(node, step, stop, freeze)
+        if event is not None and event.frozen:
+            await self._wait_for_pid(node)
+        return event
+
+    async def thaw(self, event: NodeEvent) -> None:
+        if event.frozen:
+            await self._nodes[event.node].control.run(f"kill -CONT {' '.join(map(str, event.frozen))}")
+
+    async def verify_healed(self) -> Evidence:
+        """A server that is still frozen fails the verification of the processes."""
+        return Evidence(effective=True)
+
+    async def _wait_for_line(self, node: Node, step: Step, stop: Future[None], freeze: bool) -> NodeEvent | None:
+        path, stop_file = await self._log_path(node), f"{node.layout.state}/trigger-{next(self._numbers)}.stop"
+        arguments = {
+            "path": path,
+            "pattern": step.pattern,
+            "skip": step.skip,
+            "delay_s": step.delay_s,
+            "stop_file": stop_file,
+            "timeout_s": WATCH_S,
+            "pid_file": f"{node.layout.state}/{PID_FILE}" if freeze else None,
+            "list_pids": None if node.server is None else node.server.list_pids,
+        }
+        # The shell measures the log, so that no line is missed while Python starts.
+        offset = f'"$(stat -Lc %s {shlex.quote(path)} 2>/dev/null || echo 0)"'
+        command = f"exec {python_command(node, _WATCHER)} {offset} {shlex.quote(json.dumps(arguments))}"
+        stopper = self._world.spawn(self._stop_watcher(node, stop_file, stop), name=f"disarm-{node.name}")
+        try:
+            result = await node.control.run(command, timeout_s=2 * WATCH_S + step.delay_s)
+        except (Cancelled, ControlError):
+            await self._stop_watcher(node, stop_file)
+            raise
+        finally:
+            stopper.cancel()
+        if result.exit_code != 0:
+            raise ControlError(f"Could not watch the log of {node.name}: {reason(result)}")
+        if not result.stdout:
+            return None
+        found = json.loads(result.stdout)
+        details = {"line": found["line"], **({"frozen_after_s": found["after_s"]} if found["pids"] else {})}
+        return NodeEvent(node.name, details, tuple(found["pids"]))
+
+    async def _stop_watcher(self, node: Node, stop_file: str, after: Future[None] | None = None) -> None:
+        if after is not None:
+            await after
+        with suppress(ControlError):  # the watcher's own command fails too
+            await node.control.run(f": > {shlex.quote(stop_file)}")
+
+    async def _log_path(self, node: Node) -> str:
+        if node.server is not None:
+            return await node.server.mirror_log()
+        return self._system.log_files(node).get(LOG, log_path(node))
+
+    async def _wait_for_pid(self, node: Node) -> None:
+        """A container can log before its pid has been recorded, and no fault finds it until then."""
+        for _ in range(0 if node.server is None else PID_POLLS):
+            if await node_pid(self._system, node) is not None:
+                return
+            await self._world.sleep(POLL_INTERVAL_S)
+
+    async def _wait_for_status(self, node: Node, step: Step, stop: Future[None]) -> NodeEvent | None:
+        old, skip = None, step.skip
+        while not stop.done() and node.layout.supporting_ports is None:
+            new = await node_status(self._world, self._system, node, timeout_s=STATUS_TIMEOUT_S)
+            if old is not None and new is not None and _CHANGES[step.on](old, new):
+                if not skip:
+                    stopped = await wait_at_most(self._world, stop, step.delay_s)
+                    return None if stopped else NodeEvent(node.name, {"role": new.role, "term": new.term})
+                skip -= 1
+            old = new or old
+            await self._world.sleep(POLL_INTERVAL_S)
+        await stop
+        return None
