@@ -15,7 +15,10 @@ from raftstorm.checkers.events import FINAL_RESTART, NOT_LEADER, EventType
 from raftstorm.checkers.gaps import Finding, unread_gap
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.outages import NS, is_served, is_write, longest_gap
+from raftstorm.checkers.leadership import ReplicationGroup, polled_groups
+from raftstorm.checkers.node_timelines import Leadership
 from raftstorm.checkers.replica_agreement import convergence_time_s
+from raftstorm.checkers.replication_groups import DECLARE_GROUPS, key_groups
 from raftstorm.checkers.run_outline import RunOutline
 from raftstorm.checkers.unread_writes import Key, read_keys, unread_writes, written_keys
 from raftstorm.checkers.verdict import Gap
@@ -150,23 +153,57 @@ def _commonest_error(operations: Iterable[Operation]) -> str:
 
 
 def _leader_changes(recording: Recording, run: RunOutline) -> Iterator[Finding]:
-    if not any(event.fault is not None and event.type is EventType.OK for event in recording.history.nemesis):
-        return
-    begin, end = run.main
-    leaders = {
-        (str(poll.get("node")), str(poll.get("term")))
-        for poll in recording.statuses
-        if poll.get("role") == "leader" and isinstance(time := poll.get("time"), int) and begin - NS <= time <= end + NS
-    }
-    if len(leaders) > 1:
-        yield "Faults caused a change of leader."
+    groups = polled_groups(recording.statuses, recording.history.nemesis)
+    disturbed = any(event.fault is not None and event.type is EventType.OK for event in recording.history.nemesis)
     remedy = "lengthen your faults" if run.chosen_faults else "raise --nemesis-interval and --time-limit"
-    for node, _ in leaders if len(leaders) == 1 else ():
-        yield Gap(
-            "undisturbed-leader",
-            f"{node} stayed leader throughout, so no failover was tested. Faults must hit the leader for longer than "
-            f"its election timeout: {remedy}.",
-        )
+    advice = f"Faults must hit the leader for longer than its election timeout: {remedy}."
+    if "" not in groups:
+        located = set(key_groups(recording.statuses).values())
+        used = [name for name in groups if name in located]
+        yield from _groups_used(list(groups), used)
+        if changed := [name for name, group in groups.items() if disturbed and _changed_leader(group, run)]:
+            yield f"Faults caused a change of leader in {_listed(changed)}."
+        if disturbed and (
+            kept := [name for name in used or groups if groups[name].leaderships and name not in changed]
+        ):
+            yield Gap("undisturbed-leader", f"No failover was tested in {_listed(kept)}. {advice}", count=len(kept))
+        return
+    group = groups[""]
+    if len(group.usual_leaders) > 1:
+        yield Gap("undeclared-groups", f"{len(group.usual_leaders)} nodes led without any fault. {DECLARE_GROUPS}")
+    if disturbed and _changed_leader(group, run):
+        yield "Faults caused a change of leader."
+    elif disturbed and len(held := {(each.node, each.term) for each in _during_main(group.leaderships, run)}) == 1:
+        text = f"{held.pop()[0]} stayed leader throughout, so no failover was tested. {advice}"
+        yield Gap("undisturbed-leader", text)
+
+
+def _during_main(leaderships: Iterable[Leadership], run: RunOutline) -> list[Leadership]:
+    return [each for each in leaderships if each.end >= run.main[0] - NS and each.begin <= run.main[1] + NS]
+
+
+def _changed_leader(group: ReplicationGroup, run: RunOutline) -> bool:
+    elections = group.elections
+    if len(group.usual_leaders) > 1:  # then only a further node that leads shows an election
+        others = [timeline for node, timeline in group.timelines.items() if node not in group.usual_leaders]
+        elections = [each for timeline in others for each in timeline.leaderships]
+    return any(each.begin > group.first_fault_ns for each in _during_main(elections, run))
+
+
+def _groups_used(groups: Sequence[str], used: Sequence[str]) -> Iterator[Finding]:
+    if not used:
+        text = "No key could be placed in a group, so outages and failovers were not measured per group."
+        yield Gap("unlocated-keys", f"{text} The client's group_of(key) must return a name that status() reports.")
+    elif unused := [name for name in groups if name not in used]:
+        yield f"Keys were in {_listed(used)}."
+        yield Gap("unused-groups", f"No key was in {_listed(unused)}, so no data was at risk there.", count=len(unused))
+    else:
+        yield f"Keys were in every group ({len(groups)})."
+
+
+def _listed(groups: Sequence[str]) -> str:
+    more = f" and {len(groups) - 3:,} more" if len(groups) > 4 else ""
+    return f"group{'s' * (len(groups) > 1)} {', '.join(groups[:3] if more else groups)}{more}"
 
 
 def _outage(operations: Sequence[Operation], run: RunOutline) -> Iterator[Finding]:

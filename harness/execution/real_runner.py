@@ -53,6 +53,7 @@ from raftstorm.harness.schedules import write_script
 from raftstorm.harness.shell.server import start_node
 from raftstorm.harness.world.real import RealWorld, start_background
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.store import RunFolder
 
 log = logging.getLogger("raftstorm")
@@ -133,7 +134,7 @@ class Runner:
 
     @contextmanager
     def _phase(self, name: str, seconds: float | None = None) -> Iterator[None]:
-        log.info("phase: %s", name)
+        log.info("phase: %s", phase_label(name))
         self._progress.begin(name, seconds)
         self._control.enter_phase(name)
         phase = {"name": name, "begin": self._clock()}
@@ -191,6 +192,7 @@ class Runner:
             with closing(Recorder(self._folder.history_path, world.now)) as recorder:
                 recorder.subscribe(self._progress.observe)
                 recorder.subscribe(watcher.observe)
+                recorder.subscribe(monitor.leadership.observe)
                 await self._drive(world, cluster, monitor, recorder, watcher)
         finally:
             monitor.stop()
@@ -313,5 +315,12 @@ def _node_metadata(node: Node) -> dict[str, Any]:
 
 
 def _describe_leader(monitor: Monitor) -> str:
+    leadership = monitor.leadership
+    if leadership.leaderless:
+        return ""
+    if groups := leadership.groups().values():
+        return f"in {sum(bool(group.leaders) for group in groups)} of {len(groups)} groups"
+    if len(leaders := leadership.leaders()) > 1:
+        return " and ".join(leaders)
     leader = monitor.leader()
     return "none seen" if leader is None else f"{leader.id} in term {leader.term}".removesuffix(" in term 0")

@@ -9,26 +9,21 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Final, Protocol, runtime_checkable
+from typing import Any, Final
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.leadership import polled_groups
 from raftstorm.harness.plugins.client import keys_of
 from raftstorm.harness.plugins.fault import ClusterView, Group
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import READY, UNAVAILABLE, Status, System
+from raftstorm.harness.plugins.system import READY, SUPPORTING, UNAVAILABLE, LocatesKeys, Status, System
 from raftstorm.harness.world import World
 
 LEADER: Final = "leader"
 LOOKUP_TIMEOUT_S: Final = 1.0
-RECENT_USE_NS: Final = 5_000_000_000
-"""A group counts as in use for this long after an operation on one of its keys."""
+RECENT_USE_NS: Final = 1_000_000_000
+"""A group is in use if one of its keys was used within this time of the latest operation."""
 POLLS_KEPT_PER_NODE: Final = 30
-
-
-@runtime_checkable
-class LocatesKeys(Protocol):
-    async def group_of(self, world: World, node: Node, key: str, *, timeout_s: float) -> str | None: ...
 
 
 class Leadership:
@@ -64,7 +59,7 @@ class Leadership:
         if status is None or status.role == UNAVAILABLE:
             return
         self._roles.add(status.role)
-        if getattr(status, "groups", None) is None:
+        if status.groups is None:
             return
         line["groups"] = {name: _recorded(own) for name, own in status.groups.items()}
         self._memberships[node] = tuple(status.groups)
@@ -95,6 +90,11 @@ class Leadership:
     def leaderless(self) -> bool:
         return READY in self._roles and LEADER not in self._roles
 
+    @property
+    def reports_roles(self) -> bool:
+        """False if no node has said more than whether it is ready, so that the system may have no leader."""
+        return not self._roles <= {READY, SUPPORTING}
+
     def leaders(self) -> list[str]:
         """Returns the nodes that claim to lead, apart from those that a higher term has visibly deposed."""
         terms = {name: status.term for name, status in self._statuses().items() if status and status.role == LEADER}
@@ -111,7 +111,7 @@ class Leadership:
         return dict(sorted(groups.items()))
 
     def groups(self) -> dict[str, Group]:
-        horizon = self._world.now() - RECENT_USE_NS
+        horizon = max(self._used_ns.values(), default=0) - RECENT_USE_NS
         used = {self.key_groups.get(key) for key, time_ns in self._used_ns.items() if time_ns >= horizon}
         return {name: self._group(name, members, name in used) for name, members in self.group_statuses().items()}
 

@@ -62,6 +62,8 @@ class Status(msgspec.Struct, kw_only=True, frozen=True):
     """The server's CLOCK_MONOTONIC in nanoseconds, which verifies drift."""
     detail: str | None = None
     """Why the node does not serve requests, if that is known."""
+    groups: Mapping[str, Status] | None = None
+    """In a sharded system, the node's status in each of its replication groups. `role` is "leader" if it leads any."""
 
     def __post_init__(self) -> None:
         _use_builtin_types(self)
@@ -218,6 +220,14 @@ class ReportsVersion(Protocol):
 
     async def version(self, world: World, node: Node, *, timeout_s: float) -> str | None:
         """Returns the server's version, or None if it does not respond in time."""
+
+
+@runtime_checkable
+class LocatesKeys(Protocol):
+    """A sharded system that can tell which of the groups in `Status.groups` holds a key."""
+
+    async def group_of(self, world: World, node: Node, key: str, *, timeout_s: float) -> str | None:
+        """Returns the name of the group, or None if this node cannot tell in time."""
 
 
 class ReplicaSummary(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -135,7 +135,9 @@ class Coordinator:
         self._commands: Queue[Any] = Queue(environment.world)
         manual_faults = None if manual_faults is None else by_role(manual_faults, plan.topology)
         kinds = {**(manual_faults or {}), **plan.kinds}
-        self._nemesis = Nemesis(self._world, kinds, self._capabilities, recorder, monitor.view, plan.topology)
+        self._nemesis = Nemesis(
+            self._world, kinds, self._capabilities, recorder, monitor.view, plan.topology, monitor.leadership
+        )
         client_nodes = [node for node in environment.nodes if node.name in plan.topology.client_nodes]
         self.interpreter = Interpreter(
             environment.world,
@@ -380,7 +382,11 @@ async def wait_leader(world: World, monitor: Monitor, seconds: float) -> None:
         monitor.raise_error()
         if world.now() > deadline:
             failing = any(status is not None and status.detail for status in monitor.view().values())
-            problem = "The cluster did not become ready" if failing else "No leader was elected"
+            problem = "No leader was elected"
+            if failing or not (monitor.has_one_leader or monitor.leadership.reports_roles):
+                problem = "The cluster did not become ready"
+            elif missing := [name for name, group in monitor.leadership.groups().items() if not group.leaders]:
+                problem += f" in group {missing[0]}"
             raise CannotRun(f"{problem} within {seconds:g} s: {describe_nodes(monitor)}.")
         await world.sleep(POLL_INTERVAL_S)
 

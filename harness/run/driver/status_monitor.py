@@ -14,9 +14,9 @@ import msgspec
 
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import PluginError
-from raftstorm.harness.nemesis.leadership import Leadership, LocatesKeys
+from raftstorm.harness.nemesis.leadership import Leadership
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import READY, SUPPORTING, UNAVAILABLE, Status, System, traits
+from raftstorm.harness.plugins.system import READY, SUPPORTING, UNAVAILABLE, LocatesKeys, Status, System, traits
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.shell.node_status import node_status
 from raftstorm.harness.world import Task, World
@@ -67,7 +67,7 @@ class Monitor:
         self._fast_until = 0
         self._error: Exception | None = None
         self.leadership = Leadership(world, system, nodes, self.view)
-        self._has_one_leader = traits(system).simulated
+        self.has_one_leader = traits(system).simulated
         """The simulator runs one Raft group, in which a second leader is a bug."""
 
     def start(self) -> None:
@@ -199,7 +199,7 @@ class Monitor:
         before = self._samples.get(node.name)
         if before is None or before.sent <= sent:  # otherwise a later request completed first
             self._samples[node.name] = StatusSample(status=status, time=received, sent=sent, offset_s=offset_s)
-        if not self._has_one_leader:
+        if not self.has_one_leader:
             self.leadership.record(node.name, status, line)
         self._write(msgspec.json.encode(line) + b"\n")
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Final
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any, Final
 
 import msgspec
 
@@ -16,6 +18,8 @@ from raftstorm.harness.systems.readiness import KEY, try_operation, unavailable
 from raftstorm.harness.world import World
 
 PROBE_TIMEOUT_S: Final = 5.0
+UNASSIGNED: Final = "unassigned"
+"""The role of a node that belongs to no replication group."""
 LEADER_ROLES: Final = ("leader", "master", "primary")
 
 
@@ -29,6 +33,8 @@ class StatusPoller:
         self._errors = errors
         self._probing: asyncio.Task[Status | Exception | None] | None = None
         self._failure = "timeout"
+        self._in_use = asyncio.Lock()
+        """A client handles one call at a time."""
         world.spawn(self._close_with_the_loop(), name=f"status-client-{node.name}")
 
     async def poll(self, timeout_s: float) -> Status | None:
@@ -44,11 +50,20 @@ class StatusPoller:
             raise result
         return result or await unavailable(self._world, self._node, self._failure)
 
+    async def locate(self, key: str, timeout_s: float) -> str | None:
+        """Returns what the client's `group_of` says about a key, or None if the call fails."""
+        with suppress(Definite, Indefinite, TimeoutError):
+            async with asyncio.timeout(timeout_s), self._in_use:
+                group = await self._session.call("group_of", key)
+            return None if group is None else _group_name(self._errors.client.group_of, group)
+        return None
+
     async def _probe(self) -> Status | Exception | None:
         has_status = hasattr(self._errors.client, "status")
         try:
             if has_status:
-                status = self._convert(await self._session.call("status"))
+                async with self._in_use:
+                    status = self._convert(await self._session.call("status"))
             else:
                 await self._try_operation()
                 status = Status(id=self._node.name, role=READY)
@@ -75,9 +90,25 @@ class StatusPoller:
     def _convert(self, result: object) -> Status | None:
         if result is None:
             return None
+        if not isinstance(result, Mapping):
+            status = self._convert_role(result)
+            return (
+                msgspec.structs.replace(status, groups=self._convert_groups(status.groups)) if status.groups else status
+            )
+        groups = self._convert_groups(result)
+        roles = [status.role for status in groups.values()]
+        summary = self._convert_role("leader" if "leader" in roles else next(iter(roles), UNASSIGNED))
+        return msgspec.structs.replace(summary, groups=groups)
+
+    def _convert_groups(self, groups: Mapping[Any, Any]) -> dict[str, Status]:
+        status = self._errors.client.status
+        return {_group_name(status, name): self._convert_role(role) for name, role in groups.items()}
+
+    def _convert_role(self, result: object) -> Status:
         status = Status(role=result) if isinstance(result, str) else result
         if not isinstance(status, Status):
-            raise BadResult(self._errors.client.status, result, 'a role such as "leader", a Status or None')
+            expected = 'a role such as "leader", a Status, a dict of either by group, or None'
+            raise BadResult(self._errors.client.status, result, expected)
         name, role = self._node.name, status.role.lower()
         if role in LEADER_ROLES:
             return msgspec.structs.replace(status, id=name, role="leader", leader=name)
@@ -88,3 +119,9 @@ class StatusPoller:
             await self._world.future()
         finally:
             self._session.close()
+
+
+def _group_name(method: Any, name: object) -> str:
+    if not isinstance(name, str | int) or name == "":
+        raise BadResult(method, name, "a string or an integer as the name of a group")
+    return str(name)

@@ -56,6 +56,8 @@ class ClientSystem(BaseSystem):
         self.omitted_operations = [name for name in operations.OPTIONAL if not hasattr(client, name)]
         if changes_members(client, compose=self.client_only):
             self.membership, self.fault_variants = self._membership, {"membership": VARIANTS}
+        if hasattr(client, "group_of"):
+            self.group_of = self._group_of
         self.session_class = session_class(client)
         own = [plugin.name for kind, plugin in self._contributions if kind == "workload"]
         self.workloads = getattr(self, "workloads", ()) or [*supported_workloads(self, every_type=True), *own]
@@ -109,11 +111,17 @@ class ClientSystem(BaseSystem):
         return self.session_class(self._errors, node, timeout_s=timeout_s, session=session)
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
+        return await self._poller(world, node).poll(timeout_s)
+
+    async def _group_of(self, world: World, node: Node, key: str, *, timeout_s: float) -> str | None:
+        return await self._poller(world, node).locate(key, timeout_s)
+
+    def _poller(self, world: World, node: Node) -> StatusPoller:
         self._enter(world)
         if node.name not in self._pollers:
             session = self.connect(world, node, timeout_s=PROBE_TIMEOUT_S, session="status")
             self._pollers[node.name] = StatusPoller(world, node, session, self._errors)
-        return await self._pollers[node.name].poll(timeout_s)
+        return self._pollers[node.name]
 
     async def wait_closed(self) -> None:
         """Gives clients a moment to close, and raises any programming error in their `close`."""

@@ -14,6 +14,7 @@ ELECTION_S = 1.0
 SERVER = f"""
 import fcntl, os, socketserver, sys, threading, time, xmlrpc.server
 name, port, directory = sys.argv[1:]
+os.makedirs(directory, exist_ok=True)
 os.chdir(directory)
 class Server(socketserver.ThreadingMixIn, xmlrpc.server.SimpleXMLRPCServer):
     allow_reuse_address = True
@@ -38,9 +39,8 @@ def has_leader(group):
             return True
     return False
 def write(key, value):
-    temporary = name + str(threading.get_ident())
-    os.symlink(str(value), temporary + "." + str(value))
-    os.replace(temporary + "." + str(value), "key-" + key)
+    os.symlink(str(value), temporary := os.urandom(8).hex())
+    os.replace(temporary, "key-" + key)
 def read(key):
     return int(os.readlink("key-" + key)) if os.path.lexists("key-" + key) else None
 server = Server(("127.0.0.1", int(port)), logRequests=False, allow_none=True)
@@ -86,11 +86,8 @@ class ShardClient(Client):
 
 
 class Shards(ClientSystem):
-    async def install(self, nodes, options):
-        Path("shared").mkdir()
-
     async def start(self, node):
-        arguments = [node.name, str(node.layout.client_port), str(Path("shared").resolve())]
+        arguments = [node.name, str(node.layout.client_port), str(Path(__file__).with_name("shared"))]
         return await start_server(node, [node.layout.python, "-c", SERVER, *arguments])
 
 

@@ -60,7 +60,9 @@ def test_a_fault_names_a_key_and_only_its_group_fails_over(start, tmp_path):
     assert (failover["group"], failover["leader"]) == (group, old)
     assert failover["failover_ms"] > 1000 * shards.ELECTION_S
     assert {row["name"]: row["longest_gap_s"] for row in availability["groups"]}[group] > shards.ELECTION_S / 2
-    assert f'"leader@{group}"' in run(tmp_path, "schedule", str(cluster.folder), "--roles")[1].replace(f"key:{key}", group)
+    assert f'"leader@{group}"' in run(tmp_path, "schedule", str(cluster.folder), "--roles")[1].replace(
+        f"key:{key}", group
+    )
 
 
 def test_several_leaders_without_groups_get_one_hint_and_heal_at_once(tmp_path):
