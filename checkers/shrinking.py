@@ -1,12 +1,12 @@
 """The searches that shrink counterexamples, independent of what is checked.
 
-They need only a monotonic test: if a set of operations is invalid, so is every superset. One pass then gives a minimal
-set. If the test raises OutOfTime, they return their best result so far.
+Counterexamples need only a monotonic test: if a set of operations is invalid, so is every superset. One pass then gives
+a minimal set. If the test raises OutOfTime, the best result so far is returned. `minimize` also shrinks failing runs.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Generic, TypeVar
 
@@ -17,25 +17,60 @@ from raftstorm.checkers.outcome import A
 T = TypeVar("T")
 
 
-def remove_chunks(items: Sequence[T], violates: Callable[[list[T]], bool]) -> tuple[list[T], bool]:
-    """Returns an invalid sublist, and True if it is minimal.
+def minimize(
+    items: Sequence[T],
+    first_failing: Callable[[list[T], Iterable[list[T]]], int | None],
+    *,
+    empty: bool = True,
+    monotonic: bool = False,
+) -> list[T]:
+    """Returns a sublist that fails, but passes without any single one of its items.
 
-    Chunks are tried from the front, starting with halves, because most items are not needed. Each list for which
-    `violates` holds is accepted, and later candidates are sublists of it.
+    This is delta debugging that removes consecutive chunks, the largest first. It sweeps from left to right and carries
+    on after a success, so consecutive candidates share an ever longer prefix, which a checkpoint simulates only once.
+
+    `first_failing` receives the smallest failing list so far and candidates, and returns the index of the first that
+    fails, or None. `empty` allows the empty list. With a `monotonic` test, one sweep over single items is enough.
     """
     kept, size = list(items), len(items)
+    if empty and kept and first_failing(kept, [[]]) is not None:
+        return []
+    while len(kept) > 1:
+        size, before, start = min((size + 1) // 2, len(kept)), len(kept), 0
+        while size < len(kept) and (starts := range(start, len(kept), size)):
+            failing = first_failing(kept, _without_chunks(kept, starts))
+            if failing is None:
+                break
+            start = starts[failing]
+            kept = kept[:start] + kept[start + size :]
+        if size == 1 and (monotonic or len(kept) == before):
+            break
+    return kept
+
+
+def _without_chunks(items: list[T], starts: range) -> Iterable[list[T]]:
+    return (items[:start] + items[start + starts.step :] for start in starts)
+
+
+def remove_chunks(items: Sequence[T], violates: Callable[[list[T]], bool]) -> tuple[list[T], bool]:
+    """Returns an invalid sublist that is not empty, and True if it is minimal.
+
+    Each list for which `violates` holds is accepted, and later candidates are sublists of it.
+    """
+    best = list(items)
+
+    def first_violation(_: list[T], candidates: Iterable[list[T]]) -> int | None:
+        nonlocal best
+        for index, candidate in enumerate(candidates):
+            if violates(candidate):
+                best = candidate
+                return index
+        return None
+
     try:
-        while size > 1:
-            size, at = min((size + 1) // 2, len(kept)), 0
-            while at < len(kept):
-                fewer = kept[:at] + kept[at + size :]
-                if fewer and violates(fewer):
-                    kept = fewer
-                else:
-                    at += size
+        return minimize(items, first_violation, empty=False, monotonic=True), True
     except OutOfTime:
-        return kept, False
-    return kept, True
+        return best, False
 
 
 def least_invalid(valid: int, invalid: int, is_invalid: Callable[[int], bool]) -> int:

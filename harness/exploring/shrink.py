@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import msgspec
 
 from raftstorm.checkers.history import History, decode
+from raftstorm.checkers.shrinking import minimize
 from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
@@ -25,7 +26,6 @@ from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.batch.runner import BatchRunner
 from raftstorm.harness.execution.in_memory_check import check_simulated
 from raftstorm.harness.exploring.candidate import Candidate, CandidateOutcome, Goal, worthwhile_prefix
-from raftstorm.harness.exploring.chunk_removal import remove_chunks
 from raftstorm.harness.exploring.explorer import SearchTotals
 from raftstorm.harness.exploring.first_failure import SIMULATION
 from raftstorm.harness.exploring.scenario import Scenario, restrict_to_nodes, skip_start, truncate
@@ -241,7 +241,7 @@ class Shrinker:
         def first_failing(smallest: list[T], candidates: Iterable[list[T]]) -> int | None:
             return self._first_failing(map(make, candidates), make(smallest))
 
-        return make(remove_chunks(items, first_failing, empty=empty))
+        return make(minimize(items, first_failing, empty=empty))
 
     def _begin(self, phase: str, scenario: Scenario) -> None:
         self.progress.begin(phase)

@@ -1,6 +1,6 @@
 """Searches for the smallest schedule that still fails on real nodes, and measures how often it does.
 
-    guess until a candidate fails -> remove faults (ddmin) -> shorten -> measure on fresh runs
+    guess until a candidate fails -> remove faults -> shorten -> measure on fresh runs
 
 One failure proves that a candidate can fail, but one pass proves little, so candidates get several trials. The search
 selects lucky candidates, so its own trials never count towards the rate. If the measured rate is low, the last step
@@ -15,10 +15,10 @@ from dataclasses import dataclass, field, replace
 from statistics import fmean
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.shrinking import minimize
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.batch.runner import BatchRunner
-from raftstorm.harness.exploring.ddmin import ddmin
 from raftstorm.harness.exploring.real_shrink.candidate import (
     WIDE_GAP_S,
     Candidate,
@@ -128,9 +128,9 @@ class RealShrinker:
 
     def _remove_faults(self) -> None:
         self.progress.begin("reducing faults")
-        # With the likeliest faults first, ddmin's first half is the likelier one.
+        # The first half is removed first, so the likeliest faults go last.
         faults = [position for position in self.recording.suspects() if position in self._best.faults]
-        ddmin(faults, self._first_failing)
+        minimize(faults[::-1], lambda _, subsets: self._first_failing(list(subsets)))
 
     def _first_failing(self, subsets: Sequence[Sequence[int]]) -> int | None:
         """Gives each subset one trial before any gets a second. A failure that was hard to get earns more of them."""

@@ -8,11 +8,11 @@ from itertools import combinations
 import pytest
 
 from raftstorm.checkers.history import decode
+from raftstorm.checkers.shrinking import minimize
 from raftstorm.harness.execution.batch.runner import WorkerDied
 from raftstorm.harness.exploring import checkpoint
 from raftstorm.harness.exploring.candidate import Candidate, Goal, common_prefix
 from raftstorm.harness.exploring.candidate_runner import run_candidate
-from raftstorm.harness.exploring.chunk_removal import remove_chunks
 from raftstorm.harness.exploring.shrink import capture_failing_run, to_scenario
 from raftstorm.harness.exploring.trial import Trial, run_trial
 from raftstorm.harness.run.config.plan import create_plan
@@ -92,5 +92,5 @@ def test_chunk_removal_finds_the_needed_items(empty):
         def first_failing(smallest, candidates, needed=needed):
             return next((index for index, each in enumerate(candidates) if {*needed} <= {*each}), None)
 
-        left = remove_chunks(range(9), first_failing, empty=empty)
+        left = minimize(range(9), first_failing, empty=empty)
         assert left == [*needed] if needed or empty else len(left) == 1

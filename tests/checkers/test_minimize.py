@@ -8,18 +8,18 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftstorm.harness.exploring.ddmin import ddmin
+from raftstorm.checkers.shrinking import minimize
 
 Fails = Callable[[Sequence[int]], bool]
 
 
-def first(fails: Fails) -> Callable[[Sequence[Sequence[int]]], int | None]:
-    return lambda candidates: next((position for position, items in enumerate(candidates) if fails(items)), None)
+def first(fails: Fails):
+    return lambda _, candidates: next((position for position, items in enumerate(candidates) if fails(items)), None)
 
 
 @pytest.mark.parametrize("needed", [set(), {0}, {99}, {3, 4}, {0, 50, 99}, {7, 8, 9, 60, 61}])
 def test_only_the_needed_items_remain(needed: set[int]) -> None:
-    assert ddmin(range(100), first(lambda items: needed <= set(items))) == sorted(needed)
+    assert minimize(range(100), first(lambda items: needed <= set(items))) == sorted(needed)
 
 
 def test_empty_list_can_be_excluded() -> None:
@@ -29,7 +29,7 @@ def test_empty_list_can_be_excluded() -> None:
         tried.append(items)
         return True
 
-    assert len(ddmin(range(8), first(fails), empty=False)) == 1
+    assert len(minimize(range(8), first(fails), empty=False)) == 1
     assert [] not in tried
 
 
@@ -40,6 +40,6 @@ def test_result_is_1_minimal(enough: list[set[int]]) -> None:
     def fails(items: Sequence[int]) -> bool:
         return any(needed <= set(items) for needed in enough)
 
-    left = ddmin(range(20), first(fails))
+    left = minimize(range(20), first(fails))
     assert fails(left)
     assert not any(fails([other for other in left if other != item]) for item in left)
