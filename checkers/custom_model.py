@@ -33,7 +33,7 @@ from raftstorm.checkers.objects.shrink import shrink
 from raftstorm.checkers.operation_text import interval, value
 from raftstorm.checkers.outcome import Linearizable, Violation
 from raftstorm.checkers.per_key import KeyResult, merge_key_results
-from raftstorm.checkers.shrink_budget import CheckCounter
+from raftstorm.checkers.shrinking import CheckCounter
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 _HERE: Final = __file__.removesuffix("custom_model.py")

@@ -59,12 +59,13 @@ def _candidates(history: History) -> Sequence[str]:
 
 def _transaction_models(history: History) -> Sequence[str]:
     for event in history.events:
-        for step in event.value if event.f == "txn" and isinstance(event.value, list) else ():
-            match step:
-                case ["append", _, _]:
-                    return ("list-append",)
-                case ["w", _, _]:
-                    return ("rw-register",)
-                case ["write" | "read", _, _]:
-                    return ("multi-register",)
+        if event.f == "txn" and isinstance(event.value, list):
+            for step in event.value:
+                match step:
+                    case ["append", _, _]:
+                        return ("list-append",)
+                    case ["w", _, _]:
+                        return ("rw-register",)
+                    case ["write" | "read", _, _]:
+                        return ("multi-register",)
     return ()

@@ -28,11 +28,12 @@ def polls_by_group(polls: Sequence[Poll]) -> dict[str, list[Poll]]:
     for poll in polls:
         groups_of.setdefault(str(poll.get("node")), {}).update(dict.fromkeys(_section(poll, "groups")))
     split: dict[str, list[Poll]] = {group: [] for group in sorted(set().union(*groups_of.values()))}
-    for poll in polls if split else ():
-        shared = {name: poll[name] for name in ("time", "node", "error", "offset_ns") if name in poll}
-        for group in groups_of[str(poll.get("node"))]:
-            own = _section(poll, "groups").get(group)
-            split[group].append({**own, **shared} if isinstance(own, Mapping) else shared)
+    if split:
+        for poll in polls:
+            shared = {name: poll[name] for name in ("time", "node", "error", "offset_ns") if name in poll}
+            for group in groups_of[str(poll.get("node"))]:
+                own = _section(poll, "groups").get(group)
+                split[group].append({**own, **shared} if isinstance(own, Mapping) else shared)
     return split
 
 
@@ -52,9 +53,10 @@ def operations_by_group(operations: Iterable[Operation], polls: Iterable[Poll]) 
     """Returns the operations of each group that had any."""
     located = key_groups(polls)
     found: dict[str, list[Operation]] = {}
-    for operation in operations if located else ():
-        for group in groups_of_operation(operation, located):
-            found.setdefault(group, []).append(operation)
+    if located:
+        for operation in operations:
+            for group in groups_of_operation(operation, located):
+                found.setdefault(group, []).append(operation)
     return dict(sorted(found.items()))
 
 

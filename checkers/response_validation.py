@@ -50,7 +50,9 @@ def normalize_responses(history: History, *, empty: Any, booleans: Collection[st
 
 def validate_transactions(history: History) -> None:
     """Raises HistoryError unless each completion repeats the steps that were invoked: checkers read only it."""
-    for op in history.irregular_operations if "txn" in history.functions else ():
+    if "txn" not in history.functions:
+        return
+    for op in history.irregular_operations:
         if op.f != "txn" or op.completion is None or not isinstance(op.invoke.value, list):
             continue
         if not is_transaction(steps := without_conditions(op.invoke.value)):
@@ -59,7 +61,9 @@ def validate_transactions(history: History) -> None:
         response, line = op.completion.value, history.line_of(op.returned)
         if response is None and any(step[0] in READ_STEPS for step in steps):
             raise HistoryError(line, "the transaction completed without the results of its reads")
-        for sent, returned in zip_longest(steps, without_conditions(response)) if isinstance(response, list) else ():
+        if not isinstance(response, list):
+            continue
+        for sent, returned in zip_longest(steps, without_conditions(response)):
             if sent is None:
                 raise HistoryError(line, f"the completion has the step {_show(returned)}, which was not invoked")
             compared = 2 if sent[0] in READ_STEPS or sent[2] is None else 3

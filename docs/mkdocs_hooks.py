@@ -5,7 +5,7 @@ import re
 from mkdocs.structure.pages import Page
 
 from raftstorm.harness.cli.app import cli
-from raftstorm.harness.cli.generated_pages import with_help
+from raftstorm.harness.cli.manual import with_help
 
 ANNOTATED_FENCE = re.compile(r"^(```\w+) (?:file|exit|quiet)=\S+$", re.MULTILINE)
 """The start of a code block that tests run. The Markdown parser does not recognise it with its annotation."""

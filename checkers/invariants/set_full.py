@@ -146,8 +146,9 @@ class _Reporter:
     def report_all(self, linearizable: bool) -> None:
         for number in np.flatnonzero(self._outcomes.lost):
             self._report_missing("lost", int(number))
-        for number in np.flatnonzero(self._outcomes.stale) if linearizable else ():
-            self._report_missing("stale", int(number))
+        if linearizable:
+            for number in np.flatnonzero(self._outcomes.stale):
+                self._report_missing("stale", int(number))
         for number in np.flatnonzero(self._outcomes.back if linearizable else self._outcomes.permanently_resurrected):
             self._report_resurrected(int(number))
         for element, read in self._observations.unexpected.values():

@@ -18,8 +18,7 @@ from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.history import PENDING
 from raftstorm.checkers.linearizability import column_zones
 from raftstorm.checkers.linearizability.actions import WRITE
-from raftstorm.checkers.linearizability.column_actions import INITIAL, ActionColumns, action_columns
-from raftstorm.checkers.linearizability.integer_codes import IntegerCodes
+from raftstorm.checkers.linearizability.column_actions import INITIAL, ActionColumns, IntegerCodes, action_columns
 from raftstorm.checkers.linearizability.register import ONE_WRITER, ZONES, check_register
 from raftstorm.checkers.operation_columns import NONE, Column, Mask, Operations
 from raftstorm.checkers.verdict import Verdict

@@ -15,12 +15,11 @@ from raftstorm.checkers.linearizability import frontier_search, zones
 from raftstorm.checkers.linearizability.actions import Action, Value, actions
 from raftstorm.checkers.linearizability.explain import explain
 from raftstorm.checkers.linearizability.shortest_prefix import first_violation
-from raftstorm.checkers.linearizability.shrink import ViolationTest, shrink
-from raftstorm.checkers.linearizability.shrink_suffix import shrink_prefix
+from raftstorm.checkers.linearizability.shrink import ViolationTest, shrink, shrink_prefix
 from raftstorm.checkers.linearizability.write_clusters import Ambiguous
 from raftstorm.checkers.outcome import Linearizable, Outcome
 from raftstorm.checkers.per_key import KeyResult
-from raftstorm.checkers.shrink_budget import CheckCounter, ShrinkBudget
+from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget
 from raftstorm.checkers.verdict import Verdict
 
 ZONES: Final = "zones (Gibbons and Korach)"

@@ -9,24 +9,42 @@ Actions that leave the core are weakened in ways that preserve linearizability:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 import msgspec
 
 from raftstorm.checkers import counterexample
-from raftstorm.checkers.checker import OutOfTime
+from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.history import PENDING
-from raftstorm.checkers.linearizability.actions import APPEND, IMPOSSIBLE, READ, WRITE, Action, Value, drop_unobserved
-from raftstorm.checkers.linearizability.prefix_states import PrefixStates
-from raftstorm.checkers.shrinking import Shrinker
+from raftstorm.checkers.linearizability.actions import (
+    APPEND,
+    IMPOSSIBLE,
+    READ,
+    WRITE,
+    Action,
+    Value,
+    drop_unobserved,
+    required_values,
+)
+from raftstorm.checkers.linearizability.frontier_search import search_from
+from raftstorm.checkers.linearizability.live_values import UNOBSERVED
+from raftstorm.checkers.linearizability.prefix_states import PrefixStates, states_before_failure
+from raftstorm.checkers.linearizability.shortest_prefix import prefix_until
+from raftstorm.checkers.outcome import Violation
+from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget, Shrinker, last_invalid_cut
 
 GROUP_THRESHOLD: Final = 64
 """From this many actions on, whole groups are tried first."""
 ViolationTest = Callable[[Sequence[Action]], bool]
 """Tests whether actions are invalid. If it raises OutOfTime, shrinking returns its best result so far."""
+
+MAX_FIRST_PASS_ACTIONS: Final = 2_000
+"""The maximum number of actions examined when looking for a self-contained counterexample."""
+MAX_SELF_CONTAINED: Final = 5
+"""A counterexample with more operations than this is described from the possible states instead."""
 
 
 @dataclass(frozen=True)
@@ -69,10 +87,128 @@ def _shrink_once(
     """In a long core, first tries dropping all reads or all writes of each value, since only a few values matter."""
     shrinker = Shrinker(all_actions, core, with_context, is_violation)
     groups: dict[tuple[bool, Value], set[int]] = {}
-    for action in shrinker.core if len(core) > GROUP_THRESHOLD else ():
-        groups.setdefault((action.kind == READ, action.value), set()).add(action.invoked)
+    if len(core) > GROUP_THRESHOLD:
+        for action in shrinker.core:
+            groups.setdefault((action.kind == READ, action.value), set()).add(action.invoked)
     with suppress(OutOfTime):
         for group in groups.values():
             if smaller := [action for action in shrinker.core if action.invoked not in group]:
                 shrinker.try_core(smaller)
     return shrinker.run()
+
+
+# Shrinks a counterexample by dropping the start of the history and assuming an arbitrary register value.
+#
+# When values repeat, a counterexample would have to include every earlier write of the stale value, to show that none
+# of them took effect late. A cut replaces them with one fact: operations that returned before event `cut` took effect
+# before it. After the cut,
+#
+# - the register may hold any value;
+# - operations that had returned are removed;
+# - operations that were open are weakened (shrink.py).
+#
+# Any linearization of the whole history gives one of the suffix, so a cut cannot create a violation.
+
+
+def shrink_prefix(
+    all_actions: Sequence[Action], found: Sequence[Action], is_violation: ViolationTest, shrink_budget: ShrinkBudget
+) -> Counterexample:
+    """Shrinks the invalid prefix `found`.
+
+    It tries, in order: the last action alone, a suffix, the possible states before the failure, and the whole prefix.
+    `is_violation` assumes the real initial value, and its cost is charged to `shrink_budget`.
+    """
+    shrink_budget.reset(MAX_FIRST_PASS_ACTIONS)
+    short = _self_contained(all_actions, found, is_violation, shrink_budget)
+    if short is not None:
+        short = replace(short, minimal=short.minimal and shrink_budget.complete)
+        if short.minimal and len(short.core) <= MAX_SELF_CONTAINED:
+            return short
+    shrink_budget.reset()
+    with suppress(OutOfTime):
+        known = shrink_from_states(all_actions, found, is_violation, shrink_budget)
+        if known is not None and (short is None or len(known.core) < len(short.core)):
+            return known
+    shrink_budget.reset()
+    return short or shrink(all_actions, found, is_violation)
+
+
+def _self_contained(
+    all_actions: Sequence[Action], found: Sequence[Action], is_violation: ViolationTest, shrink_budget: ShrinkBudget
+) -> Counterexample | None:
+    """Finds operations that are invalid from any earlier state, or returns None."""
+
+    def from_any_state(actions: Sequence[Action]) -> bool:
+        return shrink_budget.run(invalid_from_any_state, actions)
+
+    last = max((action for action in found if action.certain), key=lambda action: action.returned)
+    try:
+        if is_violation(with_context(all_actions, [last])):
+            return shrink(all_actions, [last], is_violation)
+        prefix = [action for action in all_actions if action.invoked < last.returned]
+        cut = latest_cut(prefix, last.returned, from_any_state)
+    except OutOfTime:
+        return None
+    if cut is None:
+        return None
+    left = suffix_from(all_actions, cut)
+    late = replace(shrink(left, prefix_until(left, last.returned), from_any_state), cut=cut)
+    with suppress(OutOfTime):
+        if is_violation(with_context(all_actions, late.core)):
+            return shrink(all_actions, late.core, is_violation)
+    return late
+
+
+def shrink_from_states(
+    all_actions: Sequence[Action], found: Sequence[Action], is_violation: ViolationTest, shrink_budget: ShrinkBudget
+) -> Counterexample | None:
+    """Shrinks the history from the states that were possible when the failing operation was invoked."""
+    counter = CheckCounter(shrink_budget.budget, shrink_budget.checks)
+    known, end = states_before_failure(found, _initial_values(found, is_violation), counter.budget)
+
+    def from_known_states(actions: Sequence[Action]) -> bool:
+        return shrink_budget.run(known.violates, actions)
+
+    left = known.remaining(all_actions)
+    core = prefix_until(left, end)
+    if not from_known_states(with_context(left, core)):
+        return None
+    counterexample = shrink(left, core, from_known_states)
+    return replace(counterexample, known=known.project(counterexample.core, counterexample.context))
+
+
+def _initial_values(actions: Sequence[Action], is_violation: ViolationTest) -> Sequence[Value]:
+    """Recovers the initial value by testing which observed values could have been read first."""
+    *needed, anything_else = _candidate_values(actions)
+    read = [value for value in needed if not is_violation([Action(READ, value, None, True, -2, -1)])]
+    return read or [anything_else]
+
+
+def suffix_from(actions: Iterable[Action], cut: int) -> list[Action]:
+    """Returns the suffix that starts at event `cut`."""
+    found = (a if a.invoked >= cut or not a.certain else weaken(a) for a in actions if a.returned > cut)
+    return [action for action in found if action is not None]
+
+
+def invalid_from_any_state(actions: Sequence[Action], budget: Budget) -> bool:
+    """Returns True if the actions are not linearizable from any initial value."""
+    return isinstance(search_from(_candidate_values(actions), actions, budget), Violation)
+
+
+def _candidate_values(actions: Sequence[Action]) -> Sequence[Value]:
+    """Returns a finite set of initial values that covers the behaviour of every possible one."""
+    needed = dict.fromkeys(value for action in actions for value in required_values(action))
+    texts = {str(action.value) for action in actions if action.kind == APPEND}
+    todo = [value for value in needed if isinstance(value, str)] if texts else []
+    while todo:
+        value = todo.pop()
+        shorter = [value.removesuffix(text) for text in texts if text and value.endswith(text)]
+        todo += [each for each in shorter if each not in needed]
+        needed |= dict.fromkeys(shorter)
+    return [*needed, UNOBSERVED]
+
+
+def latest_cut(actions: Sequence[Action], end: int, violates: ViolationTest) -> int | None:
+    """Returns where the shortest invalid suffix of the actions up to event `end` starts, or None."""
+    cuts = [action.invoked for action in actions if action.returned <= end]
+    return last_invalid_cut(cuts, lambda cut: violates(prefix_until(suffix_from(actions, cut), end)))

@@ -65,7 +65,8 @@ def for_every_output(step: Callable[[Any], Any]) -> list[Any]:
             raise
         except Exception:
             continue
-    for singleton in SINGLETONS if output.used else ():
-        with suppress(Exception):
-            results.append(step(singleton))
+    if output.used:
+        for singleton in SINGLETONS:
+            with suppress(Exception):
+                results.append(step(singleton))
     return results

@@ -16,7 +16,7 @@ from raftstorm.checkers.objects.explain import explain
 from raftstorm.checkers.objects.shrink import shrink
 from raftstorm.checkers.outcome import Violation
 from raftstorm.checkers.per_key import Certified, KeyResult, by_key, check_each_key, merge_key_results
-from raftstorm.checkers.shrink_budget import CheckCounter
+from raftstorm.checkers.shrinking import CheckCounter
 from raftstorm.checkers.verdict import Verdict
 
 

@@ -31,8 +31,7 @@ from raftstorm.checkers.models.queues_and_stacks import ADDS, DRAIN, REMOVALS, k
 from raftstorm.checkers.objects.algorithm_selection import decide
 from raftstorm.checkers.objects.prefix_removal import can_be_cut, start_states, suffix_from, weaken
 from raftstorm.checkers.outcome import Violation
-from raftstorm.checkers.shrink_budget import CheckCounter, ShrinkBudget
-from raftstorm.checkers.shrinking import Shrinker, last_invalid_cut
+from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget, Shrinker, last_invalid_cut
 
 EFFORT: Final = 25
 """Shrinking may examine this many times more actions than for a register, whose context is much smaller."""

@@ -109,9 +109,10 @@ class _Search:
             if not self._keep(frontier, state) or state is None:
                 continue
             observers = sorted(step.invoked for step in state.pending if step.kind == OBSERVE)
-            for empty in self._emptied(state) if observers else ():
-                remaining = (sorted(s for s in empty.pending if s.invoked == invoked) for invoked in observers)
-                candidates.extend(self._apply(empty, steps) for steps in remaining)
+            if observers:
+                for empty in self._emptied(state):
+                    remaining = (sorted(s for s in empty.pending if s.invoked == invoked) for invoked in observers)
+                    candidates.extend(self._apply(empty, steps) for steps in remaining)
         return frontier.values()
 
     def _emptied(self, state: QueueState) -> Iterator[QueueState]:

@@ -17,6 +17,7 @@ two observed indeterminate writes wrote the same value to one key.
 
 from __future__ import annotations
 
+import heapq
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -25,8 +26,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
 from raftstorm.checkers.operation_text import with_key
-from raftstorm.checkers.sequential.cas_mismatches import false_mismatches
-from raftstorm.checkers.sequential.index_assignment import Window, assign_indexes
+from raftstorm.checkers.sequential.explain import false_mismatches
 from raftstorm.checkers.sequential.steps import INITIAL, Step, steps
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -316,4 +316,49 @@ def _wrong_value(observation: _Observation, holder: Step | None, unknown: Step |
         key=op.key,
         operations=sorted(named),
         text=f"{with_key(op)}{_where(op)} at log index {_required_index(op)}, but {explanation}",
+    )
+
+
+# Assigns each indeterminate write a free log index within its window, by earliest deadline first.
+
+
+@dataclass(slots=True)
+class Window:
+    """The range (above, latest] of possible log indexes for an observed indeterminate write."""
+
+    above: int
+    latest: int
+    write: Step
+    observer: Step
+
+
+def assign_indexes(windows: list[Window], taken: set[int]) -> Iterator[Anomaly]:
+    """Yields an anomaly for each write that cannot be given a free index."""
+    pending = sorted(windows, key=lambda window: window.above)
+    waiting: list[tuple[int, int, Window]] = []
+    index, position = 0, 0
+    while position < len(pending) or waiting:
+        if not waiting:
+            index = max(index, pending[position].above)
+        index += 1
+        while position < len(pending) and pending[position].above < index:
+            heapq.heappush(waiting, (pending[position].latest, position, pending[position]))
+            position += 1
+        if index in taken:
+            continue
+        latest, _, window = heapq.heappop(waiting)
+        if latest < index:
+            yield _no_free_index(window)
+            index -= 1  # the index is still free
+
+
+def _no_free_index(window: Window) -> Anomaly:
+    write, observer = window.write.operation, window.observer.operation
+    assert observer.completion is not None
+    return Anomaly(
+        kind="impossible-index",
+        key=write.key,
+        operations=[write.invoked, observer.invoked],
+        text=f"{with_key(observer)} at log index {observer.completion.log_index}, but the write of that value must be "
+        f"above log index {window.above}, and no index between them is free for it: {with_key(write)}",
     )

@@ -13,8 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
-from raftstorm.checkers.sequential.cas_mismatches import false_mismatches
-from raftstorm.checkers.sequential.explain import explain
+from raftstorm.checkers.sequential.explain import explain, false_mismatches
 from raftstorm.checkers.sequential.forced_order import ForcedOrder, UnwrittenValue
 from raftstorm.checkers.sequential.search import search
 from raftstorm.checkers.sequential.steps import INITIAL, AmbiguousValues, Step, steps

@@ -2,10 +2,8 @@
 
 The checks use only the records that each node writes about itself (docs/reference/trace-format.md):
 
-    elections.py        a term has at most one leader, terms never decrease, and a node votes once per term
-    leaders.py          a leader's log never shrinks, and covers what earlier terms committed
-    durability.py       durable entries are kept, unless a fault damaged the disk (damaged_disks.py)
-    revived_entries.py  terms never decrease along a log, so truncated entries do not reappear
+    elections.py        a term has one leader, whose log never shrinks and is complete; a node votes once per term
+    durability.py       durable entries are kept, unless a fault damaged the disk; truncated ones do not reappear
     state_hashes.py     nodes at the same applied index have applied the same entries, and have equal snapshots
     membership.py       nodes with the same log use the same configuration
 
@@ -17,13 +15,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.traces.damaged_disks import exempt_damaged_disks
-from raftstorm.checkers.traces.durability import lost_entries
-from raftstorm.checkers.traces.elections import term_and_vote_violations, two_leaders
-from raftstorm.checkers.traces.leaders import incomplete_leaders, shortened_logs
+from raftstorm.checkers.traces.durability import exempt_damaged_disks, lost_entries, revived_entries
+from raftstorm.checkers.traces.elections import (
+    incomplete_leaders,
+    shortened_logs,
+    term_and_vote_violations,
+    two_leaders,
+)
 from raftstorm.checkers.traces.membership import different_members
 from raftstorm.checkers.traces.records import Traces
-from raftstorm.checkers.traces.revived_entries import revived_entries
 from raftstorm.checkers.traces.state_hashes import (
     checkpoints,
     count_compared,

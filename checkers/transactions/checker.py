@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Hashable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 import numpy as np
 
-from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.canonical_json import canonical
+from raftstorm.checkers.checker import Budget, OutOfTime, Recording
 from raftstorm.checkers.isolation_levels import (
     canonical_model,
     implies,
     not_ruled_out,
     partly_forbidden,
     ruled_out,
+    strongest,
     weakest,
 )
 from raftstorm.checkers.transactions import (
@@ -28,15 +31,16 @@ from raftstorm.checkers.transactions import (
 )
 from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.cycles import find
+from raftstorm.checkers.transactions.exact.counterexample import Counterexample
+from raftstorm.checkers.transactions.exact.decide import SearchLimit, minimize, refute
+from raftstorm.checkers.transactions.exact.problem import LEVELS, TooLarge, build_problem
 from raftstorm.checkers.transactions.explain import EdgeExplainer, explain
 from raftstorm.checkers.transactions.findings import Finding
 from raftstorm.checkers.transactions.graph import Edges
-from raftstorm.checkers.transactions.isolation_proof import prove, strongest_proven
 from raftstorm.checkers.transactions.list_version_order import Lists
 from raftstorm.checkers.transactions.register_version_order import Registers
-from raftstorm.checkers.transactions.repeated_values import reduce_repeats
-from raftstorm.checkers.transactions.transaction_table import FAIL, INFO, OK, Table, tabulate
-from raftstorm.checkers.verdict import NOT_PROVEN, Result, Verdict
+from raftstorm.checkers.transactions.transaction_table import FAIL, INFO, NOWHERE, OK, Table, tabulate
+from raftstorm.checkers.verdict import NOT_PROVEN, Anomaly, Result, Verdict
 
 Versions: TypeAlias = Lists | Registers
 
@@ -216,3 +220,125 @@ def _undecided_reasons(expected: str, found: Collection[str], incomplete: Collec
         f"{kind} was found, and {expected} forbids only some such cycles, which are not distinguished"
         for kind in partly_forbidden(expected, found)
     ]
+
+
+# Proves or refutes isolation levels that the dependency graph does not rule out.
+
+
+class Proof(NamedTuple):
+    """The result of trying to prove an isolation level. The level holds if all fields are None."""
+
+    counterexample: Anomaly | None = None
+    gap: str | None = None
+    """Why the level was neither proven nor refuted, although every polynomial check passed."""
+    unfinished: str | None = None
+    """Why a polynomial check did not finish, which makes the verdict unknown."""
+
+
+def prove(model: str, versions: Lists | Registers, anomalies: Collection[str], budget: Budget) -> Proof:
+    """Proves or refutes an isolation level. Raises OutOfTime if the time limit is reached first.
+
+    `anomalies` are the kinds that the dependency graph has or may have, none of which the level forbids.
+    """
+    excluded = ruled_out(anomalies)
+    if any(implies(name, model) and name not in excluded for name in _decided_by_graph(versions)):
+        return Proof()
+    no_algorithm = Proof(gap=f"there is no exact algorithm for {model}, and no stronger level was proven")
+    target = next(name for name in LEVELS if implies(name, model))
+    if target in excluded:
+        return no_algorithm
+    problem = build_problem(versions)
+    try:
+        txns = refute(problem, LEVELS[target], budget)
+    except TooLarge:
+        return Proof(unfinished=f"{problem.size:,} transactions are too many to decide {target}: check a shorter run")
+    except SearchLimit:
+        return Proof(gap="the search for a valid order reached its limit")
+    if txns is None:
+        return Proof()
+    anomaly = Counterexample(minimize(problem, target, txns, budget), versions.table).to_anomaly()
+    return Proof(anomaly) if model in ruled_out([anomaly.kind]) else no_algorithm
+
+
+def strongest_proven(
+    versions: Lists | Registers, anomalies: Collection[str], proven: Collection[str], budget: Budget
+) -> list[str]:
+    """Returns the strongest levels that can be proven within the limits, given those that are `proven` already."""
+    excluded = ruled_out(anomalies)
+    held = {*proven, *_decided_by_graph(versions)} - excluded
+    problem = None
+    for name in reversed([*LEVELS]):
+        if budget.seconds_left() > 0 and name not in excluded and not any(implies(each, name) for each in held):
+            problem = problem or build_problem(versions)
+            with suppress(OutOfTime):
+                if refute(problem, LEVELS[name], budget) is None:
+                    held.add(name)
+    return sorted(strongest(held))
+
+
+def _decided_by_graph(versions: Lists | Registers) -> list[str]:
+    """Returns the isolation levels that an acyclic dependency graph proves by itself.
+
+    These are the levels that ignore rw edges, and for lists also the others, because only unread list versions are
+    unordered.
+    """
+    prefixes = ("", "strong-session-", "strong-")
+    levels = [f"{prefix}read-committed" for prefix in prefixes]
+    if isinstance(versions, Lists):
+        return [*levels, "serializable", "strong-session-serializable", "strict-serializable"]
+    return [*levels, *(f"{prefix}read-uncommitted" for prefix in prefixes)]
+
+
+# Reduces a history with repeated values to one in which every read identifies its writer.
+#
+# - An aborted write is dropped if another transaction may have committed the same value. From read committed upwards,
+#   only that transaction can be the source of a read, so nothing is lost.
+# - A read is dropped if it returns a value that still has several possible sources. What remains satisfies every level
+#   that the whole history does, so its anomalies are real. Their absence proves nothing.
+#
+# A repeated value that nobody reads needs no treatment.
+
+
+class Reduced(NamedTuple):
+    table: Table
+    ambiguity: str | None
+    """Describes the reads that were dropped, if any."""
+
+
+def reduce_repeats(table: Table, *, lists: bool, initial: Any, dirty_reads: bool) -> Reduced:
+    """Drops steps as described above. With `dirty_reads`, aborted writes are possible sources too."""
+    keys, aborted = table.key.tolist(), (table.outcome[table.txn] == FAIL).tolist()
+    sources: dict[tuple[int, Hashable], list[int]] = {}
+    if not lists:
+        sources = {(key, canonical(initial)): [NOWHERE] for key in range(len(table.keys))}
+    for step in table.write_steps.tolist():
+        sources.setdefault((keys[step], canonical(table.steps[step][2])), []).append(step)
+    keep = np.ones(len(keys), bool)
+    ambiguous: dict[tuple[int, Hashable], list[int]] = {}
+    for version, steps in sources.items():
+        if len(steps) > 1:
+            live = steps if dirty_reads else [step for step in steps if step == NOWHERE or not aborted[step]]
+            keep[list(set(steps) - set(live or steps[:1]))] = False
+            if len(live) > 1:
+                ambiguous[version] = live
+    dropped: list[list[int]] = []
+    if ambiguous:
+        for step in table.ok_reads.tolist():
+            result = table.steps[step][2]
+            versions = ((keys[step], canonical(value)) for value in ((result or ()) if lists else [result]))
+            if writers := next(filter(None, map(ambiguous.get, versions)), None):
+                keep[step] = False
+                dropped.append(writers)
+    return Reduced(table.select(keep), _describe(table, dropped[0], len(dropped)) if dropped else None)
+
+
+def _describe(table: Table, writers: list[int], reads: int) -> str:
+    _, key, value = table.steps[writers[1]]
+    first, second = (table.invoked[table.txn[step]] for step in writers[:2])
+    how = f"is written twice (events {first} and {second})"
+    if writers[0] == NOWHERE:
+        how = f"is both the initial value and written (event {second})"
+    return (
+        f"{fmt.value(value)} of key {fmt.name(key)} {how}, so reads cannot identify the writer; "
+        f"{reads:,} read{'s' * (reads > 1)} of such values could not be checked, and the rest has no anomaly"
+    )

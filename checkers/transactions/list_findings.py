@@ -8,7 +8,7 @@
 | G1a | a read contains an append of a failed transaction |
 | G1b | a read ends in the middle of another transaction's appends |
 | dirty-update | a committed append follows that of a failed transaction |
-| internal, future-read | see internal_consistency.py |
+| internal, future-read | see findings.py |
 | lost-update | two transactions read the same version of a key, and both appended to it |
 
 Vectorised tests select candidates, which are then examined step by step.
@@ -22,8 +22,7 @@ from itertools import chain
 import numpy as np
 
 from raftstorm.checkers.transactions import transaction_text as fmt
-from raftstorm.checkers.transactions.findings import Finding, build_anomaly, finding
-from raftstorm.checkers.transactions.internal_consistency import future_read, internal_of_lists
+from raftstorm.checkers.transactions.findings import Finding, build_anomaly, finding, future_read, internal_of_lists
 from raftstorm.checkers.transactions.list_version_order import Lists
 from raftstorm.checkers.transactions.transaction_table import FAIL, INFO, NOWHERE, OK, Bools, Integers
 from raftstorm.checkers.verdict import Anomaly

@@ -6,7 +6,7 @@
 | G1a | a read returns a write of a failed transaction |
 | G1b | a read returns a value that its writer later overwrote |
 | dirty-update | a transaction read a failed transaction's write, and then wrote the same key |
-| internal, future-read | see internal_consistency.py |
+| internal, future-read | see findings.py |
 | lost-update | two transactions read the same version of a key, and both wrote the key |
 | cyclic-versions | versions of a key overwrite each other in a cycle |
 """
@@ -19,8 +19,7 @@ from typing import Any
 import numpy as np
 
 from raftstorm.checkers.transactions import transaction_text as fmt
-from raftstorm.checkers.transactions.findings import Finding, build_anomaly, finding
-from raftstorm.checkers.transactions.internal_consistency import future_read, internal_of_registers
+from raftstorm.checkers.transactions.findings import Finding, build_anomaly, finding, future_read, internal_of_registers
 from raftstorm.checkers.transactions.register_version_order import Registers
 from raftstorm.checkers.transactions.transaction_table import FAIL, OK, Bools, Integers
 from raftstorm.checkers.verdict import Anomaly

@@ -1,4 +1,4 @@
-"""Infers the version order of registers whose reads each have one possible source (repeated_values.py).
+"""Infers the version order of registers whose reads each have one possible source (checker.py).
 
 A read identifies its writer, but not the earlier versions. Version A precedes B in these cases:
 

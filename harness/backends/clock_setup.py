@@ -6,10 +6,10 @@ import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
+from importlib.metadata import PackageNotFoundError, files
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftstorm.harness.backends.faketime import packaged_library
 from raftstorm.harness.backends.uncancellable_tasks import gather_all
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.on_nodes.archive import archive
@@ -23,6 +23,10 @@ from raftstorm.harness.shell.execution import FaultError, run
 
 TIMEOUT_S: Final = 60.0
 _TEST_OFFSET_S: Final = 100_000
+
+LIBRARY: Final = "libfaketime.so.1"
+_ELF_MACHINE: Final = slice(18, 20)
+_MACHINES: Final = {62: "x86_64", 183: "aarch64"}
 
 
 @dataclass(frozen=True)
@@ -147,3 +151,18 @@ async def _trim_command(node: Node, facts: _NodeFacts, purpose: str, target: str
         await node.control.write_file(target, library.read_bytes())
         source = [target]
     return shlex.join([layout.python, "-S", "-E", f"{layout.tools}/trim-faketime", purpose, target, *source])
+
+
+def packaged_library(machine: str) -> Path | None:
+    """Returns the package's library if it was built for this machine, as `uname -m` names it.
+
+    The wheel claims to suit every platform, but contains an x86-64 Linux library.
+    """
+    try:
+        paths = [Path(str(file.locate())) for file in files("libfaketime") or () if file.name == LIBRARY]
+    except PackageNotFoundError:
+        return None
+    for path in paths:
+        if _MACHINES.get(int.from_bytes(path.read_bytes()[_ELF_MACHINE], "little")) == machine:
+            return path
+    return None

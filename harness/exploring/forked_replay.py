@@ -15,21 +15,26 @@ import signal
 import traceback
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, Final, NoReturn
 
 import msgspec
 
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.exploring.first_failure import reproduces
-from raftstorm.harness.exploring.pinpoint_protocol import Baseline, ForkResult, ReplayError, ReplayRequest
 from raftstorm.harness.nemesis.commands import Command
 from raftstorm.harness.nemesis.schedule import ScheduledCommand, splice_schedules
+from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.run.driver.coordinator import Coordinator
+from raftstorm.harness.schedules import Script
 from raftstorm.harness.simulation.forking import fork
 from raftstorm.harness.simulation.simulate import Simulated, Simulation
 from raftstorm.harness.world.random_streams import Fork
 from raftstorm.harness.world.virtual import NS, VirtualWorld
+from raftstorm.results.analysis.failure_signature import Failure
 
 FORK_CPU_LIMIT_S: Final = 60.0
 _DESCRIPTIVE: Final = ("error", "evidence", "effects")
@@ -199,3 +204,49 @@ def play(request: ReplayRequest) -> None:
                 request.responses.append(ReplayError(traceback.format_exc()))
         os._exit(1)
     os.waitpid(pid, 0)
+
+
+# The requests that `pinpoint` sends to its replay processes, and their responses.
+#
+# Each response is appended to a file immediately, so the command can show progress and keep partial results on Ctrl-C.
+
+
+class Baseline(msgspec.Struct, frozen=True, tag="baseline"):
+    """The result of replaying the run without forks."""
+
+    same_history: bool
+    reproduced: bool
+
+
+class ForkResult(msgspec.Struct, frozen=True, tag="fork"):
+    at_ns: int
+    salt: int
+    reproduced: bool | None
+    """None if the fork timed out or its process died."""
+
+
+class ReplayError(msgspec.Struct, frozen=True, tag="error"):
+    traceback: str
+
+
+Response = Baseline | ForkResult | ReplayError
+
+
+@dataclass(frozen=True)
+class ReplayRequest:
+    """Replay a run, forking once per salt at each fork time. Without fork times, verify it against its history."""
+
+    experiment: Experiment
+    script: Script | None
+    failure: Failure
+    until_ns: int | None
+    """The deadline for the failure to occur; None means the end of the run."""
+    fork_times_ns: tuple[int, ...]
+    salts: tuple[int, ...]
+    response_path: Path
+    """Removing the directory of this file cancels the request."""
+    history_path: Path
+
+    @property
+    def responses(self) -> Journal[Response]:
+        return Journal(self.response_path, Response, sync=False)

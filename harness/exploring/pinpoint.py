@@ -21,7 +21,7 @@ from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.batch.runner import BatchRunner, Executor
 from raftstorm.harness.exploring.change_point import NS, ChangePointSearch, Inconclusive, Stopped, describe_curve
 from raftstorm.harness.exploring.first_failure import TimedFailure, events_between, find_first_failure
-from raftstorm.harness.exploring.pinpoint_protocol import Baseline, ForkResult, ReplayError, ReplayRequest, Response
+from raftstorm.harness.exploring.forked_replay import Baseline, ForkResult, ReplayError, ReplayRequest, Response
 from raftstorm.harness.exploring.stored_plan import load_plan, require_simulated
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.results.storage.failure_curve import Curve, Point, Step

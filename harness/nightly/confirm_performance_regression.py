@@ -44,12 +44,13 @@ def run_pairs(
             temporary_checkout(source, old.commit) as checkout,
             Journal[JournalEntry](result.folder / PAIRS, JournalEntry) as journal,
         ):
-            for run in _alternate(runs, old, checkout) if checkout else ():
-                if progress.interrupted() or progress.time_left_s() < min_duration_s(run.experiment):
-                    return
-                if (cell, run.seed, run.tested.commit, run.tested.clean) not in finished:
-                    [(_, entry)] = runners.run([run], simulated=run.is_simulated)
-                    journal.append(entry)
+            if checkout:
+                for run in _alternate(runs, old, checkout):
+                    if progress.interrupted() or progress.time_left_s() < min_duration_s(run.experiment):
+                        return
+                    if (cell, run.seed, run.tested.commit, run.tested.clean) not in finished:
+                        [(_, entry)] = runners.run([run], simulated=run.is_simulated)
+                        journal.append(entry)
 
 
 def _select_runs(result: NightlyResult, runs: Sequence[PlannedRun], metrics: Sequence[str]) -> list[PlannedRun]:

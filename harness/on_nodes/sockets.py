@@ -47,11 +47,12 @@ def _socket_owners(run_directory: str, default_node: str) -> Iterator[tuple[str,
             if tag not in entries:
                 continue
             node = dict(os.fsdecode(entry).partition("=")[::2] for entry in entries).get("RAFTSTORM_NODE", default_node)
-            for descriptor in os.listdir(f"/proc/{pid}/fd") if node else ():
-                with suppress(OSError):
-                    target = os.readlink(f"/proc/{pid}/fd/{descriptor}")
-                    if target.startswith("socket:["):
-                        yield target[8:-1], node
+            if node:
+                for descriptor in os.listdir(f"/proc/{pid}/fd"):
+                    with suppress(OSError):
+                        target = os.readlink(f"/proc/{pid}/fd/{descriptor}")
+                        if target.startswith("socket:["):
+                            yield target[8:-1], node
 
 
 def _rows() -> Iterator[tuple[str, list[str]]]:

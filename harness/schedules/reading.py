@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from importlib.metadata import version
 from math import isfinite
 from typing import Any, Final
 
@@ -22,15 +23,21 @@ from raftstorm.harness.plugins.client import READ_MODES, READ_ONLY, Invocation
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, NoTarget
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.topology import Topology
-from raftstorm.harness.schedules.format_version import check_format
 from raftstorm.harness.schedules.timeline import MAX, Script, ScriptedFault, TimedCommand
 from raftstorm.harness.toml_file import TomlFile, read_toml, with_final_period
+from raftstorm.results.storage.format_versions import unsupported_format
 
 MAX_MB: Final = 64
 """The size limit is generous because a schedule may contain every operation of a long run."""
 _TABLES: Final = ("fault", "operation", "load", "note")
 _TIMES: Final = ("at", "for", "until")
 _OPERATION: Final = ("at", "process", "f", "key", "value", "value_json", "read")
+
+FORMAT: Final = 1
+_FORMAT_COMMENT: Final = re.compile(
+    r"(?:[ \t]*+(?:#[^\n]*+)?+\n)*?"  # blank lines and other comments
+    r"# A schedule of format (?P<number>\d{1,9}), written by raftstorm (?P<writer>\S+)"
+)
 
 
 @dataclass(frozen=True)
@@ -301,3 +308,18 @@ def _is_transaction(value: Any) -> bool:
 
 def _describe_target(invocation: Invocation) -> str:
     return f"the key {invocation.key!r}" if invocation.key is not None else f"what this {invocation.f} is about"
+
+
+# The format version of schedule files. It is stored in an optional comment, so that every release can parse it.
+
+
+def format_comment() -> str:
+    """Returns the comment that records a schedule's format version, without the leading `#`."""
+    return f"A schedule of format {FORMAT}, written by raftstorm {version('raftstorm')}"
+
+
+def check_format(file: TomlFile) -> None:
+    """Raises BadInput for a schedule that only a newer version can read."""
+    found = _FORMAT_COMMENT.match(file.text)
+    if found and (reason := unsupported_format(str(file), int(found["number"]), FORMAT, found["writer"])):
+        raise BadInput(reason)

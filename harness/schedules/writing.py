@@ -13,7 +13,7 @@ from raftstorm.harness.nemesis.commands import Load, Note
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator.base import NS
-from raftstorm.harness.schedules.format_version import format_comment
+from raftstorm.harness.schedules.reading import format_comment
 from raftstorm.harness.schedules.timeline import MAX, Script, ScriptedFault, TimedCommand
 
 

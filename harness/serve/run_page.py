@@ -1,4 +1,4 @@
-"""A finished run's page: its report in a frame, with comments next to it.
+"""The pages of finished runs: one run's report with its comments, and the comparison of two runs.
 
 The report may come from any machine, so it is sandboxed: its scripts run, but cannot reach our pages, cookies or the
 network. An injected script (static/bridge.js) keeps the report's view and the page's URL in sync.
@@ -9,6 +9,7 @@ from __future__ import annotations
 from functools import cache
 from typing import Final
 
+import msgspec
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
@@ -19,6 +20,7 @@ from raftstorm.results.index.entry import read_entry
 from raftstorm.results.storage.comments import add_comment, read_comments
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.views.compare import compare, load_compared_run
 
 REPORT_POLICY: Final = (
     "sandbox allow-scripts allow-popups allow-downloads; default-src 'none'; script-src 'unsafe-inline'; "
@@ -92,3 +94,28 @@ def _bridge() -> bytes:
 
     It must precede the report's own security policy, which would block it."""
     return b"<script>" + (HERE / "static" / "bridge.js").read_bytes() + b"</script>"
+
+
+# The page that compares two runs: the rows of `raftstorm compare` and a shared timeline.
+
+
+def compare_page(request: Request) -> Response:
+    one, other = (load_compared_run(folder) for folder in _selected_runs(request))
+    locations = request.query_params.getlist("run")
+    return render(request, "compare.html.j2", sides=(one, other), locations=locations, parts=compare(one, other))
+
+
+def timelines(request: Request) -> Response:
+    """Returns both timelines as JSON. The page loads them separately because they require the full histories."""
+    from raftstorm.results.views.compare.timeline import timeline_data
+
+    data = [timeline_data(folder.path) for folder in _selected_runs(request)]
+    return Response(msgspec.json.encode(data), media_type="application/json")
+
+
+def _selected_runs(request: Request) -> tuple[RunFolder, RunFolder]:
+    store: RunStore = request.app.state.store
+    locations = request.query_params.getlist("run")
+    if len(locations) != 2:
+        raise StoreError("Select exactly two runs to compare.")
+    return store.locate(locations[0]), store.locate(locations[1])

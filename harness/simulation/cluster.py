@@ -22,11 +22,11 @@ from raftstorm.harness.simulation.interface import (
     Clocks,
     Implementation,
     NodeSettings,
+    Observer,
     RaftState,
 )
 from raftstorm.harness.simulation.machine import Machine, Oscillator
 from raftstorm.harness.simulation.network import Network
-from raftstorm.harness.simulation.observer import Observer
 from raftstorm.harness.simulation.safety import Safety
 from raftstorm.harness.simulation.triggers.events import REQUESTED, ProtocolEvents
 from raftstorm.harness.systems.raft import RaftSystem

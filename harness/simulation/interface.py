@@ -392,3 +392,14 @@ class Implementation(Protocol):
         """Returns True if an exception is a failure of the node under test, and not a harness error."""
 
     def close(self) -> None: ...
+
+
+class Observer(Protocol):
+    """Receives message and node events. `number` identifies a message from sending to delivery."""
+
+    def sent(self, number: int, sender: str, to: str, message: Any) -> None: ...
+    def delivered(self, number: int, sender: str, to: str) -> None: ...
+    def lost(self, number: int, sender: str, to: str) -> None: ...
+
+    def on_event(self, node: str, event: str, **fields: Any) -> None:
+        """Reports start, crash, pause, resume, or role (a change of term, role or commit index)."""

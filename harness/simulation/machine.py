@@ -23,9 +23,9 @@ from raftstorm.harness.simulation.interface import (
     Implementation,
     Node,
     NodeSettings,
+    Observer,
 )
 from raftstorm.harness.simulation.network import Network
-from raftstorm.harness.simulation.observer import Observer
 from raftstorm.harness.simulation.safety import Safety, Violation
 from raftstorm.harness.simulation.triggers.events import ProtocolEvents, StateSample
 from raftstorm.harness.world.virtual import NS, VirtualWorld

@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from raftstorm.harness.simulation.cluster import SimulatedCluster
-from raftstorm.harness.simulation.observer import Observer
+from raftstorm.harness.simulation.interface import Observer
 
 MAX_LINES: Final = 200_000
 """Only the newest lines are kept, because a safety violation ends the run."""

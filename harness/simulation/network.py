@@ -17,8 +17,8 @@ from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT, Impairment
 from raftstorm.harness.plugins.node.capabilities import Link
 from raftstorm.harness.simulation.interface import (
     MessageCodec,
+    Observer,
 )
-from raftstorm.harness.simulation.observer import Observer
 from raftstorm.harness.world.virtual import NS, VirtualWorld
 
 Deliver = Callable[[str, str, Any, int], None]

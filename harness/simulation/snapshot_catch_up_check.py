@@ -55,14 +55,15 @@ class SnapshotCatchUp:
 
     def _lagging_followers(self, leader: Machine, raft: RaftState) -> Iterator[tuple[Machine, RaftState]]:
         """Yields the reachable members whose next entry the leader has compacted."""
-        for machine in self._cluster.running if raft.first_index > 1 else ():
-            node = machine.node
-            if node is None or machine.paused or not node.started:
-                continue
-            if not raft.configuration.has_voter(machine.name) and machine.name not in raft.configuration.learners:
-                continue
-            if node.raft.last_index < raft.first_index - 1 and self._are_unimpaired(leader, machine):
-                yield machine, node.raft
+        if raft.first_index > 1:
+            for machine in self._cluster.running:
+                node = machine.node
+                if node is None or machine.paused or not node.started:
+                    continue
+                if not raft.configuration.has_voter(machine.name) and machine.name not in raft.configuration.learners:
+                    continue
+                if node.raft.last_index < raft.first_index - 1 and self._are_unimpaired(leader, machine):
+                    yield machine, node.raft
 
     def _are_unimpaired(self, leader: Machine, follower: Machine) -> bool:
         network = self._cluster.network

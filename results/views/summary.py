@@ -93,14 +93,15 @@ def _findings(verdict: StoredVerdict) -> Iterator[Field]:
     if len(failures) > MAX_FAILURES:
         yield "", f"and {plural(len(failures) - MAX_FAILURES, 'more failure')}"
     labels = {Verdict.INVALID.value: "Failed", Verdict.UNKNOWN.value: "Inconclusive", NOT_PROVEN: "Not proven"}
-    for kind, label in labels.items() if not failures else ():
-        results = [result for result in verdict.checkers if result.outcome == kind]
-        results.sort(key=lambda result: result.checker not in _ROOT_REASONS)
-        for result in results[:MAX_FAILURES]:
-            reason = plain(result.reason or result.algorithm or "no reason was given", 600)
-            yield label, f"{plain(result.checker, 60)}: {reason}"
-        if len(results) > MAX_FAILURES:
-            yield "", f"and {plural(len(results) - MAX_FAILURES, 'more checker')}"
+    if not failures:
+        for kind, label in labels.items():
+            results = [result for result in verdict.checkers if result.outcome == kind]
+            results.sort(key=lambda result: result.checker not in _ROOT_REASONS)
+            for result in results[:MAX_FAILURES]:
+                reason = plain(result.reason or result.algorithm or "no reason was given", 600)
+                yield label, f"{plain(result.checker, 60)}: {reason}"
+            if len(results) > MAX_FAILURES:
+                yield "", f"and {plural(len(results) - MAX_FAILURES, 'more checker')}"
 
 
 def _notes(verdict: StoredVerdict) -> list[Field]:

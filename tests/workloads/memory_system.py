@@ -16,8 +16,7 @@ import msgspec
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.session import CommandId
 from raftstorm.harness.plugins.system import Bug, Definite, Indefinite, Refused, Response, Status
-from raftstorm.harness.systems.raft.client import NumberedCommand
-from raftstorm.harness.systems.raft.operations import RaftOperations
+from raftstorm.harness.systems.raft.client import NumberedCommand, RaftOperations
 from raftstorm.harness.world import Connection, Disconnected, Unreachable, World
 from raftstorm.harness.world.virtual import Server, VirtualWorld
 from tests.workloads.memory_state import Objects

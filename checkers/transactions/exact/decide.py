@@ -5,18 +5,38 @@ Polynomial checks run to their end unless the time limit is reached. Only the NP
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
 from raftstorm.checkers.checker import Budget, OutOfTime
-from raftstorm.checkers.isolation_levels import implies
+from raftstorm.checkers.history import PENDING
+from raftstorm.checkers.isolation_levels import REALTIME, implies
 from raftstorm.checkers.shrinking import remove_chunks
-from raftstorm.checkers.transactions.exact.inference import infer
-from raftstorm.checkers.transactions.exact.precedence import MAX_CLOSURE_NODES, Edge, Precedence
-from raftstorm.checkers.transactions.exact.problem import LEVELS, Isolation, Level, Problem, StepLimit, TooLarge
+from raftstorm.checkers.transactions.exact.precedence import (
+    INTERNAL,
+    MAX_CLOSURE_NODES,
+    Closure,
+    Edge,
+    Precedence,
+    append_edges,
+    overwrite_node,
+    process_edges,
+    realtime_edges,
+)
+from raftstorm.checkers.transactions.exact.problem import (
+    INITIAL,
+    LEVELS,
+    Isolation,
+    Level,
+    Problem,
+    Read,
+    StepLimit,
+    TooLarge,
+)
 from raftstorm.checkers.transactions.exact.search import Search
-from raftstorm.checkers.transactions.exact.visibility import check_visibility
 
 STEPS: Final = 3_000_000
 """The limit for each of search and shrinking: a few seconds."""
@@ -133,3 +153,150 @@ def _weaker_levels(model: str) -> list[str]:
     return [
         name for name, level in LEVELS.items() if level.isolation in kinds and name != model and implies(model, name)
     ]
+
+
+# Infers the orderings that serializability, snapshot isolation or prefix consistency force, to a fixed point.
+#
+# This is the pruning step of Cobra (Tan et al., OSDI 2020) and PolySI (Huang et al., VLDB 2023). If R read a key from
+# W, no other writer U of that key commits between them. Therefore:
+#
+# - rw: if W precedes U, then R precedes U.
+# - ww: if U precedes R, then U precedes W.
+# - Under snapshot isolation, writers of one key do not overlap: if U starts before W commits, U commits before W
+#   starts.
+#
+# A cycle refutes the level. Without one, the inferred edges narrow the search.
+
+
+def infer(problem: Problem, level: Level, graph: Precedence, limit: StepLimit) -> list[Edge] | None:
+    """Adds all forced orderings to an empty precedence graph, and returns a cycle as soon as one appears."""
+    graph.add(_observed_edges(problem, level), limit)
+    rules = [_later_writers, _earlier_writers]
+    if level.isolation is Isolation.SNAPSHOT:
+        rules.insert(0, _conflicting_writers)
+    round_ = idle_rounds = 0
+    while (cycle := graph.find_cycle()) is None and idle_rounds < len(rules):
+        rule = rules[round_ % len(rules)]
+        round_ += 1
+        limit.spend(len(problem.reads))
+        edges = rule(problem, level, Closure(graph, limit, descendants=rule is _later_writers), round_)
+        idle_rounds = 0 if graph.add(edges, limit) else idle_rounds + 1
+    return cycle
+
+
+def _observed_edges(problem: Problem, level: Level) -> Iterator[Edge]:
+    width = level.width
+    if width == 2:
+        yield from (Edge(2 * txn, 2 * txn + 1, INTERNAL) for txn in range(problem.size))
+    for read in problem.reads:
+        if read.writer != INITIAL:
+            yield Edge(read.writer * width + width - 1, read.txn * width, "wr", read.key, read)
+    yield from append_edges(problem, level)
+    if level.order:
+        yield from (realtime_edges if level.order == REALTIME else process_edges)(problem, width)
+
+
+def _later_writers(problem: Problem, level: Level, descendants: Closure, round_: int) -> Iterator[Edge]:
+    width = level.width
+    for key, reads in problem.reads_by_key.items():
+        commits = descendants.bits(txn * width + width - 1 for txn in problem.writers.get(key, ()))
+        for read in reads:
+            start, source = read.txn * width, read.writer * width + width - 1
+            initial = read.writer == INITIAL
+            later = commits if initial else descendants.without(commits & descendants.reach[source], source)
+            self_evident = initial or problem.append_order is not None
+            for commit in descendants.nearest(later, descendants.reach[start]):
+                yield Edge(start, commit, "rw", key, read, None if self_evident else (source, commit), round_)
+
+
+def _earlier_writers(problem: Problem, level: Level, ancestors: Closure, round_: int) -> Iterator[Edge]:
+    width = level.width
+    for key, reads in problem.reads_by_key.items():
+        commits = ancestors.bits(txn * width + width - 1 for txn in problem.writers.get(key, ()))
+        for read in reads:
+            if read.writer != INITIAL:
+                start = read.txn * width
+                earlier = ancestors.without(commits & ancestors.reach[start], start)
+                for commit in ancestors.nearest(earlier, ancestors.reach[read.writer * width + width - 1]):
+                    yield Edge(commit, overwrite_node(level, read.writer), "ww", key, read, (commit, start), round_)
+
+
+def _conflicting_writers(problem: Problem, level: Level, ancestors: Closure, round_: int) -> Iterator[Edge]:
+    for key, writers in problem.writers.items():
+        starts = ancestors.bits(2 * txn for txn in writers)
+        for txn in writers:
+            start, commit = 2 * txn, 2 * txn + 1
+            for other in ancestors.nearest(ancestors.without(starts & ancestors.reach[commit], start)):
+                if not ancestors.reach[start] & ancestors.bits([other + 1]):
+                    yield Edge(other + 1, start, "ww", key, None, (other, commit), round_)
+
+
+# Monotonic atomic view, read atomic and causal consistency, in polynomial time.
+#
+# This follows Biswas and Enea, "On the Complexity of Checking Transactional Consistency" (OOPSLA 2019). All three
+# levels have one rule: if a writer of a key is visible to a read of that key, the read returns that write or a later
+# one.
+#
+# | level | visible to a read |
+# |---|---|
+# | monotonic atomic view | the transactions that earlier reads of its transaction observed |
+# | read atomic | the transactions that any read of its transaction observed |
+# | causal | the same, transitively |
+#
+# The session variants add the earlier transactions of the same process. Visibility does not depend on the version
+# order, so one pass finds every required ordering, and the level holds exactly if they are acyclic.
+
+
+def check_visibility(problem: Problem, level: Level, graph: Precedence, limit: StepLimit) -> list[Edge] | None:
+    """Adds the visibility orderings to an empty precedence graph, and returns a cycle if and only if the level is
+    violated.
+    """
+    for read in problem.reads:
+        graph.add((Edge(writer, read.txn, "wr", read.key, read) for writer in problem.observed(read)), limit)
+    if level.order:
+        graph.add(process_edges(problem, 1), limit)
+    if cycle := graph.find_cycle():
+        return cycle
+    causal = level.isolation is Isolation.CAUSAL
+    for read, visible in _causal_writers(problem, Closure(graph, limit)) if causal else _direct_writers(problem, level):
+        limit.spend(1)
+        for writer in sorted(visible.difference(problem.observed(read))):
+            if read.writer == INITIAL or problem.append_order is not None:
+                return [*graph.path(writer, read.txn, 1), Edge(read.txn, writer, "rw", read.key, read)]
+            graph.add([Edge(writer, read.writer, "ww", read.key, read, (writer, read.txn), 1)], limit)
+    return graph.find_cycle()
+
+
+def _causal_writers(problem: Problem, ancestors: Closure) -> Iterator[tuple[Read, set[int]]]:
+    """Yields each read with the latest writers of its key in its causal past."""
+    for key, reads in problem.reads_by_key.items():
+        writers = ancestors.bits(problem.writers.get(key, ()))
+        for read in reads:
+            yield read, set(ancestors.nearest(ancestors.without(ancestors.reach[read.txn] & writers, read.txn)))
+
+
+def _direct_writers(problem: Problem, level: Level) -> Iterator[tuple[Read, set[int]]]:
+    """Yields each read with the writers of its key that are directly visible to it."""
+    written: defaultdict[int, set[int]] = defaultdict(set)
+    for key, writers in problem.writers.items():
+        for txn in writers:
+            written[txn].add(key)
+    reads: defaultdict[int, list[Read]] = defaultdict(list)
+    for read in problem.reads:
+        reads[read.txn].append(read)
+    last_in_session: dict[tuple[int, int], tuple[int]] = {}
+    for txn, process in enumerate(problem.process):
+        keys = {read.key for read in reads[txn]}
+        visible = {key: set(last_in_session.get((process, key), ())) for key in keys}
+        observed: set[int] = set()
+        for read in reads[txn]:
+            if level.isolation is Isolation.MONOTONIC:
+                yield read, visible[read.key]
+            for writer in set(problem.observed(read)) - observed:
+                observed.add(writer)
+                for key in written[writer] & keys:
+                    visible[key].add(writer)
+        if level.isolation is Isolation.ATOMIC:
+            yield from ((read, visible[read.key]) for read in reads[txn])
+        if level.order and problem.returned[txn] < PENDING:
+            last_in_session.update({(process, key): (txn,) for key in written[txn]})

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from raftstorm.checkers.fault_coverage import AFFECTED
-from raftstorm.harness.backends.local.reachability_probe import measure
+from raftstorm.harness.backends.local.partitions import measure
 from raftstorm.harness.backends.local.relay.control_protocol import GetPaths, Impair, PathState, Restore
 from raftstorm.harness.backends.local.relay_client import RelayClient
 from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT, Impairment, combine

@@ -22,7 +22,6 @@ from raftstorm.harness.backends.ssh import host_lock as claims
 from raftstorm.harness.backends.ssh.connections import HostConnections
 from raftstorm.harness.backends.ssh.host_lock import RUN_VARIABLE, Claim, new_claim, read_claim, run_helper
 from raftstorm.harness.backends.ssh.inventory import Host, Inventory
-from raftstorm.harness.backends.ssh.iptables_chain_names import RunChains
 from raftstorm.harness.backends.ssh.partition_bypass_check import FirewallBypassDetector
 from raftstorm.harness.backends.ssh.preflight import (
     DEFAULT_EPHEMERAL_PORTS,
@@ -40,6 +39,7 @@ from raftstorm.harness.plugins.node.layout import DeclaredPorts, Layout, under
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.execution import FaultError
+from raftstorm.harness.shell.firewall import PREFIX, Chains
 from raftstorm.harness.shell.link_blocking import PacketFilter
 from raftstorm.harness.shell.nfqueue_rules import Queueing
 from raftstorm.harness.shell.packet_faults import ShellPackets
@@ -60,6 +60,9 @@ CONNECTIVITY_TIMEOUT_S: Final = 3.0
 _ARCHIVE: Final = "sent.tar"
 _QUEUE_NUMBERS: Final = range(8192, 65536)
 """The NFQUEUE numbers that a run may use. Other software usually picks low ones."""
+
+_MAX_NAME_LENGTH: Final = 28
+"""The longest name of a chain that iptables accepts."""
 
 
 @dataclass
@@ -373,3 +376,23 @@ def _crashed(text: str) -> bool:
 def _describe_claim(text: str) -> str:
     claim = read_claim(text)
     return "a claim that cannot be read" if claim is None else claim.description
+
+
+class RunChains(Chains):
+    """The iptables chains of one run.
+
+    `exempt_ports` are never filtered, since the harness may run on one of the hosts."""
+
+    def __init__(self, prefix: str, *, exempt_ports: Iterable[int], probes: ProbePorts) -> None:
+        super().__init__(exempt_ports=exempt_ports, probes=probes)
+        assert prefix.startswith(PREFIX), "the chain does not belong to raftstorm"
+        self._prefix = prefix
+
+    def of(self, fault: str) -> str:
+        """Returns a fault's chain name, hashing the id if it is too long."""
+        if len(self._prefix) + len(fault) > _MAX_NAME_LENGTH:
+            fault = sha256(fault.encode()).hexdigest()[: _MAX_NAME_LENGTH - len(self._prefix)]
+        return f"{self._prefix}{fault}"
+
+    def among(self, names: Iterable[str]) -> list[str]:
+        return [name for name in names if name.startswith(self._prefix)]

@@ -13,7 +13,7 @@ from raftstorm.harness.on_nodes import sockets
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Link
 from raftstorm.harness.shell.execution import python_command, run
-from raftstorm.harness.shell.partition_bypass_check import direct_connections
+from raftstorm.harness.shell.partitions import direct_connections
 from raftstorm.harness.shell.reachability_probe import peer_host_and_port
 
 _SOURCE: Final = Path(sockets.__file__).read_text("utf-8")

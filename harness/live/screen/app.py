@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import textwrap
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, NamedTuple
 
 from rich.text import Text
 from textual.app import App, ComposeResult
@@ -20,11 +20,9 @@ from textual.events import Resize
 from textual.widgets import Static
 
 from raftstorm.harness.errors import CannotRun, RaftstormError
-from raftstorm.harness.live.screen import key_bindings, panels
-from raftstorm.harness.live.screen.command_line import CommandLine
-from raftstorm.harness.live.screen.completion import candidates
+from raftstorm.harness.live.screen import panels
+from raftstorm.harness.live.screen.command_line import FAILURE_LABELS, CommandLine, EventLog, candidates
 from raftstorm.harness.live.screen.connection import Connection
-from raftstorm.harness.live.screen.event_log import FAILURE_LABELS, EventLog
 from raftstorm.results.storage.sanitize import printable
 
 PANELS: Final = ("head", "nodes", "faults", "clients", "alarm", "progress", "keys")
@@ -81,7 +79,7 @@ class LiveScreen(App[None]):
         self._vocabulary: Mapping[str, Any] = {}
         self._resume_load: float | None = None
         self._refreshing = False
-        self._shortcuts: Sequence[key_bindings.Key] = ()
+        self._shortcuts: Sequence[Key] = ()
         self._violation_s: float | None = None
         self._stop_warning = ""
         self._pending: list[PendingCommand] = []
@@ -107,11 +105,11 @@ class LiveScreen(App[None]):
         self._panels["faults"].border_title = "active faults"
         self._panels["clients"].border_title = "clients, last minute"
         self._prompt.focus()
-        self._bind(key_bindings.DEFAULT)
+        self._bind(DEFAULT)
         self.set_interval(1, self._tick)
         self.run_worker(self._follow(), exit_on_error=True)
 
-    def _bind(self, shortcuts: Sequence[key_bindings.Key]) -> None:
+    def _bind(self, shortcuts: Sequence[Key]) -> None:
         self._shortcuts = shortcuts
         scroll = partial(self._event_log.scroll_relative, animate=False)
         actions: dict[str, Callable[[], object]] = {
@@ -120,11 +118,7 @@ class LiveScreen(App[None]):
             "escape": self._cancel,
             "pageup": partial(scroll, y=-PAGE),
             "pagedown": partial(scroll, y=PAGE),
-            **{
-                key.name.lower(): partial(self._submit, key.command)
-                for key in (key_bindings.HEAL, *shortcuts)
-                if key.command
-            },
+            **{key.name.lower(): partial(self._submit, key.command) for key in (HEAL, *shortcuts) if key.command},
         }
         if self.end is not None:
             arrows = {"up": (0, -1), "down": (0, 1), "left": (-PAGE, 0), "right": (PAGE, 0)}
@@ -210,7 +204,7 @@ class LiveScreen(App[None]):
             self._vocabulary = await self._client.request(["words"])
             self._resume_load = self._resume_load or self._vocabulary.get("load")
             if "step" in self._vocabulary["verbs"]:
-                self._bind(key_bindings.SIMULATED)
+                self._bind(SIMULATED)
 
     def _show_status(self, status: Mapping[str, Any]) -> None:
         if not self._vocabulary:
@@ -227,7 +221,7 @@ class LiveScreen(App[None]):
 
     def _show_head(self) -> None:
         seconds = time.monotonic() - self._phase_s
-        exact = self._shortcuts == key_bindings.SIMULATED
+        exact = self._shortcuts == SIMULATED
         parts = [self._phase] if self.end is not None else panels.headline(self._phase, self._status, seconds, exact)
         self._panels["head"].update(printable(f" {'  │  '.join([*parts, self._folder.name])}"), layout=False)
 
@@ -249,7 +243,7 @@ class LiveScreen(App[None]):
         self._phase, self._status = event["text"], None
         self._show_head()
         self._prompt.placeholder = "The run has ended."
-        self._bind(key_bindings.FINISHED)
+        self._bind(FINISHED)
 
     # Commands.
 
@@ -335,15 +329,48 @@ class LiveScreen(App[None]):
 
     def _show_keys(self) -> None:
         """Shows the shortcuts, or the completions while the user is typing."""
-        text = key_bindings.render(self._shortcuts)
+        text = render(self._shortcuts)
         if self.end is None and self._prompt.value:
             words = self._candidates(self._prompt.value)
             text = Text(printable("  ".join(words)) if words else "Enter: run   Esc: clear")
             text.truncate(self.size.width - 2, overflow="ellipsis")
         elif self.end is None and self.has_class("log-only"):
-            text = key_bindings.render([key_bindings.Key("Esc", "show the cluster")])
+            text = render([Key("Esc", "show the cluster")])
         self._panels["keys"].update(text)
 
     def on_resize(self, event: Resize) -> None:
         if self._status is not None:
             self._show_status(self._status)
+
+
+# Keyboard shortcuts. They are all function keys, so that typed text can never trigger one.
+
+
+class Key(NamedTuple):
+    name: str
+    label: str
+    command: str = ""
+    """The command to send. It is empty if the screen handles the key itself."""
+
+
+KILL: Final = Key("F2", "kill leader", "kill leader")
+ISOLATE: Final = Key("F3", "isolate", "isolate leader")
+UNDO: Final = Key("F4", "undo", "undo")
+HEAL: Final = Key("F5", "heal", "heal")
+STOP: Final = Key("F10", "stop", "stop")
+
+DEFAULT: Final = (KILL, ISOLATE, UNDO, HEAL, Key("F6", "pause load"), STOP)
+SIMULATED: Final = (
+    *(KILL, ISOLATE, UNDO),
+    *(Key("F6", "run 1s", "run 1s"), Key("F7", "step", "step"), Key("F8", "back", "back")),
+    STOP,
+)
+FINISHED: Final = (Key("↑ ↓ ← → PgUp PgDn", "scroll"), Key("q", "quit"))
+
+
+def render(keys: Iterable[Key]) -> Text:
+    text = Text(no_wrap=True, overflow="ellipsis")
+    for key in keys:
+        text.append(key.name, "bold reverse")
+        text.append(f" {key.label}  ")
+    return text

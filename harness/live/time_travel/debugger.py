@@ -17,8 +17,7 @@ from raftstorm.harness.live.time_travel import inspect_commands
 from raftstorm.harness.live.time_travel.breakpoints import Observer
 from raftstorm.harness.live.time_travel.checkpoints import NEVER, Checkpoints, LoggedCommand, SeekTarget
 from raftstorm.harness.live.time_travel.simulator_connection import SimulatorConnection
-from raftstorm.harness.live.time_travel.step_commands import Advance, Response, Stepper, elapsed_text
-from raftstorm.harness.live.time_travel.stepping_world import SteppingWorld
+from raftstorm.harness.live.time_travel.step_commands import Advance, Response, Stepper, SteppingWorld, elapsed_text
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.steering import parser
 from raftstorm.harness.run.steering.controller import STOPPING, Controller, status_response

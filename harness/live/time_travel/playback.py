@@ -10,7 +10,7 @@ from collections.abc import Sequence
 import msgspec
 
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.live.time_travel.stepping_world import SteppingWorld
+from raftstorm.harness.live.time_travel.step_commands import SteppingWorld
 from raftstorm.harness.run.config.plan import Plan, RecordedCommand
 from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.simulation.in_flight import InFlightMessages

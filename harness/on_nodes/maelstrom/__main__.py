@@ -15,8 +15,7 @@ import traceback
 from pathlib import Path
 from typing import NoReturn
 
-from raftstorm.harness.on_nodes.maelstrom.bridge import Bridge, Config
-from raftstorm.harness.on_nodes.maelstrom.node_process import NodeProcess
+from raftstorm.harness.on_nodes.maelstrom.bridge import Bridge, Config, NodeProcess
 
 
 def find_program(config: Config) -> str:

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import re
+import signal
 import socket
 import sys
 import time
@@ -19,7 +21,6 @@ from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
 
 from raftstorm.harness.on_nodes.maelstrom import PROTOCOL_ERROR, SEND_TIMEOUT_S, services
-from raftstorm.harness.on_nodes.maelstrom.node_process import NodeProcess
 
 Message = dict[str, Any]
 
@@ -36,6 +37,8 @@ KEY_DOES_NOT_EXIST = 20
 SERVICE_HOST = "n0"
 INIT_CLIENT = "c0"
 _APPEND_ENTRIES = re.compile(r"append[-_]?entries(?:[-_]?req(?:uest)?)?", re.IGNORECASE)
+
+POLL_INTERVAL_S = 0.02
 
 
 class Config(NamedTuple):
@@ -225,3 +228,42 @@ def _parse(line: bytes) -> Message | None:
 
 def _encode(message: Message) -> bytes:
     return json.dumps(message, separators=(",", ":")).encode() + b"\n"
+
+
+# Follows the state of the node's process, and extends pauses and kills to its children.
+#
+# Many nodes are a script that starts the real program without `exec`, while faults signal only the first process.
+
+
+class NodeProcess:
+    """The parent of this process, which leads a process group."""
+
+    def __init__(self, pid: int) -> None:
+        self._pid = pid
+        self.running = asyncio.Event()
+        """Cleared while the process is paused."""
+        self.running.set()
+
+    async def follow(self) -> None:
+        """Returns once the process has exited."""
+        while os.getppid() == self._pid:
+            if (paused := _is_stopped(self._pid)) == self.running.is_set():
+                (self.running.clear if paused else self.running.set)()
+                self._signal_children(signal.SIGSTOP if paused else signal.SIGCONT)
+            await asyncio.sleep(POLL_INTERVAL_S)
+
+    def kill_children(self) -> None:
+        self._signal_children(signal.SIGKILL)
+
+    def _signal_children(self, number: int) -> None:
+        for pid in {int(name) for name in os.listdir("/proc") if name.isdecimal()} - {self._pid, os.getpid()}:
+            with suppress(OSError):
+                if os.getpgid(pid) == self._pid:
+                    os.kill(pid, number)
+
+
+def _is_stopped(pid: int) -> bool:
+    try:
+        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2][:1] in (b"T", b"t")
+    except OSError:
+        return False

@@ -5,10 +5,9 @@ from raftstorm.harness.plugins.generator.bounds import cycle, limit, repeat, unt
 from raftstorm.harness.plugins.generator.choice import any_of, flip_flop, mix
 from raftstorm.harness.plugins.generator.from_values import Source, fill, lift, numbered, once
 from raftstorm.harness.plugins.generator.independent_keys import independent
-from raftstorm.harness.plugins.generator.phases import phases, synchronize, then
 from raftstorm.harness.plugins.generator.scripted import play
 from raftstorm.harness.plugins.generator.thread_routing import clients, each_process, nemesis, reserve
-from raftstorm.harness.plugins.generator.timing import delay, load, rate, stagger, time_limit
+from raftstorm.harness.plugins.generator.timing import delay, load, phases, rate, stagger, synchronize, then, time_limit
 
 __all__ = [
     "PENDING",

@@ -1,4 +1,4 @@
-"""Combinators for rates, delays and time limits.
+"""Combinators for rates, delays, time limits and phases.
 
 A rate applies to all processes together. Late operations catch up by at most CATCH_UP_NS, so there is no burst after
 the cluster has been unavailable.
@@ -13,8 +13,8 @@ from typing import Final, TypeAlias
 import msgspec
 
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
-from raftstorm.harness.plugins.generator.base import NS, Context, Generator, Pending, Step, with_time
-from raftstorm.harness.plugins.generator.from_values import Source, lift
+from raftstorm.harness.plugins.generator.base import NS, PENDING, Context, Generator, Pending, Step, with_time
+from raftstorm.harness.plugins.generator.from_values import Source, lift, sequence
 
 CATCH_UP_NS: Final = 50_000_000
 
@@ -144,3 +144,31 @@ class TimeLimit(msgspec.Struct, frozen=True):
         if self.end is None and event.process == NEMESIS:  # a zero load may precede the first operation
             return TimeLimit(self.duration, generator, context.time + self.duration)
         return self if generator is self.generator else TimeLimit(self.duration, generator, self.end)
+
+
+# Combinators that wait for running operations between phases.
+
+
+def synchronize(source: Source) -> Generator:
+    """Starts the source once every process is free."""
+    return Synchronize(lift(source))
+
+
+def phases(*sources: Source) -> Generator:
+    """Runs sources in order, each after all operations of the previous one have completed."""
+    return sequence([synchronize(source) for source in sources])
+
+
+def then(first: Source, second: Source) -> Generator:
+    """Runs `second` after all operations of `first` have completed."""
+    return sequence([lift(first), synchronize(second)])
+
+
+class Synchronize(msgspec.Struct, frozen=True):
+    generator: Generator
+
+    def next(self, context: Context) -> Step:
+        return self.generator.next(context) if context.free == context.all else PENDING
+
+    def update(self, context: Context, event: Event) -> Generator:
+        return self

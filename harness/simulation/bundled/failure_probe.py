@@ -15,10 +15,9 @@ from typing import Any, Final
 from raftstorm.harness.nemesis.partition_shapes import both_ways
 from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT, Impairment
 from raftstorm.harness.plugins.node.capabilities import Link
-from raftstorm.harness.simulation.bundled.application_checker import RESPONDS
+from raftstorm.harness.simulation.bundled.application_checker import RELEASED, RESPONDS
 from raftstorm.harness.simulation.bundled.protocol_model import Request
 from raftstorm.harness.simulation.bundled.protocol_probe import CONFORMS, ProbeFailed, show
-from raftstorm.harness.simulation.bundled.resource_leaks import RELEASED
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.systems.raft.errors import BAD_REQUEST
 from raftstorm.harness.world.virtual import NS

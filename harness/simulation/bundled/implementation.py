@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import traceback
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from importlib import import_module
 from pathlib import Path
 from random import Random
@@ -15,16 +15,19 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.simulation import interface
 from raftstorm.harness.simulation.bundled import message_codec
 from raftstorm.harness.simulation.bundled.application_checker import KeyValueChecker
-from raftstorm.harness.simulation.bundled.instrumentation import instrumented, recovered_tail
 from raftstorm.harness.simulation.interface import CorruptStorage, Ledger, NodeSettings, Observations, Timing
+from raftstorm.node_image import storage
 from raftstorm.node_image.driver.config import NodeConfig
 from raftstorm.node_image.driver.node import Node
-from raftstorm.node_image.raft import ChangeRefused, Configuration, Entry, Raft
+from raftstorm.node_image.raft import ChangeRefused, Configuration, Entry, Raft, Ready, Snapshot
 from raftstorm.node_image.raft.configurations import decode_configuration
 from raftstorm.node_image.storage import Corrupt
 
 PROGRESS_TIMEOUTS: Final = 12.0
 """An undisturbed election takes one or two election timeouts, and few elections are split."""
+
+TAIL_ENTRIES: Final = 64
+"""The number of entries that are verified after a restart. A crash damages only the end of a log."""
 
 
 def node_settings(**settings: Any) -> NodeSettings:
@@ -102,3 +105,58 @@ class BundledImplementation:
 
     def close(self) -> None:
         self._instrumented.clear()
+
+
+# Makes the bundled node's Raft report its observations, using only its public methods.
+#
+# Released nodes construct their own Raft and offer no hook, so the object is given a subclass after construction.
+
+
+def instrumented(base: type[Raft], observations: Observations) -> type[Raft]:
+    class InstrumentedRaft(base):  # type: ignore[valid-type, misc]
+        __slots__ = ()
+
+        def ready(self) -> Ready | None:
+            ready = base.ready(self)
+            if ready is not None:
+                observations.on_ready(self, ready)
+            return ready
+
+        def persisted(self, number: int) -> None:
+            observations.on_persisted(self, number)
+            base.persisted(self, number)
+
+        def compact(self, snapshot: Snapshot) -> None:
+            observations.on_snapshot(self, snapshot)
+            base.compact(self, snapshot)
+
+        def read_index(self, context: int, now: float) -> None:
+            observations.on_read(self, context)
+            base.read_index(self, context, now)
+
+        def propose(self, data: Sequence[bytes], now: float) -> list[tuple[int, int]]:
+            positions = base.propose(self, data, now)
+            observations.on_propose(positions)
+            return positions
+
+        def transfer_leadership(self, to: str, now: float) -> None:
+            base.transfer_leadership(self, to, now)
+            observations.on_transfer(self, now)
+
+        def lease_read(self, now: float, wall: float = 0.0) -> int | None:
+            index = base.lease_read(self, now, wall)
+            if index is not None:
+                observations.on_lease_read(self, index, now, wall)
+            return index
+
+    return InstrumentedRaft
+
+
+def recovered_tail(node: Node, files: Mapping[str, bytes]) -> Sequence[Entry]:
+    """Returns the last entries that a newly started node has recovered from `files`."""
+    if hasattr(node.raft, "last_entries"):
+        return node.raft.last_entries(TAIL_ENTRIES)
+    # Copies of older releases do not expose their log, so their recovery is run a second time.
+    from raftstorm.node_image.variants import variant
+
+    return variant(storage.recover, node.config.bugs)(files).entries[-TAIL_ENTRIES:]

@@ -7,17 +7,16 @@ entries, takes snapshots, and drives membership changes and leadership transfers
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
 from math import inf
 from random import Random
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from raftstorm.harness.simulation.bundled.state_machine import READ_BARRIER, HostedStateMachine
 from raftstorm.harness.simulation.external import protocol
-from raftstorm.harness.simulation.external.membership import next_step
 from raftstorm.harness.simulation.external.process import AdapterCrashed
 from raftstorm.harness.simulation.external.protocol import ELECTION_TICKS
 from raftstorm.harness.simulation.external.raft_mirror import RaftMirror, Ready
@@ -350,8 +349,9 @@ class ExternalNode:
             self._snapshot_configuration = ready.snapshot.configuration
         self._observations.on_apply(self.raft, self.replica.applied, ready.committed)
         self._effects += self.replica.apply(ready.committed, now)
-        for entry in ready.committed if self._barriers else ():
-            self._finish_read(self._barriers.pop((entry.term, entry.index), None), entry.index)
+        if self._barriers:
+            for entry in ready.committed:
+                self._finish_read(self._barriers.pop((entry.term, entry.index), None), entry.index)
 
     def _finish_read(self, context: int | None, index: int | None) -> None:
         if context is not None:
@@ -388,3 +388,34 @@ class ExternalNode:
         compact_to = min(index - self.config.trailing_entries, raft.durable_index)
         self._call("snapshot", snapshot=snapshot, compact_to=compact_to if compact_to >= raft.first_index else 0)
         raft.first_index = max(raft.first_index, compact_to + 1)
+
+
+# Breaks a membership change into the steps that an external library supports.
+
+
+class Step(NamedTuple):
+    """The (type, node) pairs of one `change_membership` request. An empty step leaves the joint configuration."""
+
+    changes: list[tuple[str, str]]
+    joint: bool = False
+
+
+def next_step(
+    current: Configuration, target: Set[str], caught_up: Set[str], leader: str, features: Set[str]
+) -> Step | None:
+    """Returns the next step towards the `target` voters, or None if they are reached or learners still lag."""
+    if current.outgoing:
+        return Step([])
+    if unwanted := current.learners - target:
+        return Step([("remove", min(unwanted))])
+    joining = target - current.voters
+    if "learners" in features:
+        if absent := joining - current.learners:
+            return Step([("add_learner", min(absent))])
+        if not joining <= caught_up:
+            return None
+    leaving = sorted(current.voters - target, key=lambda name: (name == leader, name))
+    changes = [("add_voter", name) for name in sorted(joining)] + [("remove", name) for name in leaving]
+    if len(changes) > 1 and "joint_consensus" in features:
+        return Step(changes, joint=True)
+    return Step(changes[:1]) if changes else None

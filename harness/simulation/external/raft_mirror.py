@@ -11,7 +11,7 @@ from raftstorm.harness.simulation.external import protocol
 from raftstorm.harness.simulation.external.session import AdapterSession, Configuration, Entry, Snapshot
 from raftstorm.harness.simulation.external.storage import Record, WriteAheadLog
 from raftstorm.harness.simulation.interface import COMMAND, CONFIGURATION, LEADER, Report
-from raftstorm.harness.simulation.rules.log_terms import LogTerms
+from raftstorm.harness.simulation.rules.node_state import LogTerms
 
 
 class Ready(msgspec.Struct, frozen=True, gc=False):

@@ -13,8 +13,7 @@ from raftstorm.harness.simulation.interface import (
     Report,
     Snapshot,
 )
-from raftstorm.harness.simulation.rules.log_terms import LogTerms
-from raftstorm.harness.simulation.rules.node_state import LeadersLog, NodeState, Outgoing
+from raftstorm.harness.simulation.rules.node_state import LeadersLog, LogTerms, NodeState, Outgoing
 
 
 class ReplicationChecker:

@@ -99,8 +99,9 @@ class _Burst:
 
     async def apply(self) -> Evidence:
         for port in self._ports:
-            for request in () if port.closed else BURST_REQUESTS:
-                self._connections.append((port, port.submit(request, lambda response: None)))
+            if not (port.closed):
+                for request in BURST_REQUESTS:
+                    self._connections.append((port, port.submit(request, lambda response: None)))
         return Evidence(effective=bool(self._connections), reason="no target is running")
 
     async def undo(self) -> Evidence:

@@ -88,8 +88,9 @@ class RunningChain:
         self._unsubscribe()
         for task in self._tasks:
             await task
-        for fired in self._fired if already_stopped else ():
-            await self._undo(fired)
+        if already_stopped:
+            for fired in self._fired:
+                await self._undo(fired)
         problems = [f"{fired.step.do}: {fired.problem}" for fired in self._fired if fired.problem]
         details = {"steps": [dict(fired.record) for fired in self._fired]}
         return Evidence(effective=not problems, details=details, reason="; ".join(problems) or None)

@@ -16,7 +16,6 @@ from raftstorm.harness.plugins.system import Definite, Indefinite, Refused, Resp
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.errors import CONDITION, CONFLICT, MALFORMED, NO_SUCH_MODE, NOT_CAUGHT_UP
 from raftstorm.harness.systems.etcd.requester import SessionBase
-from raftstorm.harness.systems.etcd.transactions import keys_needed, perform
 from raftstorm.harness.systems.etcd.wire import Message
 
 RANGE: Final = "/v3/kv/range"
@@ -218,3 +217,43 @@ def _only_pair(response: Mapping[str, Any]) -> Message | None:
 def _only_value(response: Mapping[str, Any]) -> Any:
     pair = _only_pair(response)
     return None if pair is None else wire.value_of(pair)
+
+
+# Evaluates transaction steps on the client, for optimistic transactions on etcd.
+#
+# The writes of an etcd transaction cannot depend on its reads. We therefore read a snapshot, compute the writes here,
+# and commit them on the condition that none of the keys has changed.
+
+
+def keys_needed(steps: Sequence[Sequence[Any]]) -> list[str]:
+    """Returns the keys that must be read: those whose first step is not a blind write."""
+    first: dict[str, str] = {}
+    for step in steps:
+        first.setdefault(step[1], step[0])
+    return [key for key, kind in first.items() if kind != "w"]
+
+
+def perform(steps: Sequence[Sequence[Any]], values: Mapping[str, Any]) -> tuple[list[list[Any]], dict[str, Any]]:
+    """Applies the steps to the current values, and returns the completed steps and the writes.
+
+    Raises Refused if a condition is false.
+    """
+    current, written = dict(values), dict[str, Any]()
+    results = []
+    for kind, key, argument in steps:
+        if kind == "at-least":
+            if (current.get(key) or 0) < argument:
+                raise Refused(CONDITION)
+        elif kind != "r":
+            current[key] = written[key] = _new_value(kind, current.get(key), argument)
+        results.append([kind, key, current.get(key) if kind == "r" else argument])
+    return results, written
+
+
+def _new_value(kind: str, before: Any, argument: Any) -> Any:
+    if kind == "w":
+        return argument
+    if kind == "append":
+        return [*(before or ()), argument]
+    assert kind == "add", f"{kind!r} is not a step of a transaction"
+    return (before or 0) + argument

@@ -20,8 +20,7 @@ from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.systems.etcd.connection import VERSION
 from raftstorm.harness.systems.etcd.key_operations import READ_MODES
 from raftstorm.harness.systems.etcd.log_checker import EtcdLogs
-from raftstorm.harness.systems.etcd.membership import EtcdMembership, peer_url
-from raftstorm.harness.systems.etcd.replacement import EtcdReplacements
+from raftstorm.harness.systems.etcd.membership import EtcdMembership, EtcdReplacements, peer_url
 from raftstorm.harness.systems.etcd.requester import Requester
 from raftstorm.harness.systems.etcd.status import query_state, query_status
 from raftstorm.harness.world import World

@@ -5,19 +5,21 @@ A port may accept connections for a dead node, so a connection is only used once
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final, TypeVar
 
 from pamqp.body import ContentBody
 from pamqp.commands import Basic, Channel, Confirm, Connection, Queue
 from pamqp.constants import FRAME_HEADER_SIZE
-from pamqp.exceptions import UnmarshalingException
+from pamqp.exceptions import CLASS_MAPPING, UnmarshalingException
 from pamqp.frame import FrameTypes, frame_parts, marshal, unmarshal
 from pamqp.header import ContentHeader, ProtocolHeader
 from pamqp.heartbeat import Heartbeat
 
-from raftstorm.harness.systems.rabbitmq.errors import MALFORMED, Closed, close_error
+from raftstorm.harness.systems.request_guard import MALFORMED as MALFORMED
+from raftstorm.harness.systems.request_guard import failure_reason
 from raftstorm.harness.world import Connection as Stream
-from raftstorm.harness.world import World
+from raftstorm.harness.world import Disconnected, World
 from raftstorm.harness.world.handshake_errors import handshake
 
 F = TypeVar("F")
@@ -27,6 +29,12 @@ USER: Final = "guest"
 CHANNEL: Final = 1
 PERSISTENT: Final = 2
 CAPABILITIES: Final = {"publisher_confirms": True, "basic.nack": True}
+
+DROPPED: Final[Mapping[type, str]] = {
+    Basic.Return: "no-such-queue",
+    Basic.Nack: "no-leader",
+}
+"""The responses that mean a published message was dropped for good."""
 
 
 class RabbitConnection:
@@ -120,3 +128,26 @@ async def dial(world: World, host: str, port: int, *, timeout_s: float) -> Rabbi
     with handshake(connection):
         await connection.log_in()
     return connection
+
+
+# Classifies RabbitMQ's failures as definite or indeterminate.
+#
+# The channel returns a message if the queue does not exist, and rejects it if it cannot register with the queue's
+# leader (`enqueue` in rabbit_fifo_client.erl). Both happen before anything is stored. Afterwards it resends the message
+# to each new leader, so a timeout or a closed channel is indeterminate.
+#
+# A dequeue is never indeterminate: a message stays in the queue until the client has received and acknowledged it.
+
+
+class Closed(Disconnected):
+    """The server closed the channel or connection, or sent an invalid frame. `str(error)` is the reason."""
+
+
+def close_error(closing: Channel.Close | Connection.Close) -> Closed:
+    known = CLASS_MAPPING.get(closing.reply_code)
+    return Closed(str(getattr(known, "name", closing.reply_code)).lower())
+
+
+def reason(error: Exception, *, greeted: bool) -> str:
+    """Returns the name under which the history records a failure. `greeted` is True if the channel had been opened."""
+    return str(error) if isinstance(error, Closed) else failure_reason(error, greeted)

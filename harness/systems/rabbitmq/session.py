@@ -15,7 +15,7 @@ from pamqp.commands import Basic, Queue
 
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Definite, Response
-from raftstorm.harness.systems.rabbitmq import errors
+from raftstorm.harness.systems.rabbitmq import connection as errors
 from raftstorm.harness.systems.rabbitmq.connection import RabbitConnection, dial
 from raftstorm.harness.systems.request_guard import RequestGuard
 from raftstorm.harness.world import World

@@ -81,8 +81,9 @@ def _verdicts(sides: Sides) -> Iterable[Row]:
     for name in _names(found):
         yield text_row(name, (found[0].get(name, ""), found[1].get(name, "")))
     outcomes = _both(sides, _outcomes)
-    for name in _names(outcomes) if all(outcomes) else ():
-        yield from _differing(name, (outcomes[0].get(name, ""), outcomes[1].get(name, "")))
+    if all(outcomes):
+        for name in _names(outcomes):
+            yield from _differing(name, (outcomes[0].get(name, ""), outcomes[1].get(name, "")))
 
 
 def _outcomes(side: ComparedRun) -> dict[str, str]:

@@ -26,8 +26,7 @@ from raftstorm.checkers.linearizability.actions import (
 )
 from raftstorm.checkers.linearizability.column_actions import ActionColumns, action_columns
 from raftstorm.checkers.linearizability.register import SEARCH, check_long, check_short
-from raftstorm.checkers.linearizability.shrink import with_context
-from raftstorm.checkers.linearizability.shrink_suffix import suffix_from
+from raftstorm.checkers.linearizability.shrink import suffix_from, with_context
 from raftstorm.checkers.linearizability.write_clusters import Ambiguous
 from raftstorm.checkers.operation_columns import NONE, Operations
 from raftstorm.checkers.outcome import Linearizable, Outcome

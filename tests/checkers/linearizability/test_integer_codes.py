@@ -16,8 +16,7 @@ from raftstorm.checkers.event_columns import NULL, Interner, LazyEvents
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import encode
 from raftstorm.checkers.linearizability.actions import actions
-from raftstorm.checkers.linearizability.column_actions import action_columns
-from raftstorm.checkers.linearizability.integer_codes import IntegerCodes
+from raftstorm.checkers.linearizability.column_actions import IntegerCodes, action_columns
 from raftstorm.checkers.linearizability.register import SEARCH, check_long, check_short
 from raftstorm.checkers.operation_columns import NONE, NonIntegerValue, Operations
 from tests.checkers.linearizability.histories import Shape, Simulation

@@ -18,9 +18,9 @@ from raftstorm.checkers.linearizability.actions import READ, Action, Value, acti
 from raftstorm.checkers.linearizability.explain import explain
 from raftstorm.checkers.linearizability.live_values import UNOBSERVED
 from raftstorm.checkers.linearizability.prefix_states import PrefixStates, states_before_failure
-from raftstorm.checkers.linearizability.shrink_suffix import shrink_from_states
+from raftstorm.checkers.linearizability.shrink import shrink_from_states
 from raftstorm.checkers.outcome import Linearizable, Violation
-from raftstorm.checkers.shrink_budget import CheckCounter, ShrinkBudget
+from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget
 from raftstorm.old_names.validators.register_counterexample import core_flaw, possible
 from tests.checkers.linearizability.histories import Row, Shape, Simulation, operations
 

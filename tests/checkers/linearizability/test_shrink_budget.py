@@ -13,7 +13,7 @@ import pytest
 from benchmarks.check_explaining import KINDS, corrupt_read
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.linearizability import check_register
-from raftstorm.checkers.shrink_budget import CheckCounter, ShrinkBudget
+from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.old_names.validators.register_counterexample import core_flaw
 

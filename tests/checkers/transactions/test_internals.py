@@ -21,8 +21,8 @@ from raftstorm.checkers.transactions import (
     list_version_order,
     register_version_order,
 )
+from raftstorm.checkers.transactions.findings import future_read, internal_of_lists
 from raftstorm.checkers.transactions.graph import Edges, Graph, add_process_order, add_realtime_order
-from raftstorm.checkers.transactions.internal_consistency import future_read, internal_of_lists
 from raftstorm.checkers.transactions.transaction_table import OK, tabulate
 from raftstorm.checkers.verdict import Result, Verdict
 from tests.checkers.transactions.histories import check_lists, check_registers, history, parse

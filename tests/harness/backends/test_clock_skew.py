@@ -19,8 +19,7 @@ from uuid import uuid4
 import pytest
 
 from raftstorm.harness.backends import clock_setup
-from raftstorm.harness.backends.clock_setup import ClockSetup, compile_stub
-from raftstorm.harness.backends.faketime import packaged_library
+from raftstorm.harness.backends.clock_setup import ClockSetup, compile_stub, packaged_library
 from raftstorm.harness.backends.local.cluster import LocalCluster
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.on_nodes.clock.cpu_architectures import MACHINES

@@ -14,8 +14,8 @@ from urllib.parse import urlencode
 
 import uvicorn
 
-from raftstorm.harness.serve.app import application
 from raftstorm.harness.serve.run_store import RunStore
+from raftstorm.harness.serve.server import application
 
 
 class Response(NamedTuple):

@@ -6,9 +6,8 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from raftstorm.harness.simulation.cluster import SimulatedCluster
-from raftstorm.harness.simulation.interface import Implementation
+from raftstorm.harness.simulation.interface import Implementation, Observer
 from raftstorm.harness.simulation.machine import Machine, Oscillator
-from raftstorm.harness.simulation.observer import Observer
 from raftstorm.harness.world.virtual import NS, VirtualConnection, VirtualWorld
 from raftstorm.node_image.driver.config import NodeConfig
 

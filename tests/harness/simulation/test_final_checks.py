@@ -12,8 +12,7 @@ from raftstorm.checkers.history import decode
 from raftstorm.harness.execution.in_memory_check import verdict_in_memory
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation import swarm
-from raftstorm.harness.simulation.bundled.application_checker import KeyValueChecker
-from raftstorm.harness.simulation.bundled.duplicate_checker import DuplicateChecker
+from raftstorm.harness.simulation.bundled.application_checker import DuplicateChecker, KeyValueChecker
 from raftstorm.harness.simulation.final_checks import FinalChecks
 from raftstorm.harness.simulation.simulate import Simulated, simulate
 from raftstorm.node_image.driver import wire

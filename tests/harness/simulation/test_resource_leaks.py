@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftstorm.harness.simulation.bundled.resource_leaks import _covered_segment
+from raftstorm.harness.simulation.bundled.application_checker import _covered_segment
 from raftstorm.node_image.raft import Configuration, Entry, EntryKind, Snapshot
 from raftstorm.node_image.storage import SNAPSHOT_FILE, Storage, encode_snapshot, recover
 

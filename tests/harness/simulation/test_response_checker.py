@@ -8,7 +8,7 @@ from typing import Any, cast
 import msgpack
 import pytest
 
-from raftstorm.harness.simulation.bundled.response_checker import ResponseChecker
+from raftstorm.harness.simulation.bundled.application_checker import ResponseChecker
 from raftstorm.harness.simulation.bundled.snapshot_checker import SnapshotChecker
 from raftstorm.harness.simulation.interface import Committed
 from raftstorm.node_image.driver.config import NodeConfig

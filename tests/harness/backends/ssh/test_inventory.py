@@ -9,7 +9,7 @@ import paramiko
 import pytest
 
 from raftstorm.harness.backends.control.ssh_keys import generate, private_text, public_text
-from raftstorm.harness.backends.ssh import ssh_keys
+from raftstorm.harness.backends.ssh import inventory as ssh_keys
 from raftstorm.harness.backends.ssh.inventory import Inventory, read_inventory
 from raftstorm.harness.errors import BadInput
 from tests.paths import manual_page

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.backends.faketime import packaged_library
+from raftstorm.harness.backends.clock_setup import packaged_library
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.layout import Layout

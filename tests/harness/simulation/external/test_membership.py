@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from raftstorm.harness.simulation.external.implementation import ExternalImplementation
-from raftstorm.harness.simulation.external.membership import Step, next_step
+from raftstorm.harness.simulation.external.node import Step, next_step
 from raftstorm.harness.simulation.external.process import AdapterProcess
 from raftstorm.harness.simulation.external.session import Configuration
 from tests.harness.simulation.clusters import follower, lead, pass_time, started

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.plugins.system import Refused
-from raftstorm.harness.systems.etcd.transactions import keys_needed, perform
+from raftstorm.harness.systems.etcd.key_operations import keys_needed, perform
 
 R, A, W = ["r", "x", None], ["append", "x", 3], ["w", "x", 5]
 

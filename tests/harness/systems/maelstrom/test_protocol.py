@@ -10,7 +10,7 @@ import pytest
 from raftstorm.harness.on_nodes.maelstrom.bridge import Link
 from raftstorm.harness.on_nodes.maelstrom.services import Services
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader
-from raftstorm.harness.systems.maelstrom.session import key_number, to_exception
+from raftstorm.harness.systems.maelstrom.system import key_number, to_exception
 
 DEFINITE = (1, 10, 11, 12, 14, 20, 21, 22, 30)
 

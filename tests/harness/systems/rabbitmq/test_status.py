@@ -12,7 +12,7 @@ from raftstorm.harness.plugins.node import CommandResult, Node
 
 pytest.importorskip("pamqp")
 
-from raftstorm.harness.systems.rabbitmq.status import QueueStatus, query_status
+from raftstorm.harness.systems.rabbitmq.system import QueueStatus, query_status
 
 
 class FixedOutput:
