@@ -23,7 +23,7 @@ def roles_in(statuses: Sequence[Mapping[str, Any]], nodes: Sequence[str], nemesi
     groups = polled_groups(statuses, nemesis)
 
     def roles_at(time_ns: int) -> Mapping[str, str]:
-        roles = {}
+        roles: dict[str, str] = {}
         for name, group in groups.items():
             members = [node for node in nodes if (node in group.timelines if name else node not in supporting)]
             terms = {state.node: state.term for state in group.claims_at(time_ns) if group.leaderships}
