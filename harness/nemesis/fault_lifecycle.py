@@ -323,7 +323,8 @@ class FaultLifecycle:
 
     def _entry(self, action: str, injection: Injection | None) -> LoggedAction:
         value: dict[str, Any] = {"action": action, "kind": self._kind.name, "variant": self._recorded_variant}
-        if self._view.group is not None:
+        names_role = self._variant == EXACT or without_leader(self._variant) != self._variant
+        if self._view.group is not None and names_role:
             value["group"] = self._view.group
         described: Mapping[str, Any] = injection.describe() if injection is not None and action == "begin" else {}
         value |= {"targets": list(injection.targets) if injection is not None else [], **described}

@@ -26,6 +26,8 @@ FAST_INTERVAL_S = 0.05
 TIMEOUT_S = 1.0
 MAX_SAMPLE_AGE_NS = 2_000_000_000
 """Older samples are considered stale."""
+DISCOVERY_NS = 10_000_000_000
+"""After the first group is reported, nodes that are still starting get this long to report further ones."""
 
 
 class StatusSample(msgspec.Struct, frozen=True, kw_only=True):
@@ -65,6 +67,7 @@ class Monitor:
         self._tasks: list[Task[None]] = []
         self._samples: dict[str, StatusSample] = {}
         self._fast_until = 0
+        self._discovery_until: int | None = None
         self._error: Exception | None = None
         self.leadership = Leadership(world, system, nodes, self.view)
         self.has_one_leader = traits(system).simulated
@@ -96,6 +99,10 @@ class Monitor:
 
     def is_ready(self) -> bool:
         """Returns whether each group has a leader or, if the system reports none, a node that serves requests."""
+        if self._world.now() < (self._discovery_until or 0) and any(
+            status is None or status.role == UNAVAILABLE for status in self.view().values()
+        ):
+            return False
         return all(
             any(status is not None and status.role in ("leader", READY) for status in members.values())
             for members in self.leadership.group_statuses().values() or [self.view()]
@@ -110,6 +117,7 @@ class Monitor:
     def forget(self) -> None:
         """Discards all samples, because the processes that they describe have ended."""
         self._samples.clear()
+        self._discovery_until = None
 
     def caught_up(self, since_ns: int, at_least: int = 0) -> bool:
         """Returns True if every node has responded since the given time, and has applied all committed entries and
@@ -199,6 +207,8 @@ class Monitor:
         before = self._samples.get(node.name)
         if before is None or before.sent <= sent:  # otherwise a later request completed first
             self._samples[node.name] = StatusSample(status=status, time=received, sent=sent, offset_s=offset_s)
+        if status is not None and status.groups and self._discovery_until is None:
+            self._discovery_until = received + DISCOVERY_NS
         if not self.has_one_leader:
             self.leadership.record(node.name, status, line)
         self._write(msgspec.json.encode(line) + b"\n")
