@@ -27,6 +27,7 @@ _PAST_TENSE: Final = {
     "remove": "removed {}",
     "acquire": "acquired the lock",
     "release": "released the lock",
+    "renew": "renewed the lease with the token {}",
 }
 _NOUNS: Final = {name: name for name in ("acquire", "release", "dequeue", "pop", "drain")} | {"txn": "transaction"}
 

@@ -27,7 +27,9 @@ Key = str | None
 
 FULL_READS: Final = (*READS, "drain", "catch-up")
 TAKES: Final = ("dequeue", "pop")
-NOT_WRITES: Final = frozenset({*FULL_READS, *TAKES, "contains", "watch", "acquire", "release", "use", "generate"})
+NOT_WRITES: Final = frozenset(
+    {*FULL_READS, *TAKES, "contains", "watch", "acquire", "release", "renew", "use", "generate"}
+)
 READ_STEPS: Final = ("r", "read")
 
 

@@ -4,8 +4,8 @@ No system can expire a lease without a leader, and a new leader may restart its 
 count: one node reports being leader in one term, and no fault is active except clock faults. Wall-clock faults are no
 excuse, since a time to live must run on a monotonic clock.
 
-A lease is overdue if, within one calm period and with no grant in between, acquires are promptly and continuously
-refused as "held" for longer than the bound. Those refusals also show that the system was serving requests.
+A lease is overdue if, within one calm period and with no grant or renewal in between, acquires are promptly and
+continuously refused as "held" for longer than the bound. Those refusals also show that the system was serving requests.
 """
 
 from __future__ import annotations
@@ -61,12 +61,12 @@ class LeaseExpiry:
         findings, periods, observed = Findings(), _calm_periods(recording), 0
         for key, operations in by_key(recording.history.operations).items() if periods else ():
             budget.spend()
-            acquires = [op for op in operations if op.f == "acquire"]
+            acquires = [op for op in operations if op.f in ("acquire", "renew")]
             unknown = sorted(op.invoke.time for op in acquires if op.outcome not in (EventType.OK, EventType.FAIL))
             for streak in _streaks(acquires, periods):
                 observed += 1
                 first, last = streak.refusals[0], streak.refusals[-1]
-                # An indeterminate acquire may take effect at any later time, and start a lease of its own.
+                # An indeterminate acquire or renewal may take effect at any later time, and start a lease of its own.
                 leases = 1 + bisect_right(unknown, completed_ns(last))
                 if last.invoke.time - completed_ns(first) > leases * self.limit_s * 1e9:
                     self._report(findings, key, streak)
@@ -82,16 +82,17 @@ class LeaseExpiry:
     def _report(self, findings: Findings, key: str | None, streak: _Streak) -> None:
         holder, first, last = streak.holder, streak.refusals[0], streak.refusals[-1]
         lasted_s = round((last.invoke.time - completed_ns(holder)) / 1e9, 3)
+        verb, token = ("renewed", holder.invoke.value) if holder.f == "renew" else ("acquired", holder.value)
 
         def describe() -> Description:
             text = (
-                f"process {holder.process} acquired a lease of {self.ttl_s:g} s {at(completed_ns(holder))} with the "
-                f"token {value(holder.value)}, and the lock was still held {lasted_s:.1f} s later, although "
+                f"process {holder.process} {verb} a lease of {self.ttl_s:g} s {at(completed_ns(holder))} with the "
+                f"token {value(token)}, and the lock was still held {lasted_s:.1f} s later, although "
                 f"{streak.period.leader} remained leader and responded to {len(streak.refusals)} acquires meanwhile"
             )
             return text, (holder, first, last)
 
-        findings.add("lease-expired-late", describe, key=key, token=holder.value, lasted_s=lasted_s)
+        findings.add("lease-expired-late", describe, key=key, token=token, lasted_s=lasted_s)
 
 
 def _streaks(acquires: Sequence[Operation], periods: Sequence[_Period]) -> Iterator[_Streak]:

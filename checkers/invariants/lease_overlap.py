@@ -4,27 +4,34 @@ A lock is granted between the invocation and the response, so it lasts at least 
 live. The next holder has it by the time of its own response, or that of any later holder. If this is earlier, the lease
 ended early, unless a release with its token may have happened by then.
 
+An acknowledged renewal promises the time to live again, from its own invocation. It is broken in the same way, or by a
+later renewal that is refused as "not-held" before that time.
+
 Times come from the harness's clock, which faults do not touch. Wall-clock faults are no excuse, since a time to live
 runs on a monotonic clock. Do not use this checker if monotonic clocks drift more than the nodes allow for.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import groupby
+from itertools import accumulate, groupby
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
+from raftstorm.checkers.invariants.recovery_time import Window, windows
 from raftstorm.checkers.operation_text import at, seconds, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "A lease lasts for its time to live, unless its holder releases it."
+_STALLS: Final = frozenset({Effect.PAUSES_PROCESS, Effect.IMPAIRS_DISK})
 
 
 class _Change(NamedTuple):
@@ -45,7 +52,8 @@ class LeaseTimes:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings = Findings()
-        changes = 0
+        changes = renewals = 0
+        stalls = [window for window in windows(recording.history.nemesis) if window.effects & _STALLS]
         for key, operations in by_key(recording.history.operations).items() if recording.history.timed else ():
             budget.spend()
             own = list(operations)
@@ -55,7 +63,13 @@ class LeaseTimes:
                 ended = (*releases.get(change.before.value, ()), *releases.get(None, ()))
                 if self._is_early(change, ended):
                     self._report(findings, key, change)
-        return findings.result(self.name, GUARANTEE, operations=changes, lasts_s=self.lasts_s)
+            for renewal, witness in _renewal_ends(own):
+                ended = (*releases.get(renewal.invoke.value, ()), *releases.get(None, ()))
+                if self._is_early(_Change(renewal, witness, witness), ended):
+                    self._report_renewal(findings, key, renewal, witness, stalls)
+            renewals += sum(op.f == "renew" and op.outcome is EventType.OK for op in own)
+        counted = {"renewals": renewals} if renewals else {}
+        return findings.result(self.name, GUARANTEE, operations=changes, lasts_s=self.lasts_s, **counted)
 
     def _is_early(self, change: _Change, releases: Iterable[Operation]) -> bool:
         had_ns = completed_ns(change.witness)
@@ -77,11 +91,54 @@ class LeaseTimes:
 
         findings.add("lease-ended-early", describe, key=key, tokens=[before.value, after.value])
 
+    def _report_renewal(
+        self, findings: Findings, key: str | None, renewal: Operation, witness: Operation, stalls: Sequence[Window]
+    ) -> None:
+        token, ended_ns = renewal.invoke.value, completed_ns(witness)
+
+        def describe() -> Description:
+            outcome = f"process {witness.process} had the lock with the token {value(witness.value)}"
+            if witness.f == "renew":
+                outcome = "another renewal was refused as not held"
+            text = (
+                f"process {renewal.process} renewed its lease with the token {value(token)} {at(renewal.invoke.time)}, "
+                f"and by {seconds(ended_ns)} {outcome}: a lease lasts at least {self.lasts_s:.3g} s, and nobody had "
+                "released it"
+            )
+            # A leader that wakes up with overdue timers is a different bug from one in an orderly change of leader.
+            since_ns = min(renewal.invoke.time, ended_ns) - self.lasts_s * 1e9
+            if any(stall.begin_ns < ended_ns and stall.end_ns > since_ns for stall in stalls):
+                text += "; a server had just been paused or had a faulty disk"
+            return text, (renewal, witness)
+
+        findings.add("renewed-lease-ended-early", describe, key=key, token=token)
+
+
+def _renewal_ends(operations: Sequence[Operation]) -> Iterator[tuple[Operation, Operation]]:
+    """Yields the last acknowledged renewal of each lease, with the first response that shows the lease to be over."""
+    last: dict[int, Operation] = {}
+    refused: dict[int, list[Operation]] = defaultdict(list)
+    for op in operations:
+        if op.f == "renew" and type(token := op.invoke.value) is int:
+            if op.outcome is EventType.OK:
+                last[token] = op
+            elif op.outcome is EventType.FAIL and op.completion is not None and op.completion.error == "not-held":
+                refused[token].append(op)
+    given = sorted(filter(_is_grant, operations), key=lambda op: op.value) if last else []
+    earliest = list(accumulate(reversed(given), lambda one, other: min(one, other, key=completed_ns)))[::-1]
+    for token, renewal in last.items():
+        later = bisect_left(given, token + 1, key=lambda op: op.value)
+        if witnesses := [*refused[token], *earliest[later : later + 1]]:
+            yield renewal, min(witnesses, key=completed_ns)
+
+
+def _is_grant(op: Operation) -> bool:
+    return op.f == "acquire" and op.outcome is EventType.OK and type(op.value) is int
+
 
 def _changes(operations: Iterable[Operation]) -> Iterator[_Change]:
     """Yields the changes of holder, newest first."""
-    given = [op for op in operations if op.f == "acquire" and op.outcome is EventType.OK and type(op.value) is int]
-    given.sort(key=lambda op: op.value, reverse=True)
+    given = sorted(filter(_is_grant, operations), key=lambda op: op.value, reverse=True)
     later: tuple[Operation, Operation] | None = None
     for _, same in groupby(given, key=lambda op: op.value):
         holders = list(same)  # several only where tokens are used twice, which is another checker's finding

@@ -89,6 +89,14 @@ class Leases(Locks, Protocol):
 
 
 @runtime_checkable
+class RenewableLeases(Leases, Protocol):
+    """Leases that their holder can extend. The system declares them with the trait `renews_leases`."""
+
+    async def renew_for(self, key: str, token: int, seconds: float) -> Response:
+        """Keeps the lock for at least `seconds` from now. Raises Refused if it is not held with this token."""
+
+
+@runtime_checkable
 class KeptLocks(Locks, Protocol):
     """Locks that expire when their holder stops renewing them."""
 
@@ -173,6 +181,7 @@ _DESCRIPTIONS: Final[dict[type, str]] = {
     Streams: "message streams",
     Locks: "locks",
     Leases: "expiring locks",
+    RenewableLeases: "renewable leases",
     KeptLocks: "renewable locks",
     Ids: "unique ids",
     Transactions: "transactions",

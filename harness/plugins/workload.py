@@ -51,6 +51,8 @@ class WorkloadOptions:
     """The names that `--checker` gives. Those checkers see the operations of all workloads."""
     convergent_mode: str | None = None
     """The mode of final reads, if they cannot be linearizable. The harness then repeats them until all nodes agree."""
+    renews_leases: bool = False
+    """True if sessions have `renew_for`."""
 
 
 class Workload(Protocol):

@@ -69,6 +69,7 @@ SCRIPTS: Final[Mapping[type, list[Step]]] = {
     session.Streams: [Step("publish", ("stream0", 1)), Step("published", ("stream0",), [1])],
     session.Locks: [Step("acquire", ("lock0",), TOKEN), Step("release", ("lock0", TOKEN))],
     session.Leases: [Step("acquire_for", ("lease0", 10), TOKEN), Step("release", ("lease0", TOKEN))],
+    session.RenewableLeases: [Step("acquire_for", ("lease1", 10), TOKEN), Step("renew_for", ("lease1", TOKEN, 10))],
     session.KeptLocks: [Step("acquire_kept", ("mutex0", 10), TOKEN), Step("release", ("mutex0", TOKEN))],
     session.Ids: [Step("generate", ())],
     session.Transactions: [

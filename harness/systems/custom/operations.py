@@ -16,14 +16,17 @@ from raftstorm.harness.plugins.system import Refused, Registers, Response
 
 PROTOCOLS: Final = (
     *(Registers, session.Sets, session.Counters, session.Queues, session.Streams, session.Locks, session.Leases),
-    *(session.KeptLocks, session.Ids, session.Transactions, session.Claims, session.Watches),
+    *(session.KeptLocks, session.Ids, session.Transactions, session.Claims, session.Watches, session.RenewableLeases),
 )
 OPERATIONS: Final[Mapping[str, Any]] = {
     name: method for protocol in PROTOCOLS for name, method in vars(protocol).items() if not name.startswith("_")
 }
 OPTIONAL: Final = ("cas", "set_remove", "set_contains")
 """Workloads leave these operations out if the client does not have them."""
-UPDATES: Final = ("write", "set_add", "set_remove", "counter_add", "enqueue", "publish", "release", "claim")
+UPDATES: Final = (
+    "write", "set_add", "set_remove", "counter_add", "enqueue", "publish", "release", "claim",
+    "renew_for",
+)  # fmt: skip
 """The return values of these operations are ignored."""
 LISTS: Final = ("set_read", "drain", "published", "transact", "read_together", "owners", "watch", "watch_to_newest")
 

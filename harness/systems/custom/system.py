@@ -54,6 +54,7 @@ class ClientSystem(BaseSystem):
         }
         self.client_only = type(self).start is ClientSystem.start
         self.omitted_operations = [name for name in operations.OPTIONAL if not hasattr(client, name)]
+        self.renews_leases = "renew_for" in operations.implemented(client)
         if changes_members(client, compose=self.client_only):
             self.membership, self.fault_variants = self._membership, {"membership": VARIANTS}
         if hasattr(client, "group_of"):

@@ -2,7 +2,7 @@
 
 A contender creates a key with its lease under the lock's name, and the oldest such key holds the lock. The key's
 creation revision is the fencing token. A client stops waiting by revoking its lease, and releases by deleting the key
-if the token still matches. Leases are practically endless, expiring, or renewed in the background.
+if the token still matches. Leases are practically endless, expiring, or renewed by the caller or in the background.
 
 No client may hold a lock unknowingly, so one that does not receive its token revokes its lease. If etcd does not
 confirm that, the outcome is indeterminate and the revocation is retried in the background for the lease's lifetime. An
@@ -43,12 +43,30 @@ class Locks(SessionBase):
         super().__init__(world, node, timeout_s=timeout_s, session=session)
         self._renewals: dict[tuple[str, int], Task[None]] = {}
         """The keep-alive tasks, by lock and token."""
+        self._expiring: dict[str, tuple[int, int]] = {}
+        """The token and the lease with which this session last acquired each expiring lock."""
 
     async def acquire(self, key: str) -> Response:
         return (await self._acquire(key, ENDLESS_S))[0]
 
     async def acquire_for(self, key: str, seconds: float) -> Response:
-        return (await self._acquire(key, seconds))[0]
+        response, lease = await self._acquire(key, seconds)
+        assert isinstance(response.value, int)
+        self._expiring[key] = response.value, lease
+        return response
+
+    async def renew_for(self, key: str, token: int, seconds: float) -> Response:
+        """Restarts the lease's TTL, which `acquire_for` has set to the same `seconds`."""
+        own_token, lease = self._expiring.get(key, (None, 0))
+        if own_token != token:
+            lease = wire.integer(await self._require_owner(key, token), "lease")
+        response = await self._requester.call(KEEP_ALIVE, {"ID": str(lease)})
+        if not isinstance(result := response.get("result"), dict):  # a stream reports its errors with the status 200
+            raise Indefinite(f"unexpected response: {response!r:.200}")
+        if wire.integer(result, "TTL") > 0:
+            return Response(value=token)
+        await self._require_owner(key, token)  # a member that lags behind does not know the lease either
+        raise Definite(NO_LEASE)
 
     async def acquire_kept(self, key: str, seconds: float) -> Response:
         response, lease = await self._acquire(key, seconds, RENEWED_LOCK_WAIT_S)
@@ -62,9 +80,7 @@ class Locks(SessionBase):
         renewal = self._renewals.pop((key, token), None)
         if renewal is not None:
             renewal.cancel()
-        owner = await self._owner(key)
-        if owner is None or wire.integer(owner, "create_revision") != token:
-            raise Refused(NOT_HELD)
+        owner = await self._require_owner(key, token)
         try:
             response = await self._delete(owner["key"], token)
         except Definite:
@@ -155,6 +171,13 @@ class Locks(SessionBase):
                 await self._world.sleep(every_s)
                 with suppress(Definite, Indefinite):
                     await requester.call(KEEP_ALIVE, {"ID": str(lease)})
+
+    async def _require_owner(self, key: str, token: int) -> wire.Message:
+        """Returns the key that holds the lock, or raises Refused if it does not have this token."""
+        owner = await self._owner(key)
+        if owner is None or wire.integer(owner, "create_revision") != token:
+            raise Refused(NOT_HELD)
+        return owner
 
     async def _owner(self, key: str) -> wire.Message | None:
         """Returns the key that holds the lock. Nothing has changed yet, so every failure raises Definite."""

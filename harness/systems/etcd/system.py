@@ -40,6 +40,7 @@ class EtcdSystem(TunableSystem):
     client_ports: Sequence[int] = (2379,)
     peer_ports: Sequence[int] = (2380,)
     watches_changes = True
+    renews_leases = True
     unsupported: Mapping[str, str] = {
         "disks": "etcd panics when a disk fails, which cannot be told apart from a crash caused by a bug",
     }

@@ -54,6 +54,46 @@ def test_examples(steps: Any, found: list[str]) -> None:
     assert kinds(check(CHECKER, history(*steps, step_ns=STEP_NS))) == found
 
 
+RENEWED = [acquire(0, 1), pause(10), completed(0, "renew", 1)]
+BROKEN = ["renewed-lease-ended-early"]
+
+
+@pytest.mark.parametrize(
+    ("steps", "found"),
+    [
+        ([*RENEWED, acquire(1, 2)], BROKEN),
+        ([*RENEWED, pause(8), acquire(1, 2)], []),
+        ([*RENEWED, completed(0, "release", 1), acquire(1, 2)], []),
+        ([*RENEWED, call(0, "renew", 1), fail(0, "not-held")], BROKEN),
+        ([*RENEWED, call(0, "renew", 1), fail(0, "no-leader")], []),
+        ([*RENEWED, pause(8), call(0, "renew", 1), fail(0, "not-held")], []),
+        ([acquire(0, 1), pause(10), lost(0, "renew", 1), acquire(1, 2)], []),
+        ([acquire(0, 1), pause(10), acquire(1, 2), pause(20), completed(0, "renew", 1)], BROKEN),
+    ],
+)
+def test_renewals(steps: Any, found: list[str]) -> None:
+    assert kinds(check(CHECKER, history(*steps, step_ns=STEP_NS))) == found
+
+
+def test_renewals_against_all_pairs() -> None:
+    verdicts = set()
+    for rng in map(Random, range(300)):
+        operations = [op._replace(f="renew") if rng.random() < 0.3 else op for op in random_operations(rng)]
+        done = [op for op in operations if op.outcome is EventType.OK]
+        releases = [op for op in operations if op.f == "release" and op.outcome is not EventType.FAIL]
+        expected = any(
+            (renewal.f, next_.f) == ("renew", "acquire")
+            and next_.token > renewal.token
+            and next_.answered - renewal.called < 1000
+            and not any(end.token == renewal.token and end.called <= next_.answered for end in releases)
+            for renewal in done
+            for next_ in done
+        )
+        assert (BROKEN[0] in kinds(check(CHECKER, recorded(operations)))) == expected
+        verdicts.add(expected)
+    assert verdicts == {True, False}
+
+
 def test_anomaly_text() -> None:
     [anomaly] = check(CHECKER, history(acquire(0, 1), acquire(1, 2), step_ns=STEP_NS)).anomalies
     assert anomaly.operations == [0, 2]

@@ -126,6 +126,22 @@ def test_the_ttl_is_rounded_up(seconds: float, ttl: str) -> None:
     assert etcd.requests[1] == ("/v3/lock/lock", {"name": text("k"), "lease": "123"})
 
 
+@pytest.mark.parametrize(
+    ("responses", "outcome"),
+    [
+        ([{"result": {"ID": "123", "TTL": "3"}}], Response),
+        ([{"result": {"ID": "123"}}, lock_key(9)], Refused),
+        ([{"result": {"ID": "123"}}, lock_key(8)], Definite),
+        ([{"error": {"message": "etcdserver: request timed out"}}], Indefinite),
+    ],
+)
+def test_a_renewal_is_refused_only_if_the_lock_is_gone(responses: list, outcome: type) -> None:
+    world = VirtualWorld()
+    FakeEtcd(world, [LEASE, LOCKED, lock_key(8), *responses])
+    _, renewed = run_calls(world, lambda kv: kv.acquire_for("k", 3.0), lambda kv: kv.renew_for("k", 8, 3.0))
+    assert (renewed[0] if isinstance(renewed, tuple) else type(renewed)) is outcome
+
+
 @pytest.mark.parametrize("ends", ["release", "close"])
 def test_a_hold_is_kept_alive_until_it_is_released_or_its_session_closed(ends: str) -> None:
     world = VirtualWorld()
