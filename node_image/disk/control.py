@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import json
 import os
+from contextlib import suppress
 from dataclasses import asdict
 from random import Random
 from typing import Any, Final
@@ -50,9 +51,10 @@ class Control:
             try:
                 command = json.loads(await _read_line(stream))
                 response = await self._execute(command)
-            except (ValueError, KeyError, TypeError, OSError) as error:
+            except (ValueError, KeyError, TypeError, OSError, trio.BrokenResourceError) as error:
                 response = {"error": str(error) or type(error).__name__}
-            with trio.move_on_after(5):
+            # The client may have timed out or been cancelled. An exception here would end the whole file system.
+            with suppress(trio.BrokenResourceError), trio.move_on_after(5):
                 await stream.send_all(json.dumps(response).encode() + b"\n")
 
     async def _execute(self, command: dict[str, Any]) -> dict[str, Any]:

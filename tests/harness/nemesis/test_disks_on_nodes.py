@@ -29,6 +29,7 @@ from raftstorm.harness.nemesis.power import Outage
 from raftstorm.harness.nemesis.variant_subset import VariantSubset
 from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure, FileKind
 from raftstorm.harness.shell.disk_faults import POWER_ON, request_disk
+from raftstorm.harness.shell.execution import python_command, run
 from raftstorm.harness.systems.raft.system import config_path
 from tests.end_to_end.conformance.checks import every_variant, offers
 from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, on_one_local, verified
@@ -83,6 +84,56 @@ def test_replacing_a_node_with_a_faulty_disk(on_site: Callable[[Check], None]) -
 @needs_faulty_disks
 def test_power(on_site: Callable[[Check], None]) -> None:
     on_site(power)
+
+
+HANG_UP = """
+import socket
+for _ in range(5):
+    with socket.socket(socket.AF_UNIX) as line:
+        line.connect("disk.sock")
+"""
+CUT_STOPPED_WRITERS = """
+import json, os, signal, socket, sys, threading, time
+def ask(**command):
+    with socket.socket(socket.AF_UNIX) as line:
+        line.connect("disk.sock")
+        line.sendall(json.dumps(command).encode() + b"\\n")
+        assert "error" not in json.loads(line.makefile().read())
+def write(name):
+    while True:
+        with open(f"{sys.argv[1]}/{name}", "w") as file:
+            file.write("x")
+for seed in range(60):
+    if not (pid := os.fork()):
+        for name in range(6):
+            threading.Thread(target=write, args=[name]).start()
+        signal.pause()
+    time.sleep(0.02)
+    os.kill(pid, signal.SIGSTOP)
+    ask(do="cut", pid=pid, seed=seed, after=None, tear=False, within_s=1)
+    os.waitpid(pid, 0)
+    ask(do="power")
+"""
+
+
+@needs_faulty_disks
+@pytest.mark.parametrize(
+    "program",
+    [
+        pytest.param(HANG_UP, id="a client hangs up"),
+        pytest.param(CUT_STOPPED_WRITERS, id="requests are withdrawn", marks=pytest.mark.slow),
+    ],
+)
+def test_the_disk_keeps_responding(on_site: Callable[[Check], None], program: str) -> None:
+    async def check(site: Site) -> None:
+        node, outage = site.node(THREE[0]), Outage(THREE[:1])
+        await outage.begin(FAULT, site.capabilities)  # the server must not write meanwhile
+        await request_disk(node, POWER_ON)
+        command = f"cd {shlex.quote(node.layout.state)} && {python_command(node, program, node.layout.data)}"
+        await run(node, f"{command} && rm -f {shlex.quote(node.layout.data)}/[0-5]", timeout_s=120)
+        assert (await outage.end(FAULT, site.capabilities)).effective
+
+    on_site(check)
 
 
 async def power(site: Site) -> None:
