@@ -67,6 +67,7 @@ nav:
       - reference/running.md
       - reference/replay.md
       - reference/shrinking-real-runs.md
+      - reference/nightly-reference.md
       - reference/simulator-search.md
       - reference/live-commands.md
       - reference/backends.md

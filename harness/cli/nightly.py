@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 
@@ -19,12 +19,12 @@ from raftstorm.harness.cli.batch_options import connect_workers, workers_option
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.nightly.config import NightlyConfig, check_budget, read_config
-from raftstorm.harness.nightly.git_checkout import source_directory
+from raftstorm.harness.nightly.config import NightlyConfig, check_budget, read_config, read_settings
 from raftstorm.harness.nightly.notify import notify
 from raftstorm.harness.nightly.plan import PlannedRun, Shard, parse_shard, plan_runs
 from raftstorm.harness.nightly.retention import remove_expired, remove_unfinished
 from raftstorm.harness.nightly.session import run_session
+from raftstorm.harness.nightly.shards import find_shards, merge_shards
 from raftstorm.harness.nightly.store import CONFIG_FILE, ROOT, NightlyStore, create_store, result_folders, resume_store
 from raftstorm.harness.toml_file import read_toml
 from raftstorm.results.nightly.comparison import nightly_verdict
@@ -44,11 +44,17 @@ if TYPE_CHECKING:
     "--shard", default="1/1", help="Run one shard of the test matrix, such as 2/4.  [default: the whole matrix]"
 )
 @click.option(
+    "--merge",
+    metavar="DIR",
+    type=click.Path(path_type=Path),
+    help="Run nothing, and merge the shards in this directory into one result.",
+)
+@click.option(
     "--cell",
     "cells",
     metavar="PREFIX",
     multiple=True,
-    help="Run only the cells whose names begin with this. Can be repeated.",
+    help="Run only the cells whose names begin with this, such as kv or kv/kill. Can be repeated.",
 )
 @click.option("--budget", help="Time limit, such as 30m.  [default: from the configuration]")
 @click.option(
@@ -66,6 +72,7 @@ def nightly(
     night: str,
     resume: bool,
     shard: str,
+    merge: Path | None,
     cells: tuple[str, ...],
     budget: str | None,
     seed: int | None,
@@ -82,6 +89,12 @@ def nightly(
     canary was not found), 3 could not run, 130 interrupted before anything failed.
     """
     part = parse_shard(shard)
+    if merge is not None:
+        if resume or cells or budget or workers or seed is not None or part != Shard():
+            raise BadInput("--merge runs nothing, so it can only be combined with --results and --json.")
+        _report(*_merge(results, night, merge), interrupted=False, as_json=as_json)
+    if part.of > 1 and seed is None and not resume:
+        echo("warning: without a common --seed, the shards of this night cannot be merged", err=True)
     if resume and seed is not None:
         raise BadInput("--seed cannot be combined with --resume, which keeps the original seed.")
     if resume and cells:
@@ -100,7 +113,34 @@ def nightly(
     except CannotRun:
         echo(f"{format_counts(store.entries)}; continue with --resume", err=True)
         raise
-    result, summary = _finish(store, config, planned)
+    result = replace(
+        read_result(store.folder),
+        planned_cells=tuple(dict.fromkeys(run.cell for run in planned if not run.canary)),
+        canary_planned=any(run.canary for run in planned),
+        expectations={run.cell: run.expectation.pattern for run in planned if run.expectation is not None},
+        skipped=config.skipped,
+    )
+    _report(store, config, result, planned, interrupted=interrupted, as_json=as_json)
+
+
+def _merge(results: Path, path: str, directory: Path) -> tuple[NightlyStore, NightlyConfig, NightlyResult]:
+    config, shards = read_settings(path), find_shards(directory, path)
+    seed, names = next(iter(shards.values())).seed, tuple(folder.name for folder in shards)
+    opened = create_store(results, path, config.text, seed, Shard(), merged=names)
+    store = click.get_current_context().with_resource(opened)
+    return store, config, merge_shards(store, shards)
+
+
+def _report(
+    store: NightlyStore,
+    config: NightlyConfig,
+    result: NightlyResult,
+    planned: Sequence[PlannedRun] = (),
+    *,
+    interrupted: bool,
+    as_json: bool,
+) -> NoReturn:
+    settings, summary = config.settings, _finish(store, config, result, planned)
     echo(summary, err=as_json)
     verdict = nightly_verdict(result, settings.expected)
     if as_json:
@@ -154,23 +194,16 @@ def _parse_budget(budget: str | None) -> float | None:
         raise BadInput(f"--budget: {error}.") from error
 
 
-def _finish(store: NightlyStore, config: NightlyConfig, planned: Sequence[PlannedRun]) -> tuple[NightlyResult, str]:
-    """Cleans up and writes the outputs. Returns the result and its summary, even if the outputs cannot be written."""
+def _finish(store: NightlyStore, config: NightlyConfig, result: NightlyResult, planned: Sequence[PlannedRun]) -> str:
+    """Cleans up and writes the outputs. Returns the summary, even if the outputs cannot be written."""
     folders = result_folders(store.folder.parent, store.manifest.file)
     remove_unfinished(store.folder, store.entries)
     remove_expired(folders, config.settings.keep)
-    result = replace(
-        read_result(store.folder),
-        planned_cells=tuple(dict.fromkeys(run.cell for run in planned if not run.canary)),
-        canary_planned=any(run.canary for run in planned),
-        expectations={run.cell: run.expectation.pattern for run in planned if run.expectation is not None},
-        skipped=config.skipped,
-    )
-    sources = {source for cell in config.cells if (source := source_directory(cell.experiment))}
+    sources = {run.source for run in planned if run.source}
     try:
-        return result, write_outputs(result, folders, config.settings.expected, [*sorted(sources), Path()])
+        return write_outputs(result, folders, config.settings.expected, [*sorted(sources), Path()])
     except StoreError as error:
-        return result, f"{format_counts(store.entries)}\n{error}"
+        return f"{format_counts(store.entries)}\n{error}"
 
 
 def _json(store: NightlyStore, result: NightlyResult, planned: Sequence[PlannedRun]) -> dict[str, Any]:
@@ -178,7 +211,7 @@ def _json(store: NightlyStore, result: NightlyResult, planned: Sequence[PlannedR
         "night": str(store.folder),
         "seed": store.manifest.seed,
         "runs": len(result.runs),
-        "runs_asked": sum(not run.canary for run in planned),
+        "runs_asked": sum(not run.canary for run in planned) if planned else len(result.runs),
         "came": Counter(run.outcome.value for run in result.runs),
         "missing": result.coverage_gaps(),
         "skipped": result.skipped,

@@ -1,8 +1,9 @@
-"""Finds the commit that introduced a new simulated failure.
+"""Finds the commit that introduced a new failure.
 
-Each commit runs the seeds that failed, then further ones, because any code change can alter what a seed does. One
-failing run makes a commit bad. It is good after enough clean runs for the observed failure rate. A commit that does not
-load or is mostly inconclusive is skipped, as with `git bisect skip`.
+On real nodes, each commit replays the failure's short schedule. Otherwise it runs the seeds that failed, then further
+ones, because any code change can alter what a seed does. One failing run makes a commit bad. It is good after enough
+clean runs for the observed failure rate. A commit that does not start or is mostly inconclusive is skipped, as with
+`git bisect skip`.
 
 One bad commit often causes several failures, so the first bad commits of the others are tried first.
 """
@@ -10,22 +11,29 @@ One bad commit often causes several failures, so the first bad commits of the ot
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
-from dataclasses import replace
-from functools import cache, partial
+from dataclasses import dataclass, replace
+from functools import cache
 from itertools import pairwise, takewhile
-from pathlib import Path
-from typing import Final
+from math import ceil, log2
+from typing import Any, Final
 
+import msgspec
+
+from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.execution.batch.progress import BatchProgress
-from raftstorm.harness.nightly.git_checkout import changing_commits, source_directory, temporary_checkout
+from raftstorm.harness.nightly.git_checkout import build, changing_commits, relocate, temporary_checkout
+from raftstorm.harness.nightly.journal_entries import source_error_entry
+from raftstorm.harness.nightly.matrix import min_duration_s
 from raftstorm.harness.nightly.plan import PlannedRun, seed_of
 from raftstorm.harness.nightly.runners import Runners
+from raftstorm.harness.nightly.shrinking import replay_of
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.nightly.comparison import CurrentFailure, Status
-from raftstorm.results.nightly.fix_detection import clean_runs_needed
-from raftstorm.results.nightly.journal_entry import BUILD, Bisection, is_conclusive
+from raftstorm.results.nightly.fix_detection import RISK, clean_runs_needed
+from raftstorm.results.nightly.journal_entry import BUILD, Bisection
 from raftstorm.results.nightly.reader import BISECTIONS, NightlyResult
+from raftstorm.results.nightly.versions import SHORT
 
 MIN_SEEDS: Final = 4
 MAX_SEEDS: Final = 200
@@ -38,31 +46,110 @@ def bisect_failures(
     runners: Runners,
     progress: BatchProgress,
 ) -> None:
-    """Bisects each new failure as far as the budget allows. Every step is journaled, so a resumed session continues."""
-    first_bad = [each.bad for each in result.bisections if each.candidates == 1]
+    """Bisects each new failure as far as the budget allows. Every step is journaled, so a later session continues."""
+    first_bad = [each.bad for each in result.bisections if each.is_finished and each.candidates]
     for failure in failures:
         commit_range = _commit_range(failure)
-        runs = _probe_runs(result, failure, planned) if commit_range else []
-        source = source_directory(runs[0].experiment) if runs else None
-        if commit_range is None or source is None or not (subjects := changing_commits(source, *commit_range)):
+        template = _template(result, failure, planned) if commit_range else None
+        if commit_range is None or template is None or template.source is None:
+            continue
+        if not (subjects := changing_commits(template.source, *commit_range)):
             continue
         progress.begin(f"bisecting {failure.group.title}")
-        commits = [commit_range[0], *subjects]
-        is_bad = partial(_is_bad, source, failure.group, runs, runners, progress)
+        commits, previous = [commit_range[0], *subjects], failure.bisection
+        # The answer is wrong if any of the tested commits passes by chance, so they share the risk.
+        risk = (previous and previous.risk) or RISK / (1 + ceil(log2(len(subjects))))
+        run, seeds = _probe(result, failure, template, risk)
+        count = len(seeds) // 2
+        state = Bisection(
+            failure=failure.failure,
+            good=commits[0],
+            bad=commits[-1],
+            candidates=len(subjects),
+            subject=subjects[commits[-1]],
+            seeds=count,
+            risk=None if template.is_simulated else risk,
+            passed=dict(previous.passed) if previous and previous.seeds == count else {},
+            confirmed=bool(previous and previous.confirmed),
+        )
         with Journal[Bisection](result.folder / BISECTIONS, Bisection) as journal:
-            for good, bad in narrow_range(commits, is_bad, first_bad):
-                if bad - good == 1:
-                    first_bad = [*first_bad, commits[bad]]
-                journal.append(
-                    Bisection(
-                        failure=failure.failure,
-                        good=commits[good],
-                        bad=commits[bad],
-                        candidates=bad - good,
-                        subject=subjects.get(commits[bad], ""),
-                        seeds=len(runs),
-                    )
+            search = _Search(state, journal, failure.group, run, seeds, runners, progress)
+            for good, bad in narrow_range(commits, search.is_bad, first_bad):
+                subject = subjects.get(commits[bad], "")
+                search.save(
+                    good=commits[good], bad=commits[bad], candidates=bad - good, subject=subject, confirmed=True
                 )
+            search.save(obstacle="" if search.state.is_finished or search.out_of_time else search.obstacle)
+            if search.state.is_finished and search.state.candidates:
+                first_bad = [*first_bad, search.state.bad]
+
+
+@dataclass
+class _Search:
+    """Tests commits for one failure, and journals the state of its bisection."""
+
+    state: Bisection
+    journal: Journal[Bisection]
+    group: FailureGroup
+    run: PlannedRun
+    seeds: Sequence[int]
+    """Twice as many as a commit must pass, since some may be inconclusive."""
+    runners: Runners
+    progress: BatchProgress
+    obstacle: str = ""
+    out_of_time: bool = False
+
+    def save(self, **changes: Any) -> None:
+        self.state = msgspec.structs.replace(self.state, **changes)
+        self.journal.append(self.state)
+
+    def is_bad(self, commit: str) -> bool | None:
+        if self._missing(commit) <= 0 or (self.state.confirmed and commit == self.state.good):
+            return False
+        if not self._has_time():
+            return None
+        try:
+            with temporary_checkout(self.run, commit) as checkout:
+                verdict = self._test(commit, build(relocate(self.run, checkout), self.progress))
+        except (BadInput, CannotRun) as error:
+            verdict, self.obstacle = None, str(error).rstrip(".")
+        if verdict is None and not self._has_time():
+            return None
+        words = {True: "bad", False: "good", None: f"skipped, because {self.obstacle}"}
+        self.progress.echo(f"bisecting {self.group.title}: {commit[:SHORT]} is {words[verdict]}")
+        self.save()
+        return verdict
+
+    def _test(self, commit: str, built: PlannedRun) -> bool | None:
+        entries = [] if built.source_error is None else [source_error_entry(built)]
+        passed = self.state.passed
+
+        def is_undecided(_: object) -> bool:
+            is_decided = any(entry.build_failed or entry.shows(self.group) for entry in entries)
+            return not is_decided and self._missing(commit) > 0 and self._has_time()
+
+        runs = (
+            built.variant(str(number), seed=seed) for number, seed in enumerate(self.seeds[passed.get(commit, 0) :])
+        )
+        for _, entry in self.runners.run(takewhile(is_undecided, runs), simulated=built.is_simulated):
+            entries.append(entry)
+            if entry.could_show(self.group) and not entry.shows(self.group):
+                passed[commit] = passed.get(commit, 0) + 1
+        if any(entry.shows(self.group) for entry in entries):
+            passed.pop(commit, None)
+            return True
+        for entry in (entry for entry in entries if not entry.could_show(self.group)):
+            reason = entry.failures[0].text if entry.build_failed else entry.reason or entry.outcome
+            self.obstacle = f"{commit[:SHORT]} cannot be tested: {reason.rstrip('.')}"
+        return False if self._missing(commit) <= 0 else None
+
+    def _missing(self, commit: str) -> int:
+        return self.state.seeds - self.state.passed.get(commit, 0)
+
+    def _has_time(self) -> bool:
+        needed_s = self.run.search.seconds if self.run.search else min_duration_s(self.run.experiment)
+        self.out_of_time |= self.progress.interrupted() or self.progress.time_left_s() < needed_s
+        return not self.out_of_time
 
 
 def narrow_range(
@@ -98,52 +185,43 @@ def narrow_range(
 def _commit_range(failure: CurrentFailure) -> tuple[str, str] | None:
     """Returns the (good, bad) range that remains to be searched, if any."""
     if (state := failure.bisection) is not None:
-        return (state.good, state.bad) if state.candidates > 1 else None
+        return None if state.is_finished else (state.good, state.bad)
     good, bad = failure.before, failure.since
     if failure.status not in (Status.NEW, Status.BACK) or good is None or bad.clean is False:
         return None
     return (good.commit, bad.commit) if good.commit and bad.commit else None
 
 
-def _probe_runs(result: NightlyResult, failure: CurrentFailure, planned: Sequence[PlannedRun]) -> list[PlannedRun]:
-    """Plans the runs that test one commit, in the simulated cell where the failure occurred most often."""
+def _template(result: NightlyResult, failure: CurrentFailure, planned: Sequence[PlannedRun]) -> PlannedRun | None:
+    """Chooses a run of the cell in which the failure is cheapest to show."""
     cells = result.by_cell()
-    templates = {
-        run.cell: run
-        for run in planned
-        if run.is_simulated and run.cell in failure.cells and run.tested.commit == failure.since.commit
-    }
-    failing_seeds = {cell: [run.seed for run in cells[cell] if run.shows(failure.group)] for cell in templates}
-    if not templates:
-        return []
-    cell = max(templates, key=lambda cell: len(failing_seeds[cell]))
-    seeds = failing_seeds[cell]
-    count = min(max(clean_runs_needed(len(seeds), len(cells[cell])), MIN_SEEDS), MAX_SEEDS)
-    count = 1 if failure.failure.checker == BUILD else count
-    seeds += [seed_of(f"{cell}/bisect", number, seeds[0]) for number in range(count)]
-    return [replace(templates[cell].variant(str(seed), seed=seed), source_error=None) for seed in seeds[:count]]
+
+    def merit(run: PlannedRun) -> tuple[bool, bool, int]:
+        failing = [entry for entry in cells[run.cell] if entry.shows(failure.group)]
+        return run.is_simulated, any(entry.replays(failure.group) for entry in failing), len(failing)
+
+    commits = (failure.since.commit, failure.tested.commit)
+    templates = {run.cell: run for run in planned if run.cell in failure.cells and run.tested.commit in commits}
+    return max(templates.values(), key=merit, default=None)
 
 
-def _is_bad(
-    source: Path,
-    group: FailureGroup,
-    runs: Sequence[PlannedRun],
-    runners: Runners,
-    progress: BatchProgress,
-    commit: str,
-) -> bool | None:
-    if progress.should_stop():
-        return None
-    failed, broken, finished, conclusive = False, False, 0, 0
-    with temporary_checkout(source, commit) as checkout:
-        if checkout is None:
-            return None
-        needed = takewhile(lambda _: not (failed or broken or progress.should_stop()), runs)
-        for _, entry in runners.run(
-            (run.variant("bisect", node_source=str(checkout)) for run in needed), simulated=True
-        ):
-            failed |= entry.shows(group)
-            broken |= entry.build_failed
-            finished += 1
-            conclusive += entry.could_show(group)
-    return failed if failed or (finished == len(runs) and is_conclusive(conclusive, finished)) else None
+def _probe(
+    result: NightlyResult, failure: CurrentFailure, template: PlannedRun, risk: float
+) -> tuple[PlannedRun, list[int]]:
+    """Returns the run that tests a commit, and twice as many seeds as a good commit must pass."""
+    group, entries = failure.group, result.by_cell()[template.cell]
+    failing = [entry for entry in entries if entry.shows(group)]
+    run, seeds = template.variant("bisect"), [entry.seed for entry in failing]
+    if failure.failure.checker == BUILD:
+        if not run.is_simulated:  # it only has to start
+            run = run.variant("start", time_limit=1.0, nemesis=(), schedule=None, final_restart=False)
+        return replace(run, search=None), seeds[:1] * 2
+    if schedule := next((entry.schedule for entry in reversed(failing) if entry.replays(group)), None):
+        run = replay_of(run, schedule)
+        return run, [run.seed] * 2 * clean_runs_needed(schedule.failed, schedule.runs, risk)
+    if run.is_simulated:
+        count = min(max(clean_runs_needed(len(seeds), len(entries)), MIN_SEEDS), MAX_SEEDS)
+    else:
+        count = clean_runs_needed(len(seeds), len(entries), risk)
+    seeds += [seed_of(f"{run.cell}/bisect", number, seeds[0]) for number in range(2 * count)]
+    return run, seeds[: 2 * count]

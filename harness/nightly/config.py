@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import msgspec
+from msgspec.structs import replace as replace_fields
 
 from raftstorm.checkers import durations
 from raftstorm.checkers.errors import suggest
@@ -17,7 +18,15 @@ from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.harness.backends.selection import is_simulator
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import check_names
-from raftstorm.harness.nightly.matrix import MATRIX_OPTIONS, PARAM, Cell, expand_cells, min_duration_s
+from raftstorm.harness.nightly.matrix import (
+    MATRIX_OPTIONS,
+    PARAM,
+    Cell,
+    expand_cells,
+    locate_build,
+    min_duration_s,
+    search_cell,
+)
 from raftstorm.harness.nightly.requirements import Requirements
 from raftstorm.harness.run.config.experiment import OPTIONS
 from raftstorm.harness.run.config.loading import normalize
@@ -78,8 +87,14 @@ class CellSettings(msgspec.Struct, kw_only=True, frozen=True):
     tolerated: tuple[str, ...] = ()
     requires: dict[str, str] = {}
     """Shell commands, each with the version that it must print."""
+    build: str | None = None
+    """A shell command that builds the system from a checkout."""
+    explore: str | None = None
+    """How long each run searches for failures."""
 
     def __post_init__(self) -> None:
+        if self.explore is not None:
+            durations.parse_duration(self.explore)
         if self.tolerated and self.expected is None:
             raise ValueError("'tolerated' lists the side effects of a failure, so the cell needs 'expected' too")
         if any(not pattern.strip() for pattern in (self.expected, *self.tolerated) if pattern is not None):
@@ -108,7 +123,7 @@ class NightlyConfig:
 def read_config(path: str, folder: Path | None = None, prefixes: Sequence[str] = ()) -> NightlyConfig:
     """Reads a configuration whose paths are relative to `folder`, by default its own directory. Raises BadInput.
 
-    With `prefixes`, only the tables whose names begin with one of them are loaded.
+    With `prefixes`, only the cells whose names begin with one of them are kept, and only their tables are loaded.
     """
     file = read_toml("The nightly configuration", path)
     folder = Path(path).parent if folder is None else folder
@@ -121,17 +136,36 @@ def read_config(path: str, folder: Path | None = None, prefixes: Sequence[str] =
     for number, table in enumerate(tables):
         name, options, own = _with_location(file, "[[cell]]", number, partial(_read_table, table, {CANARY, *names}))
         names.append(name)
-        if prefixes and not name.startswith(tuple(prefixes)):
+        if prefixes and not any(name.startswith(each) or each.startswith(f"{name}/") for each in prefixes):
             continue
         if reason := requirements.unmet(own.requires):
             skipped[name] = reason
         else:
             cells += _with_location(file, "[[cell]]", number, partial(_expand, name, options, own, folder, settings))
-    for prefix in prefixes:
-        if not any(name.startswith(prefix) for name in names):
-            raise BadInput(f"{file} has no cell whose name begins with {prefix!r}: {suggest(prefix, names)}")
+    if prefixes:
+        selected = {name for prefix in prefixes for name in _select(file, prefix, cells, names, skipped)}
+        cells = [cell for cell in cells if cell.canary or cell.name in selected]
     _with_location(file, "", 0, lambda: check_budget(cells, settings.budget_s))
     return NightlyConfig(path, file.text, settings, tuple(cells), skipped)
+
+
+def _select(
+    file: TomlFile, prefix: str, cells: Sequence[Cell], tables: Sequence[str], skipped: Mapping[str, str]
+) -> list[str]:
+    """Returns the cells that `--cell` means. The full name kv/kill does not also select kv/kill+pause."""
+    names = [*(cell.name for cell in cells), *skipped]
+    if "/" in prefix and (prefix in names or prefix.partition("/")[0] in skipped):
+        return [prefix]
+    if matches := [name for name in names if name.startswith(prefix)]:
+        return matches
+    known = [*dict.fromkeys([*tables, *(cell.name for cell in cells if not cell.canary)])]
+    raise BadInput(f"{file} has no cell whose name begins with {prefix!r}: {suggest(prefix, known)}")
+
+
+def read_settings(path: str) -> NightlyConfig:
+    """Reads a configuration without loading its cells. Raises BadInput."""
+    file = read_toml("The nightly configuration", path)
+    return NightlyConfig(path, file.text, _with_location(file, "", 0, lambda: _read_settings(file.content)), ())
 
 
 def check_budget(cells: Sequence[Cell], budget_s: float | None) -> None:
@@ -176,7 +210,17 @@ def _read_table(table: Mapping[str, Any], used_names: Set[str]) -> tuple[str, di
 def _expand(name: str, options: Mapping[str, Any], own: CellSettings, folder: Path, settings: Settings) -> list[Cell]:
     patterns = [*filter(None, (own.expected, *own.tolerated))]
     options = {**options, "expected": [*patterns, *settings.expected]}
-    cells = [replace(cell, expectation=own.expectation) for cell in expand_cells(name, options, folder, settings.seeds)]
+    build = locate_build(own.build, options, folder) if own.build else None
+    server = options.pop("server", None) if build else None  # it does not exist yet
+    if own.explore is None:
+        cells = [*expand_cells(name, options, folder, settings.seeds)]
+    else:
+        cells = [search_cell(name, options, folder, durations.parse_duration(own.explore))]
+    built = {} if server is None else {"server": str(folder / str(server))}
+    cells = [
+        replace(cell, experiment=replace_fields(cell.experiment, **built), expectation=own.expectation, build=build)
+        for cell in cells
+    ]
     # Earlier releases accepted any top-level name, so for those the summary makes the suggestion.
     patterns += [pattern for pattern in settings.expected if split_pattern(pattern)[1] is not None]
     if cells[0].experiment.simulated and (error := next(filter(None, map(misspelling, patterns)), None)):

@@ -6,13 +6,15 @@ results/nightly/regressions.py evaluates the pairs. If git does not have the old
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.execution.batch.progress import BatchProgress
-from raftstorm.harness.nightly.git_checkout import source_directory, temporary_checkout
+from raftstorm.harness.nightly.git_checkout import build, relocate, temporary_checkout
 from raftstorm.harness.nightly.matrix import min_duration_s
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.runners import Runners
@@ -36,21 +38,26 @@ def run_pairs(
     for cell, metrics in suspected_regressions(result, earlier).items():
         runs = _select_runs(result, [run for run in planned if run.cell == cell], metrics)
         old = [run.tested for each in earlier for run in each.conclusive if run.cell == cell and run.figures][-1]
-        source = source_directory(runs[0].experiment) if runs else None
-        if source is None or old.commit is None or old.clean is False:
-            continue
+        if not runs or old.commit is None or old.clean is False or not _differs(old, runs[0].tested):
+            continue  # the old version cannot be built again
         progress.begin(f"comparing the performance of {cell} with {old.commit[:7]}")
         with (
-            temporary_checkout(source, old.commit) as checkout,
+            suppress(BadInput, CannotRun),
+            temporary_checkout(runs[0], old.commit) as checkout,
             Journal[JournalEntry](result.folder / PAIRS, JournalEntry) as journal,
         ):
-            if checkout:
-                for run in _alternate(runs, old, checkout):
-                    if progress.interrupted() or progress.time_left_s() < min_duration_s(run.experiment):
-                        return
-                    if (cell, run.seed, run.tested.commit, run.tested.clean) not in finished:
-                        [(_, entry)] = runners.run([run], simulated=run.is_simulated)
-                        journal.append(entry)
+            for run in _alternate(runs, old, checkout):
+                if progress.interrupted() or progress.time_left_s() < min_duration_s(run.experiment):
+                    return
+                # The builds of both commits may write to the same place, such as the tag of an image.
+                is_needed = (cell, run.seed, run.tested.commit, run.tested.clean) not in finished
+                if is_needed and build(run, progress).source_error is None:
+                    [(_, entry)] = runners.run([run], simulated=run.is_simulated)
+                    journal.append(entry)
+
+
+def _differs(old: Revision, new: Revision) -> bool:
+    return old.commit != new.commit or new.clean is False
 
 
 def _select_runs(result: NightlyResult, runs: Sequence[PlannedRun], metrics: Sequence[str]) -> list[PlannedRun]:
@@ -68,5 +75,5 @@ def _alternate(runs: Sequence[PlannedRun], old: Revision, checkout: Path) -> Ite
     """Orders the runs so that the old and the new commit take turns going first, because the second run of a pair
     finds the machine warmed up."""
     for index, run in enumerate(runs):
-        pair = [replace(run.variant("old", node_source=str(checkout)), tested=old), run.variant("new")]
+        pair = [replace(relocate(run.variant("old"), checkout), tested=old), run.variant("new")]
         yield from reversed(pair) if index % 2 else pair

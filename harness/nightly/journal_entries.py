@@ -17,10 +17,13 @@ from raftstorm.results.analysis.metrics import extract_metrics
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome
 from raftstorm.results.nightly.reproductions import separate_expected
 from raftstorm.results.storage.stored_verdict import AVAILABILITY
+from raftstorm.results.storage.untrusted_values import plain
 
 STARVED_MS: Final = 100.0
 """Above this scheduling lag, timings are meaningless and missed heartbeats are not the nodes' fault."""
 MAX_REASON_LENGTH: Final = 1200
+START_FAILURES: Final = {"build": "build-fails", "start": "server-does-not-start", "ready": "server-is-not-ready"}
+"""The kind of failure for each stage of `StartFailed`."""
 
 
 class RunResult(NamedTuple):
@@ -40,7 +43,7 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
     entry = msgspec.structs.replace(
         _entry(run, outcome, *reasons),
         failures=flatten_groups(failure_groups({"options": {"system": run.tested.system}}, verdict)),
-        figures={} if starved else extract_metrics(verdict),
+        figures={} if starved or run.schedule or run.search else extract_metrics(verdict),
         assertions=next((each["details"]["covered"] for each in verdict["checkers"] if _has_assertions(each)), {}),
     )
     return separate_expected(entry, run.expectation)
@@ -55,12 +58,22 @@ def error_entry(run: PlannedRun, reason: str) -> JournalEntry:
     return _entry(run, Outcome.HARNESS, reason)
 
 
-def build_failure_entry(run: PlannedRun, error: str) -> JournalEntry:
-    """Creates the entry for a run whose node source does not load."""
+def build_failure_entry(run: PlannedRun, error: str, kind: str = "broken-node-source") -> JournalEntry:
+    """Creates the entry for a run whose system cannot be built or started."""
     if run.canary:  # an invalid outcome would count as finding the canary
         return _entry(run, Outcome.UNKNOWN, error)
-    observed = ObservedFailure(Failure(run.tested.system, "", BUILD, "broken-node-source"), error, cause=error)
+    observed = ObservedFailure(Failure(run.tested.system, "", BUILD, kind), error, cause=error)
     return msgspec.structs.replace(_entry(run, Outcome.INVALID), failures=(observed,))
+
+
+def source_error_entry(run: PlannedRun) -> JournalEntry:
+    """Creates the entry for a run with a `source_error`. That of a build command is its output."""
+    assert run.source_error is not None
+    if run.tested.build is None:
+        return build_failure_entry(run, run.source_error)
+    tail = plain(" / ".join(filter(None, run.source_error[-MAX_REASON_LENGTH // 2 :].splitlines()[-5:])), 600)
+    entry = build_failure_entry(run, f"`{run.tested.build}` failed: {tail}", START_FAILURES["build"])
+    return msgspec.structs.replace(entry, command=run.tested.build)
 
 
 def _entry(run: PlannedRun, outcome: Outcome, *reasons: str) -> JournalEntry:
@@ -76,6 +89,8 @@ def _entry(run: PlannedRun, outcome: Outcome, *reasons: str) -> JournalEntry:
         canary=run.canary,
         tries=1 + len(retry),
         command=run_command(run.experiment),
+        schedule=run.schedule,
+        shrunk_size=run.schedule and str(run.schedule),
         ended=f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}",
     )
 

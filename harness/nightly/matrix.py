@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import product
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -23,6 +23,7 @@ from raftstorm.harness.plugins.declarations import setting_text
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.experiment import OPTIONS, Experiment
 from raftstorm.harness.run.config.plugin_selection import OWN_PLUGINS
+from raftstorm.harness.run.provenance import repository_root
 from raftstorm.harness.schedules import Script
 from raftstorm.results.nightly.reproductions import Expectation
 
@@ -36,6 +37,18 @@ UNSUPPORTED_OPTIONS: Final[Mapping[str, str]] = {
 MIN_SIMULATION_S: Final = 1.0
 
 
+class Build(NamedTuple):
+    command: str
+    folder: Path
+
+
+class Search(NamedTuple):
+    """Makes each run of a cell a `raftstorm explore`, which chooses all options that the cell does not give."""
+
+    seconds: float
+    given: frozenset[str]
+
+
 @dataclass(frozen=True)
 class Cell:
     name: str
@@ -47,6 +60,10 @@ class Cell:
     source_error: str | None = None
     """Why the node source does not load. This is a failure of the tested commit, not a configuration error."""
     expectation: Expectation | None = None
+    inputs: tuple[Path, ...] = ()
+    """The files from which the backend builds and configures the servers."""
+    build: Build | None = None
+    search: Search | None = None
 
 
 def min_duration_s(experiment: Experiment) -> float:
@@ -66,6 +83,20 @@ def expand_cells(
         varied += [setting for setting, axis in zip(settings, axes, strict=True) if len(axis) > 1]
         options = {"runs": runs, **table, **selected, PARAM: list(settings)}
         yield _create_cell("/".join([name, *varied]), options, folder, canary)
+
+
+def search_cell(name: str, table: Mapping[str, Any], folder: Path, seconds: float) -> Cell:
+    """Returns the one cell of a search, whose lists of workloads and faults are pools to draw from."""
+    if "schedule" in table:
+        raise BadInput("a cell with 'explore' chooses its own faults, so it cannot have a 'schedule'")
+    cell = _create_cell(name, {"runs": 1, **table}, folder, canary=False)
+    return replace(cell, search=Search(seconds, frozenset(table) - {"runs"}))
+
+
+def locate_build(command: str, table: Mapping[str, Any], folder: Path) -> Build:
+    """A build runs at the top of the repository that holds the cell's system, or else its configuration."""
+    paths = [folder / table[key] for key in ("node-source", "server", "compose") if isinstance(table.get(key), str)]
+    return Build(command, next(filter(None, map(repository_root, [*paths, folder])), folder))
 
 
 def _parameter_axes(value: Any) -> list[list[str]]:
@@ -117,7 +148,7 @@ def _create_cell(name: str, table: Mapping[str, Any], folder: Path, canary: bool
             plan.experiment, node_source=options["node-source"], bug=options.get("bug")
         )
         return Cell(name, experiment, plan.script, runs, seed, canary, source_error)
-    return Cell(name, plan.experiment, plan.script, runs, seed, canary)
+    return Cell(name, plan.experiment, plan.script, runs, seed, canary, inputs=tuple(plan.backend.inputs()))
 
 
 def _source_error(options: Mapping[str, Any]) -> str | None:

@@ -9,7 +9,6 @@ import re
 import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from functools import cache
 from pathlib import Path
 from typing import Any, Final, Self
 
@@ -17,12 +16,12 @@ import msgspec
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import MAX_SEED
-from raftstorm.harness.nightly.matrix import Cell
+from raftstorm.harness.nightly.matrix import Cell, Search
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.provenance import identify_system
+from raftstorm.harness.run.provenance import identify_system, source_directory, with_git_state
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.random_streams import stream
-from raftstorm.results.nightly.journal_entry import Revision
+from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule
 from raftstorm.results.nightly.reproductions import Expectation
 
 MAX_CELL_NAME: Final = 50
@@ -39,7 +38,12 @@ class PlannedRun:
     script: Script | None = None
     canary: bool = False
     tested: Revision = field(default_factory=Revision)
+    source: Path | None = None
+    """The directory whose commits change the system. The cell's build command runs there."""
     source_error: str | None = None
+    search: Search | None = None
+    schedule: ShortSchedule | None = None
+    """The short schedule that the run replays."""
     expectation: Expectation | None = None
     retry_reason: str | None = None
     """Why the first attempt was inconclusive, if this is the second."""
@@ -55,7 +59,8 @@ class PlannedRun:
 
     @property
     def is_simulated(self) -> bool:
-        return self.experiment.simulated
+        """True if a worker process simulates it. Everything else, searches included, is a child process."""
+        return self.experiment.simulated and self.search is None
 
     @property
     def folder(self) -> Path:
@@ -96,15 +101,24 @@ def plan_runs(cells: Sequence[Cell], nightly_seed: int, shard: Shard, folder: Pa
     """Returns the runs of one shard, to be stored in `folder`. Every shard runs the canary."""
     # A run's name also names its cluster, and must not collide with one that a killed session left behind.
     session = secrets.token_hex(3)
-    identify = cache(identify_system)
+    identified = {cell.name: _identify(cell) for cell in cells}
 
     def create(cell: Cell, number: int) -> PlannedRun:
         seed = seed_of(cell.name, number, nightly_seed) if cell.first_seed is None else cell.first_seed + number
         name = f"{re.sub(r'[^A-Za-z0-9._-]', '-', cell.name)[:MAX_CELL_NAME]}-{number}-{session}"
         experiment = msgspec.structs.replace(cell.experiment, seed=seed, runs=1, name=name, results=str(folder))
-        tested = identify(cell.experiment)
+        tested, source = identified[cell.name]
         return PlannedRun(
-            cell.name, number, experiment, cell.script, cell.canary, tested, cell.source_error, cell.expectation
+            cell.name,
+            number,
+            experiment,
+            cell.script,
+            cell.canary,
+            tested,
+            source,
+            source_error=cell.source_error,
+            search=cell.search,
+            expectation=cell.expectation,
         )
 
     runs = [create(cell, number) for cell in cells for number in range(cell.runs)]
@@ -114,6 +128,15 @@ def plan_runs(cells: Sequence[Cell], nightly_seed: int, shard: Shard, folder: Pa
     cells_dealt = {run.cell for run in dealt}
     later = [run for run in matrix if run.expectation is not None and run.number > 0 and run.cell in cells_dealt]
     return [run for run in runs if run.canary] + sorted(dealt + later, key=lambda run: run.number)
+
+
+def _identify(cell: Cell) -> tuple[Revision, Path | None]:
+    """Returns what a cell tests, and the directory of its sources."""
+    tested = identify_system(cell.experiment, inputs=cell.inputs)
+    if cell.build is None:
+        return tested, source_directory(cell.experiment, inputs=cell.inputs)
+    built = msgspec.structs.replace(tested, build=cell.build.command, digest=None)
+    return with_git_state(built, cell.build.folder, untracked=False), cell.build.folder
 
 
 def seed_of(cell: str, number: int, nightly_seed: int) -> int:

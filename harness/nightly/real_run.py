@@ -8,20 +8,31 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from tempfile import TemporaryFile
 from typing import IO, Any, Final, NamedTuple
 
 import msgspec
 
 from raftstorm.harness.execution.batch.runner import IS_CANCELLED
-from raftstorm.harness.nightly.journal_entries import RunResult, build_failure_entry, error_entry, verdict_entry
+from raftstorm.harness.nightly.journal_entries import (
+    MAX_REASON_LENGTH,
+    START_FAILURES,
+    STARVED_MS,
+    RunResult,
+    build_failure_entry,
+    error_entry,
+    verdict_entry,
+)
 from raftstorm.harness.nightly.plan import PlannedRun
+from raftstorm.harness.plugins.system_loader import is_location
 from raftstorm.harness.run.config.experiment import to_flags
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.storage.untrusted_values import mapping, plain
 
 POLL_INTERVAL_S: Final = 0.05
 TIMEOUT_MARGIN_S: Final = 900.0
@@ -33,6 +44,10 @@ STARTUP_CRASH: Final = re.compile(
     r"(?P<error>(Syntax|Indentation|Tab|Import|ModuleNotFound|Name|Attribute|Type|Value|Key|Assertion|Runtime)Error.*)"
 )
 """Matches the traceback of a node that a programming error kept from starting. OSErrors are harness errors."""
+MACHINE_PROBLEM: Final = re.compile(
+    r"no space left on device|toomanyrequests|temporary failure resolving|tls handshake timeout", re.IGNORECASE
+)
+"""Matches reasons for a failed build or start that no commit is to blame for."""
 
 
 class ChildResult(NamedTuple):
@@ -53,7 +68,7 @@ def execute_real_run(run: PlannedRun) -> RunResult:
     entry = (
         error_entry(run, f"timed out after {timeout_s:.0f} s") if child.exit_code is None else _read_entry(run, child)
     )
-    if not (run.keep_valid if entry.outcome is Outcome.VALID else run.keep_failing) or entry.build_failed:
+    if not (run.keep_valid if entry.outcome is Outcome.VALID else run.keep_failing):
         shutil.rmtree(run.folder, ignore_errors=True)
     stored = run.relative_folder if run.folder.exists() else None
     return RunResult(
@@ -96,19 +111,42 @@ def _abort(process: subprocess.Popen[bytes]) -> None:
 
 def _read_entry(run: PlannedRun, child: ChildResult) -> JournalEntry:
     if child.exit_code not in VERDICT_EXIT_CODES:
-        if run.experiment.node_source and (crash := STARTUP_CRASH.search(child.last_error)):
-            return build_failure_entry(
-                run, f"The node does not start: {crash['file']}, {crash['line']}: {crash['error']}"
-            )
-        return error_entry(run, child.last_error or f"exited with code {child.exit_code} and no message")
+        return _start_failure_entry(run, child) or error_entry(
+            run, child.last_error or f"exited with code {child.exit_code} and no message"
+        )
     try:
-        verdict = msgspec.json.decode(child.last_output, type=dict[str, Any])
-        metadata = RunFolder(run.folder).run()
-        version = msgspec.convert(metadata.get("tested") or {}, Revision).version
+        return stored_entry(run, msgspec.json.decode(child.last_output, type=dict[str, Any]), child.lag_ms)
     except (msgspec.MsgspecError, StoreError) as error:
         return error_entry(run, f"the verdict cannot be read: {error}")
-    entry = verdict_entry(run, verdict, lag_ms=child.lag_ms, error=plain(metadata.get("trouble") or "", 600))
-    return msgspec.structs.replace(entry, tested=msgspec.structs.replace(run.tested, version=version))
+
+
+def stored_entry(run: PlannedRun, verdict: Mapping[str, Any], lag_ms: float = 0.0) -> JournalEntry:
+    """Creates the entry for a checked run in its directory. Raises StoreError."""
+    metadata = RunFolder(run.folder).run()
+    error = plain(metadata.get("trouble") or "", 600)
+    return verdict_entry(_with_recorded_version(run, metadata), verdict, lag_ms=lag_ms, error=error)
+
+
+def _with_recorded_version(run: PlannedRun, metadata: Mapping[str, Any]) -> PlannedRun:
+    """Adds what only the run could find out. Its commit may be that of a copy, on a worker."""
+    recorded = {name: mapping(metadata.get("tested")).get(name) for name in ("version", "digest", "built")}
+    return replace(run, tested=msgspec.structs.replace(run.tested, **recorded))
+
+
+def _start_failure_entry(run: PlannedRun, child: ChildResult) -> JournalEntry | None:
+    """Returns the failure of a commit whose system could not be built or started, if that is what happened."""
+    experiment = run.experiment
+    if experiment.node_source and (crash := STARTUP_CRASH.search(child.last_error)):
+        return build_failure_entry(run, f"The node does not start: {crash['file']}, {crash['line']}: {crash['error']}")
+    is_users_own = experiment.compose or experiment.server or experiment.image or is_location(experiment.system)
+    with suppress(StoreError):
+        metadata = RunFolder(run.folder).run()
+        stage, message = metadata.get("start_failure"), str(metadata.get("trouble"))
+        is_starved = stage == "ready" and child.lag_ms > STARVED_MS
+        if is_users_own and stage in START_FAILURES and not is_starved and not MACHINE_PROBLEM.search(message):
+            run = _with_recorded_version(run, metadata)
+            return build_failure_entry(run, plain(message, MAX_REASON_LENGTH), START_FAILURES[stage])
+    return None
 
 
 def _last_line(file: IO[bytes]) -> str:

@@ -1,8 +1,10 @@
-"""Plans the runs that decide whether an earlier simulated failure, which has not recurred, is fixed.
+"""Plans the runs that decide whether an earlier failure is fixed, or has come back.
 
 A simulation is deterministic, so the seeds that failed are replayed: if one still fails, so does the nightly run. That
 they pass is not enough, because any code change can alter what a seed does. New seeds then supply the missing evidence.
-Both kinds are journaled as further runs of their cells.
+A failure on real nodes has a short schedule instead, which is replayed every night, also after the fix.
+
+All these runs are journaled as further runs of their cells.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ from raftstorm.harness.nightly.bisection import MAX_SEEDS
 from raftstorm.harness.nightly.plan import PlannedRun, seed_of
 from raftstorm.results.nightly.comparison import absent_episodes
 from raftstorm.results.nightly.fix_detection import Episode
+from raftstorm.results.nightly.journal_entry import JournalEntry, ShortSchedule
 from raftstorm.results.nightly.reader import NightlyResult
 
 MAX_REPLAYS: Final = 4
@@ -29,6 +32,24 @@ def plan_replays(
         seed for episode in absent_episodes(result, earlier) for seed in _failing_seeds(episode, planned)[:MAX_REPLAYS]
     )
     return [*_further_runs(seeds, result, planned)]
+
+
+def short_schedules(
+    results: Sequence[NightlyResult], planned: Sequence[PlannedRun]
+) -> list[tuple[PlannedRun, ShortSchedule]]:
+    """Returns the latest short schedule of each failure, most recent first, with a run of its cell."""
+    templates = {run.cell: run for run in planned if not run.experiment.simulated}
+    latest: list[tuple[PlannedRun, ShortSchedule]] = []
+    for entry in (entry for result in reversed(results) for entry in reversed(result.runs)):
+        if entry.schedule and entry.cell in templates and not any(entry.replays(each.group) for _, each in latest):
+            latest.append((templates[entry.cell], entry.schedule))
+    return latest
+
+
+def further_run(template: PlannedRun, finished: Sequence[JournalEntry], planned: Sequence[PlannedRun]) -> PlannedRun:
+    """Returns a run that is numbered after all others of its cell."""
+    number = 1 + max(run.number for runs in (finished, planned) for run in runs if run.cell == template.cell)
+    return replace(template.variant(str(number)), number=number)
 
 
 def plan_confirmations(

@@ -64,7 +64,8 @@ def open_runners(cluster: DaskCluster | None, tick: Callable[[], object]) -> Ite
 
 def with_local_paths(run: PlannedRun, entry: JournalEntry) -> JournalEntry:
     """Replaces any paths of a Dask worker in an entry, and notes if its run directory did not arrive."""
-    entry = msgspec.structs.replace(entry, command=run_command(run.experiment), run=entry.run and run.relative_folder)
+    command = entry.command if run.search else run_command(run.experiment)
+    entry = msgspec.structs.replace(entry, command=command, run=entry.run and run.relative_folder)
     if entry.run is None or (run.folder / "run.json").exists():
         return entry
     reason = "not stored: the run directory is too large to transfer, or could not be written"

@@ -2,7 +2,8 @@
 
 The canary runs first, until its bug is found. Real runs follow, for at most half of the time if there are simulations
 too. Then come the simulations, and then the remaining real runs. A run that hit a harness error or an overloaded
-machine is retried once, after the others. A cell that expects a failure ends with the first run that shows it.
+machine, or whose servers did not start, is retried once, after the others. A cell ends with the first run that shows
+the failure that it expects, or that shows that its system cannot start at all.
 """
 
 from __future__ import annotations
@@ -17,7 +18,8 @@ from typing import Final
 import msgspec
 
 from raftstorm.harness.execution.batch.progress import BatchProgress
-from raftstorm.harness.nightly.journal_entries import build_failure_entry
+from raftstorm.harness.nightly.git_checkout import store_build_log
+from raftstorm.harness.nightly.journal_entries import source_error_entry
 from raftstorm.harness.nightly.matrix import min_duration_s
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.runners import Runners
@@ -39,6 +41,7 @@ class Scheduler:
         self._keep_valid = keep_valid
         self._canary_found = False
         self._reproduced: set[str] = set()
+        self._started: dict[str, bool] = {}
         self._seen_failures: set[tuple[str, ...]] = set()
         self._stored_failures: set[tuple[str, ...]] = set()
         self._awaiting_retry: dict[tuple[str, int], JournalEntry] = {}
@@ -65,19 +68,25 @@ class Scheduler:
                 self._record(entry)
 
     def _record_build_failures(self, runs: Iterable[PlannedRun]) -> None:
-        """Journals one entry for each cell whose node source does not load, in place of its runs."""
+        """Journals one entry for each cell whose system cannot be loaded or built, in place of its runs."""
         recorded = {entry.cell for entry in self._store.entries if entry.build_failed or entry.canary}
         for run in runs:
             if run.source_error is not None and run.cell not in recorded:
                 recorded.add(run.cell)
-                self._record(build_failure_entry(run, run.source_error))
+                entry = source_error_entry(run)
+                if run.tested.build:
+                    store_build_log(run)
+                    entry = msgspec.structs.replace(entry, run=run.relative_folder)
+                self._record(entry)
 
     def _drain(self, queue: deque[PlannedRun], reserve_s: float) -> None:
         while first := self._next_run(queue, reserve_s):  # the last runs of a batch may queue retries
             for run, entry in self._runners.run(self._take(queue, reserve_s), simulated=first.is_simulated):
-                if entry.outcome in RETRIED and run.retry_reason is None:
+                may_be_chance = entry.outcome in RETRIED or (entry.build_failed and not run.is_simulated)
+                if may_be_chance and run.retry_reason is None:
                     self._awaiting_retry[run_id(entry)] = entry
-                    queue.append(run.retry(f"{entry.outcome}: {entry.reason}"))
+                    retry = run.retry(f"{entry.outcome}: {entry.reason or entry.failures[0].text}")
+                    queue.insert(0 if entry.build_failed else len(queue), retry)
                 elif entry.run and run.is_simulated and self._is_stored(entry):
                     shutil.rmtree(run.folder, ignore_errors=True)  # two workers stored the same failure concurrently
                     self._record(msgspec.structs.replace(entry, run=None))
@@ -91,6 +100,9 @@ class Scheduler:
     def _take(self, queue: deque[PlannedRun], reserve_s: float) -> Iterator[PlannedRun]:
         while run := self._next_run(queue, reserve_s):
             queue.remove(run)
+            if run.search is not None:
+                seconds = min(run.search.seconds, self._progress.time_left_s() - reserve_s)
+                run = replace(run, search=run.search._replace(seconds=seconds))
             stored = frozenset(self._stored_failures)
             yield (
                 run
@@ -103,7 +115,8 @@ class Scheduler:
         if self._progress.interrupted():
             return None
         available_s = self._progress.time_left_s() - reserve_s
-        needed = (run for run in queue if not (self._canary_found if run.canary else run.cell in self._reproduced))
+        ended = self._reproduced | {cell for cell, started in self._started.items() if not started}
+        needed = (run for run in queue if not (self._canary_found if run.canary else run.cell in ended))
         return next((run for run in needed if min_duration_s(run.experiment) <= available_s), None)
 
     def _record(self, entry: JournalEntry) -> None:
@@ -118,6 +131,8 @@ class Scheduler:
         if entry.canary:
             self._canary_found |= entry.outcome is Outcome.INVALID
             return
+        if entry.has_verdict:
+            self._started[entry.cell] = self._started.get(entry.cell, False) or not entry.build_failed
         if entry.expected:
             self._reproduced.add(entry.cell)
         self._seen_failures |= _failure_keys(entry)

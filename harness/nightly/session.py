@@ -3,21 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
+from math import inf
 from typing import TYPE_CHECKING, Final
 
-from raftstorm.harness.execution.batch.progress import show_progress
+from raftstorm.harness.execution.batch.progress import BatchProgress, show_progress
 from raftstorm.harness.nightly.bisection import bisect_failures
 from raftstorm.harness.nightly.config import NUMBERS, Settings
 from raftstorm.harness.nightly.confirm_performance_regression import run_pairs
+from raftstorm.harness.nightly.git_checkout import build
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.nightly.recheck import plan_confirmations, plan_replays
+from raftstorm.harness.nightly.recheck import further_run, plan_confirmations, plan_replays, short_schedules
 from raftstorm.harness.nightly.runners import open_runners
 from raftstorm.harness.nightly.scheduler import Scheduler
-from raftstorm.harness.nightly.shrinking import shrink_failures
+from raftstorm.harness.nightly.shrinking import find_short_schedule, replay_of, shrink_failures
 from raftstorm.harness.nightly.store import NightlyStore, result_folders
 from raftstorm.results.nightly.comparison import compare_results
+from raftstorm.results.nightly.fix_detection import clean_runs_needed
 from raftstorm.results.nightly.journal_entry import format_counts
-from raftstorm.results.nightly.reader import read_result, read_results
+from raftstorm.results.nightly.reader import BISECTIONS, PAIRS, NightlyResult, read_result, read_results
+from raftstorm.results.storage.store import RunFolder
 
 if TYPE_CHECKING:
     from raftstorm.harness.execution.batch.dask.executor import DaskCluster
@@ -45,18 +50,24 @@ def run_session(
         progress.status = lambda: [f"{format_counts(store.entries)}; {total} planned"]
         progress.echo(f"nightly run with seed {store.manifest.seed}, in {store.folder}")
         scheduler = Scheduler(store, runners, progress, keep_valid=settings.keep.valid != NUMBERS)
+        planned = _build_cells(planned, progress)
         scheduler.run(planned, reserve_s)
 
         earlier = read_results(
             path for path in result_folders(store.folder.parent, store.manifest.file) if path < store.folder
         )
         scheduler.run(plan_replays(read_result(store.folder), earlier, planned))
+        _replay_short_schedules(store, earlier, planned, scheduler, progress)
+        _find_short_schedules(store, earlier, planned, settings, progress)
         result = read_result(store.folder)
         bisect_failures(
             result, compare_results(result, earlier, settings.expected).failures, planned, runners, progress
         )
         shrink_failures(result, progress)
         run_pairs(result, earlier, planned, runners, progress)
+        if any((store.folder / name).exists() for name in (BISECTIONS, PAIRS)):
+            # The build of an older commit may have replaced an image or a file outside its checkout.
+            _build_cells(planned, replace(progress, budget_s=inf, interrupted=lambda: False))
 
         progress.begin("running")
         scheduler.run(planned)
@@ -64,3 +75,53 @@ def run_session(
             progress.begin("confirming fixes")
             scheduler.run(confirmations)
         return progress.interrupted()
+
+
+def _build_cells(planned: Sequence[PlannedRun], progress: BatchProgress) -> list[PlannedRun]:
+    """Runs each distinct build command once, and marks the runs of those that fail."""
+    errors = {}
+    for key, run in {(run.tested.build, run.source): run for run in planned if run.tested.build}.items():
+        progress.echo(f"building: {run.tested.build}")
+        errors[key] = build(run, progress).source_error
+    return [replace(run, source_error=errors.get((run.tested.build, run.source), run.source_error)) for run in planned]
+
+
+def _replay_short_schedules(
+    store: NightlyStore,
+    earlier: Sequence[NightlyResult],
+    planned: Sequence[PlannedRun],
+    scheduler: Scheduler,
+    progress: BatchProgress,
+) -> None:
+    """Replays each known short schedule until it fails, or has passed often enough to rule out chance."""
+    for template, schedule in short_schedules(earlier, planned):
+        progress.begin(f"replaying {schedule.group.title}")
+        needed = clean_runs_needed(schedule.failed, schedule.runs)
+        for _ in range(2 * needed):
+            replays = [entry for entry in store.entries if entry.replays(schedule.group) and entry.has_verdict]
+            if len(replays) >= needed or any(entry.shows(schedule.group) for entry in replays):
+                break
+            scheduler.run([replay_of(further_run(template, store.entries, planned), schedule)])
+
+
+def _find_short_schedules(
+    store: NightlyStore,
+    earlier: Sequence[NightlyResult],
+    planned: Sequence[PlannedRun],
+    settings: Settings,
+    progress: BatchProgress,
+) -> None:
+    """Shrinks each unexpected failure on real nodes, unless a replay of its short schedule has just shown it."""
+    result, templates = read_result(store.folder), {run.cell: run for run in planned}
+    for failure in compare_results(result, earlier, settings.expected).failures:
+        group = failure.group
+        failing = [entry for entry in result.runs if entry.shows(group) and not entry.build_failed]
+        if failure.expected or progress.should_stop() or any(each.simulated or each.replays(group) for each in failing):
+            continue
+        # `shrink` keeps the first failure of a run.
+        if entry := next((each for each in failing if each.run and group.matches(each.groups[0])), None):
+            progress.begin(f"shrinking {group.title}")
+            run = further_run(templates[entry.cell], store.entries, planned)
+            if shrunk := find_short_schedule(RunFolder(store.folder / str(entry.run)), group, run, progress):
+                progress.echo(f"shrunk {group.title} to {shrunk.schedule}")
+                store.add(shrunk)

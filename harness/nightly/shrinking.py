@@ -1,8 +1,14 @@
-"""Shrinks the stored simulated failures of a nightly run, so that the summary points at minimal reproductions."""
+"""Shrinks the stored failures of a nightly run, so that the summary points at minimal reproductions.
+
+A shrunk simulation replaces its original. A failure on real nodes gets a short schedule with a measured failure rate,
+which the journal keeps for bisection and for later nights.
+"""
 
 from __future__ import annotations
 
 import shutil
+from dataclasses import replace
+from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final
 
@@ -11,19 +17,28 @@ import msgspec
 from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.exploring.scenario import ScenarioSize
-from raftstorm.harness.nightly.real_run import run_child
-from raftstorm.results.analysis.failure_signature import failure_groups
-from raftstorm.results.nightly.journal_entry import JournalEntry, run_id
+from raftstorm.harness.nightly.plan import PlannedRun
+from raftstorm.harness.nightly.real_run import ChildResult, run_child, stored_entry
+from raftstorm.harness.run.config.experiment import OPTIONS, Experiment
+from raftstorm.results.analysis.failure_signature import FailureGroup, failure_groups
+from raftstorm.results.nightly.journal_entry import JournalEntry, ShortSchedule, run_id
 from raftstorm.results.nightly.reader import SHRUNK, NightlyResult
-from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.plural import plural
+from raftstorm.results.storage.replay_command import NOT_REPLAYED, explicit_options
+from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 
 FOLDER: Final = "small"
+SCHEDULES: Final = "schedules"
 MAX_MINUTES_PER_RUN: Final = 2.0
+MAX_MINUTES_PER_REAL_RUN: Final = 15.0
+CELL_OPTIONS: Final = NOT_REPLAYED | {"cluster", "services", "expected"}
+"""The options that a short schedule never changes."""
 
 
 def shrink_failures(result: NightlyResult, progress: BatchProgress) -> None:
     """Shrinks as many runs as time allows, skipping those that an earlier session has tried."""
     stored = [entry for entry in result.conclusive if entry.failures and entry.simulated and entry.run]
+    stored = [entry for entry in stored if not entry.build_failed]
     if not stored:
         return
     progress.begin("shrinking")
@@ -42,18 +57,64 @@ def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> Journ
     target = RunFolder(folder / FOLDER / Path(entry.run).name)
     shutil.rmtree(target.path, ignore_errors=True)  # a killed session may have left part of it
     minutes = min(MAX_MINUTES_PER_RUN, progress.time_left_s() / 60)
-
-    def should_abort() -> bool:
-        progress.refresh()
-        return progress.interrupted()
-
-    options = ["--results", str(folder / FOLDER), "--name", target.name, "--minutes", f"{minutes:.3f}"]
-    if node_command := RunFolder(folder / entry.run).run()["options"].get("node-command"):
-        options += ["--node-command", node_command]
-    child = run_child(["shrink", str(folder / entry.run), *options], should_abort)
+    child = _run_shrink(RunFolder(folder / entry.run), target, minutes, progress)
     remaining = failure_groups(target.run(), target.verdict() or {}) if child.exit_code == 0 else []
     if not all(any(map(group.matches, remaining)) for group in entry.groups):
         return entry
     response = msgspec.json.decode(child.last_output, type=dict[str, Any])
     size = str(ScenarioSize(**response["after"]))
     return msgspec.structs.replace(entry, run=f"{FOLDER}/{target.name}", command=response["command"], shrunk_size=size)
+
+
+def _run_shrink(source: RunFolder, target: RunFolder, minutes: float, progress: BatchProgress) -> ChildResult:
+    def should_abort() -> bool:
+        progress.refresh()
+        return progress.interrupted()
+
+    options = {"results": str(target.path.parent), "name": target.name, "minutes": f"{minutes:.3f}"}
+    options |= explicit_options(source.run()["options"])
+    flags = [word for name, value in options.items() for word in (f"--{name}", value)]
+    return run_child(["shrink", str(source.path), *flags], should_abort)
+
+
+def find_short_schedule(
+    source: RunFolder, group: FailureGroup, run: PlannedRun, progress: BatchProgress
+) -> JournalEntry | None:
+    """Shrinks a run on real nodes into the directory of `run`, and returns its entry if the result fails repeatably.
+
+    Half of the remaining time is left for bisection."""
+    target = RunFolder(run.folder)
+    child = _run_shrink(source, target, min(MAX_MINUTES_PER_REAL_RUN, progress.time_left_s() / 2 / 60), progress)
+    response = msgspec.json.decode(child.last_output, type=dict[str, Any]) if child.exit_code == 0 else None
+    if response is None or not response["rate"]["failed"]:
+        return None
+    own, after = run.experiment.stored_options(), response["after"]
+    options = msgspec.convert(target.run()["options"], Experiment).stored_options()
+    schedule = ShortSchedule(
+        failure=group.primary,
+        text=target.schedule() if response["schedule"] else "",
+        options=_schedule_options({name: value for name, value in options.items() if value != own[name]})
+        | {"seed": options["seed"]},
+        size=f"{plural(after['faults'], 'fault')}, {after['time_limit_s']:g} s",
+        failed=response["rate"]["failed"],
+        runs=response["rate"]["runs"],
+    )
+    entry = stored_entry(replay_of(run, schedule), target.verdict() or {})
+    return msgspec.structs.replace(entry, run=run.relative_folder)
+
+
+def _schedule_options(options: dict[str, Any]) -> dict[str, Any]:
+    """Leaves out the options that name code or hosts, since a journal may come from anywhere."""
+    left_out = CELL_OPTIONS | explicit_options(options).keys()
+    return {name: value for name, value in options.items() if name in OPTIONS and name not in left_out}
+
+
+def replay_of(run: PlannedRun, schedule: ShortSchedule) -> PlannedRun:
+    """Makes a run of a cell replay a short schedule, which is written to the result directory."""
+    file = run.folder.parent.parent / SCHEDULES / f"{sha256(schedule.text.encode()).hexdigest()[:10]}.toml"
+    if schedule.text:
+        make_folder(file.parent)
+        write_atomically(file, schedule.text.encode())
+    options = msgspec.to_builtins(run.experiment) | _schedule_options(schedule.options)
+    options["schedule"] = str(file) if schedule.text else None
+    return replace(run, experiment=msgspec.convert(options, Experiment), schedule=schedule, search=None)

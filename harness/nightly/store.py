@@ -49,6 +49,8 @@ class Manifest(msgspec.Struct, kw_only=True, frozen=True):
     """The start time of each session, as ISO 8601 in UTC."""
     cells: tuple[str, ...] = ()
     """The prefixes given with --cell."""
+    merged: tuple[str, ...] = ()
+    """The directory names of the shards from which this result was merged."""
     format: int = FORMAT
 
 
@@ -77,7 +79,13 @@ class NightlyStore:
 
 @contextmanager
 def create_store(
-    root: Path, file: str, text: str, seed: int | None, shard: Shard, cells: tuple[str, ...] = ()
+    root: Path,
+    file: str,
+    text: str,
+    seed: int | None,
+    shard: Shard,
+    cells: tuple[str, ...] = (),
+    merged: tuple[str, ...] = (),
 ) -> Iterator[NightlyStore]:
     """Creates and opens a new result directory, and points `latest` at it. Raises CannotRun and StoreError."""
     seed = secrets.randbelow(MAX_SEED) if seed is None else seed
@@ -95,7 +103,7 @@ def create_store(
     manifest = Manifest(
         file=file, folder=str(Path(file).parent), seed=seed, shard=shard, version=version("raftstorm"), cells=cells
     )
-    yield from _open_session(folder, manifest)
+    yield from _open_session(folder, msgspec.structs.replace(manifest, merged=merged))
 
 
 @contextmanager
@@ -126,7 +134,10 @@ def check_free_space(root: Path) -> None:
 def result_folders(root: Path, file: str) -> list[Path]:
     """Lists the results of a configuration, oldest first. Only its file name is compared, since CI checkouts move."""
     folders = sorted(path.parent for path in root.glob(f"*/{PLAN}") if path.parent.name != LATEST)
-    return [folder for folder in folders if Path(read_manifest(folder).file).name == Path(file).name]
+    manifests = {folder: read_manifest(folder) for folder in folders}
+    merged = {name for folder, each in manifests.items() for name in each.merged if name != folder.name}
+    folders = [folder for folder in folders if folder.name not in merged]  # their runs would count twice
+    return [folder for folder in folders if Path(manifests[folder].file).name == Path(file).name]
 
 
 def read_manifest(folder: Path) -> Manifest:

@@ -298,6 +298,8 @@ class Traits:
     read it through libc and never wait for an absolute deadline, which would block forever under libfaketime."""
     source_directory: Path | None = None
     """The server's Python sources, if it runs from source. Runs record their commit; `--node-source` replaces them."""
+    system_version: str | None = None
+    """The version of the servers, if their commit, images and executable do not show it."""
     simulated: bool = False
     """True if the simulator can run this system."""
     client_ports: Sequence[int] = ()

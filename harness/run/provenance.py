@@ -1,12 +1,16 @@
-"""Identifies what a run tests, and how: the git commit of the system's sources, the backend and the options."""
+"""Identifies what a run tests, and how: the system's commit, images or executable, the backend and the options."""
 
 from __future__ import annotations
 
+import os
 import platform
 import shlex
 import subprocess
 import sys
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
+from hashlib import file_digest, sha256
 from importlib.metadata import version
 from pathlib import Path
 from typing import Any, Final
@@ -14,10 +18,12 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.harness import plugins
+from raftstorm.harness.plugins import system_loader
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.results.nightly.journal_entry import Revision
+from raftstorm.results.nightly.versions import is_commit_id
 from raftstorm.results.storage.recorded_cluster import RecordedBackend
 
 GIT_TIMEOUT_S: Final = 5.0
@@ -32,7 +38,7 @@ def describe_run(plan: Plan, name: str) -> dict[str, Any]:
         "created": f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}",
         "name": name,
         "version": version("raftstorm"),
-        "tested": msgspec.to_builtins(identify_system(plan.experiment, plan.system)),
+        "tested": msgspec.to_builtins(identify_system(plan.experiment, plan.system, backend.inputs())),
         "seed": plan.experiment.seed,
         "command": shlex.join(["raftstorm", *sys.argv[1:]]),
         "options": plan.experiment.stored_options(),
@@ -42,31 +48,105 @@ def describe_run(plan: Plan, name: str) -> dict[str, Any]:
     }
 
 
-def identify_system(experiment: Experiment, system: System | None = None) -> Revision:
-    """Describes the system under test. Systems without local sources report their version during the run."""
-    tested = Revision(system=experiment.system, raftstorm=version("raftstorm"))
-    if experiment.node_command is not None:
+def identify_system(experiment: Experiment, system: System | None = None, inputs: Sequence[Path] = ()) -> Revision:
+    """Describes the system under test. `inputs` are those of the backend.
+
+    A run adds its images, and the version that the server reports."""
+    declared = traits(system or plugins.load("system", experiment.system))
+    executable = executable_of(experiment)
+    tested = Revision(
+        system=experiment.system,
+        version=None if declared.system_version is None else str(declared.system_version),
+        digest=executable and _file_digest(executable),
+        raftstorm=version("raftstorm"),
+    )
+    if (source := source_directory(experiment, system, inputs)) is None:
         return tested
-    source = experiment.node_source or traits(system or plugins.load("system", experiment.system)).source_directory
-    return tested if source is None else with_git_state(tested, Path(source))
+    tested = with_git_state(tested, source, untracked=runs_from_source(experiment, system))
+    # The commits say nothing about an executable that was downloaded, or built at some other time.
+    return msgspec.structs.replace(tested, sources=None) if executable and not is_tracked(executable) else tested
 
 
-def with_git_state(tested: Revision, folder: Path) -> Revision:
+def with_images(tested: Mapping[str, Any], plan: Plan, images: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
+    """Adds the user's images to the `tested` of run.json. raftstorm's own node image is not part of the system."""
+    if not plan.backend.provides_servers and plan.experiment.image is None:
+        return dict(tested)
+
+    def combine(digests: Iterable[str | None]) -> str | None:
+        distinct = sorted(set(filter(None, digests)))
+        return (
+            f"sha256:{sha256(' '.join(distinct).encode()).hexdigest()}" if distinct[1:] else "".join(distinct) or None
+        )
+
+    return {
+        **tested,
+        "digest": combine([tested.get("digest"), *(each["id"] for each in images.values() if not each.get("built"))]),
+        "built": combine(each["id"] for each in images.values() if each.get("built")),
+    }
+
+
+def runs_from_source(experiment: Experiment, system: System | None = None) -> bool:
+    """Returns True if the nodes run Python sources, which `--node-source` can replace."""
+    declared = traits(system or plugins.load("system", experiment.system))
+    return experiment.node_command is None and bool(experiment.node_source or declared.source_directory)
+
+
+def executable_of(experiment: Experiment) -> Path | None:
+    """Returns the user's server, or the last file that the command of a simulator adapter names."""
+    words = [experiment.server] if experiment.server else shlex.split(experiment.node_command or "")
+    return next((Path(word) for word in reversed(words) if os.path.isfile(word)), None)
+
+
+def source_directory(experiment: Experiment, system: System | None = None, inputs: Sequence[Path] = ()) -> Path | None:
+    """Returns the directory whose commits change the system under test, if there is one."""
+    if runs_from_source(experiment, system):
+        declared = traits(system or plugins.load("system", experiment.system))
+        return Path(experiment.node_source or declared.source_directory or "")
+    if executable := executable_of(experiment):
+        return executable.parent if is_tracked(executable) else repository_root(executable)
+    file = system_loader.split(experiment.system)[0]
+    if not inputs and file.endswith(".py"):  # it starts the servers itself
+        inputs = [Path(file).parent]
+    if not inputs or (root := repository_root(inputs[0])) is None:
+        return None
+    return Path(os.path.commonpath([path for path in map(Path.resolve, inputs) if path.is_relative_to(root)]))
+
+
+def repository_root(path: Path) -> Path | None:
+    """Returns the top of the git repository that holds a path, which need not exist yet."""
+    folder = next(each for each in (path.resolve(), *path.resolve().parents) if each.is_dir())
+    root = _git(folder, "rev-parse", "--show-toplevel").rstrip("\n")
+    return Path(root) if root else None
+
+
+def is_tracked(file: Path) -> bool:
+    return bool(_git(file.parent, "--literal-pathspecs", "ls-files", "--", file.name))
+
+
+def with_git_state(tested: Revision, folder: Path, *, untracked: bool = True) -> Revision:
     """Adds the directory's git commit and branch to the description.
 
-    The `clean` flag ignores changes elsewhere in the repository."""
+    The `clean` flag ignores changes elsewhere in the repository. Without `untracked`, it also ignores new files, such
+    as results and build outputs."""
     if not _git(folder, "ls-files", "--", "."):  # an installed package may lie within a repository that ignores it
         return tested
-    status = _git(folder, "status", "--porcelain=v2", "--branch", "--", ".").splitlines()
+    mode = f"--untracked-files={'normal' if untracked else 'no'}"
+    status = _git(folder, "status", "--porcelain=v2", "--branch", mode, "--", ".").splitlines()
     heads = dict(line.removeprefix("# branch.").split(" ", 1) for line in status if line.startswith("# branch."))
-    branch = heads.get("head")
+    branch, commit = heads.get("head"), heads.get("oid")
     return msgspec.structs.replace(
         tested,
-        commit=heads.get("oid"),
+        commit=commit if is_commit_id(commit) else None,
         sources=_git(folder, "rev-parse", "--verify", "HEAD:./").strip() or None,
         branch=None if branch == _DETACHED else branch,
         clean=all(line.startswith("#") for line in status) if status else None,
     )
+
+
+def _file_digest(path: Path) -> str | None:
+    with suppress(OSError), path.open("rb") as file:
+        return f"sha256:{file_digest(file, 'sha256').hexdigest()}"
+    return None
 
 
 def _git(folder: Path, *arguments: str) -> str:

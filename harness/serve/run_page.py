@@ -15,7 +15,7 @@ from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from raftstorm.harness.serve import request_params
 from raftstorm.harness.serve.rendering import HERE, render
-from raftstorm.harness.serve.run_store import RunStore, read_file
+from raftstorm.harness.serve.run_store import NotFound, RunStore, read_file
 from raftstorm.results.index.entry import read_entry
 from raftstorm.results.storage.comments import add_comment, read_comments
 from raftstorm.results.storage.errors import StoreError
@@ -76,6 +76,14 @@ def report(request: Request) -> Response:
     before, head, rest = page[:HEAD_SEARCH_BYTES].partition(HEAD)
     html = b"".join([before, head, _bridge(), rest, page[HEAD_SEARCH_BYTES:]]) if head else page
     return HTMLResponse(html, headers={"Content-Security-Policy": REPORT_POLICY})
+
+
+def log(request: Request) -> Response:
+    """Serves a node's log, which is all there is to see of a run whose servers did not start."""
+    text = read_file(requested_run(request).path, "nodes/{node}/{name}.log".format_map(request.path_params))
+    if text is None:
+        raise NotFound("This run has no such log.")
+    return Response(text, media_type="text/plain", headers={"X-Content-Type-Options": "nosniff"})
 
 
 def _render_report(run: RunFolder) -> bytes:

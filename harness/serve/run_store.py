@@ -61,12 +61,15 @@ class RunStore:
         return self.nightly_run(nightly, *rest.split("/", 1)) if "/" in rest else self.run(location)
 
     def nightly_run(self, nightly: str, directory: str, name: str) -> RunFolder:
-        """Finds a nightly run. A copy in failures/ resolves to its original, so that they share comments."""
+        """Finds a nightly run. Its copy in failures/ resolves to the original, so that they share comments.
+
+        A CI artifact has only the copy."""
         folder = self.nightly_folder(nightly)
         if directory not in NIGHTLY_RUN_DIRECTORIES or (folder / directory).is_symlink():
             raise NotFound(f"The nightly result {nightly} has no runs in {directory!r}.")
-        is_copy = directory == "failures" and _subdirectory(folder, "runs") and _subdirectory(folder / "runs", name)
-        return _run(folder / ("runs" if is_copy else directory), name)
+        places = ("runs" if directory == "failures" else directory, "failures")
+        found = (each for each in places if _subdirectory(folder, each) and _subdirectory(folder / each, name))
+        return _run(folder / next(found, directory), name)
 
     def nightly_results(self) -> list[NightlyResult]:
         """Returns the readable nightly results, oldest first. Unchanged journals are cached."""

@@ -119,6 +119,7 @@ def _run_routes(prefix: str) -> list[Route]:
         Route(f"{prefix}/", live_page.live_or_finished_run),
         Route(f"{prefix}/events", live_page.events),
         Route(f"{prefix}/report.html", run_page.report),
+        Route(f"{prefix}/nodes/{{node}}/{{name}}.log", run_page.log),
         Route(f"{prefix}/comments", run_page.comments),
         Route(f"{prefix}/comments", run_page.post_comment, methods=["POST"]),
     ]

@@ -1,7 +1,8 @@
 """Fills `failures/` with copies of failing runs, within a size limit that suits CI artifacts.
 
 Space goes first to the files needed to replay one run per failure, then to the logs and reports of those runs, then to
-further runs, and last to the reports of the failures that cells expect. The original run directories stay complete.
+further runs, then to the reports of the failures that cells expect, and last to an inconclusive run of each cell. The
+original run directories stay complete.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from raftstorm.results.nightly.comparison import CurrentFailure
-from raftstorm.results.nightly.reproductions import Reproduction
+from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.storage.errors import StoreError
 
 FOLDER: Final = "failures"
@@ -26,25 +27,30 @@ OMITTED: Final = "messages.jsonl"
 """This file is large, and a replay recreates it."""
 
 
-def collect_artifacts(
-    folder: Path, failures: Sequence[CurrentFailure], reproductions: Sequence[Reproduction]
-) -> dict[str, str]:
-    """Rebuilds `failures/`, and maps each copied run to its copy, both relative to `folder`. Raises StoreError."""
-    bytes_left = MAX_BYTES
+def collect_artifacts(result: NightlyResult, failures: Sequence[CurrentFailure]) -> dict[str, str]:
+    """Rebuilds `failures/`, and maps each copied run to its copy, both relative to the result. Raises StoreError."""
+    folder, bytes_left = result.folder, MAX_BYTES
     copies: dict[str, str] = {}
     try:
         shutil.rmtree(folder / FOLDER, ignore_errors=True)
-        for run, files, is_addition in _by_priority(folder, failures, reproductions):
+        for run, files, is_addition in _by_priority(result, failures):
             size = sum(file.stat().st_size for file in files)
             if not files or size > bytes_left or (run in copies) != is_addition:
                 continue
             bytes_left -= size
             copies[run] = f"{FOLDER}/{Path(run).name}"
             for file in files:
-                _link_or_copy(file, folder / copies[run] / file.relative_to(folder / run))
+                link_or_copy(file, folder / copies[run] / file.relative_to(folder / run))
     except OSError as error:
         raise StoreError(f"{folder / FOLDER} cannot be written: {error.strerror}.") from error
     return copies
+
+
+def main_file(folder: Path, run: str) -> str | None:
+    """Returns a run's report, or the log that explains why it has none, relative to `folder`."""
+    logs = sorted((folder / run).glob("nodes/*/*.log"), key=lambda path: (not path.stat().st_size, path))
+    reports = [] if logs and not (folder / run / "verdict.json").exists() else [folder / run / REPORT]
+    return next((path.relative_to(folder).as_posix() for path in reports or logs if path.is_file()), None)
 
 
 def portable_path(path: Path) -> Path:
@@ -52,26 +58,28 @@ def portable_path(path: Path) -> Path:
     return path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path
 
 
-def _by_priority(
-    folder: Path, failures: Sequence[CurrentFailure], reproductions: Sequence[Reproduction]
-) -> Iterator[tuple[str, list[Path], bool]]:
+def _by_priority(result: NightlyResult, failures: Sequence[CurrentFailure]) -> Iterator[tuple[str, list[Path], bool]]:
     """Yields the artifacts to copy, most important first, as (run, files, whether they extend an earlier copy)."""
-    examples = {failure.runs[0]: [*_files(folder, failure.runs[0])] for failure in failures if failure.runs}
+    folder = result.folder
+    examples = {failure.runs[0]: [*run_files(folder, failure.runs[0])] for failure in failures if failure.runs}
     for run, files in examples.items():
         yield run, [file for file in files if file.name in REPLAY_FILES], False
     for run, files in examples.items():
         yield run, [file for file in files if file.name not in (*REPLAY_FILES, REPORT)], True
     for run, files in examples.items():
         yield run, [file for file in files if file.name == REPORT], True
-    for runs in zip_longest(*(failure.runs[1:] for failure in failures)):
-        for run in filter(None, runs):
-            yield run, [file for file in _files(folder, run) if file.name != REPORT], False
+    in_turns = (run for runs in zip_longest(*(failure.runs[1:] for failure in failures)) for run in runs)
+    for run in dict.fromkeys(run for run in in_turns if run and run not in examples):
+        yield run, [file for file in run_files(folder, run) if file.name != REPORT], False
+        yield run, [file for file in run_files(folder, run) if file.name == REPORT], True
     replayable = {run for failure in failures for run in failure.runs}  # these need more than a report
-    for run in (each.run for each in reproductions if each.run and each.run not in replayable):
-        yield run, [file for file in _files(folder, run) if file.name == REPORT], False
+    for run in (each.run for each in result.reproductions() if each.run and each.run not in replayable):
+        yield run, [file for file in run_files(folder, run) if file.name == REPORT], False
+    for run in {each.cell: each.run for each in result.runs if each.run and not each.has_verdict}.values():
+        yield run, [*run_files(folder, run)], False
 
 
-def _files(folder: Path, run: str) -> Iterator[Path]:
+def run_files(folder: Path, run: str) -> Iterator[Path]:
     if ".." in Path(run).parts or Path(run).is_absolute():  # the journal is untrusted input
         return
     for directory, _, names in os.walk(folder / run):
@@ -80,7 +88,7 @@ def _files(folder: Path, run: str) -> Iterator[Path]:
                 yield path
 
 
-def _link_or_copy(source: Path, target: Path) -> None:
+def link_or_copy(source: Path, target: Path) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
     try:
         os.link(source, target)

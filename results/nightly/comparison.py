@@ -150,6 +150,10 @@ def _current_failure(
     examples.sort(key=lambda example: (example[0].run is None, example[0].shrunk_size is None))
     example, example_group = examples[0]
     cells = tuple(dict.fromkeys(run.cell for run in failing))
+    # A short schedule fails more often than the cell's own runs, so its replays count only if nothing else failed.
+    counted = [run for run in now if run.cell in cells and run.schedule is None]
+    if all(run.schedule is not None for run in failing):
+        counted = [run for run in now if run.cell in cells]
     status, first = _classify(group, failing, _comparable(current, earlier), past)
     return CurrentFailure(
         status=Status.KNOWN if expected else status,
@@ -157,8 +161,8 @@ def _current_failure(
         evidence=group.evidence,
         expected=expected,
         cells=cells,
-        seen=len(failing),
-        of=sum(run.cell in cells for run in now),
+        seen=sum(any(map(group.is_same, run.groups)) for run in counted),
+        of=len(counted),
         first_seen=first.ended,
         since=first.tested,
         before=_previous_revision(first, past),
@@ -186,7 +190,8 @@ def _classify(
     if first := next((run for run in past if run.shows(group)), None):
         if (episode := latest_episode(group, nights)) is None:  # it occurred in cells that no longer run
             return Status.KNOWN, first
-        return (Status.BACK, changed[0]) if changed and not episode.runs_missing else (Status.KNOWN, episode.failing[0])
+        returned = episode.returns_in(failing)
+        return (Status.BACK, returned[0]) if returned else (Status.KNOWN, episode.failing[0])
     if not baseline:
         return Status.FOUND, failing[0]
     return (Status.NEW, changed[0]) if changed and tested else (Status.RARE, failing[0])
@@ -213,14 +218,14 @@ def absent_episodes(
 
 
 def _absent_failure(episode: Episode, expected: Sequence[str]) -> AbsentFailure:
-    seen, of = episode.frequency
+    seen, of, clean = episode.evidence
     return AbsentFailure(
         failure=episode.group.primary,
         expected=bool(expected_groups([episode.group], expected)),
         last_seen=episode.failing[-1].ended,
         seen=seen,
         of=of,
-        clean=episode.clean_runs,
+        clean=clean,
         more=episode.runs_missing,
     )
 

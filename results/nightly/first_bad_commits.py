@@ -29,7 +29,7 @@ def merge_by_first_bad_commit(
     by_commit: dict[Hashable, list[FailureGroup]] = {}
     for group in groups:
         step, primary = latest_bisection(group, results), group.primary
-        commit = step.bad if step is not None and step.candidates == 1 else None
+        commit = step.bad if step is not None and step.is_finished and step.candidates else None
         key = group if commit is None else (commit, primary.system, primary.pattern, group in expected)
         by_commit.setdefault(key, []).append(group)
 

@@ -6,14 +6,26 @@ from bisect import bisect_left
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 from math import exp, lgamma
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftstorm.results.analysis.failure_signature import FailureGroup
-from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry
+from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, ShortSchedule
 from raftstorm.results.nightly.versions import version_key, version_keys
 
 RISK: Final = 0.05
 """The accepted probability of calling a failure fixed when it is not."""
+
+
+class Evidence(NamedTuple):
+    """A failure was seen in `seen` out `of` runs, and then in none of `clean` runs."""
+
+    seen: int
+    of: int
+    clean: int
+
+    @property
+    def runs_missing(self) -> int:
+        return max(0, clean_runs_needed(self.seen, self.of) - self.clean)
 
 
 @dataclass
@@ -31,29 +43,41 @@ class Episode:
         return [run for run in self.affected if run.shows(self.group)]
 
     @property
-    def frequency(self) -> tuple[int, int]:
-        """The failing and all affected runs. A simulated seed counts once: replaying those that failed would otherwise
-        raise the rate, and with it the confidence in a fix."""
-        failed: dict[Hashable, bool] = {}
-        for index, run in enumerate(self.affected):
-            key = (run.cell, run.seed) if run.simulated else index
-            failed[key] = failed.get(key, False) or run.shows(self.group)
-        return sum(failed.values()), len(failed)
+    def schedule(self) -> ShortSchedule | None:
+        """The latest short schedule of the failure."""
+        return next((run.schedule for run in reversed(self.affected) if run.replays(self.group)), None)
 
     @property
-    def clean_runs(self) -> int:
-        return len(distinct_runs(self.clean))
+    def evidence(self) -> Evidence:
+        """The stronger of two comparisons: of the cells' own runs, and of the replays of the short schedule.
+
+        A simulated seed counts once: replaying those that failed would otherwise raise the rate, and with it the
+        confidence in a fix."""
+        failed: dict[Hashable, bool] = {}
+        for index, run in enumerate(self.affected):
+            if not run.replays(self.group):
+                key = (run.cell, run.seed) if run.simulated else index
+                failed[key] = failed.get(key, False) or run.shows(self.group)
+        replays = sum(run.replays(self.group) for run in self.clean)
+        options = [Evidence(sum(failed.values()), len(failed), len(distinct_runs(self.clean)) - replays)]
+        if (schedule := self.schedule) is not None:
+            options.append(Evidence(schedule.failed, schedule.runs, replays))
+        return min(options, key=lambda each: (not each.seen, each.runs_missing))
 
     @property
     def runs_missing(self) -> int:
         """The number of further clean runs needed to call the failure fixed."""
-        needed = 1 if self.fails_every_run else clean_runs_needed(*self.frequency)
-        return max(0, needed - self.clean_runs)
+        return int(not self.clean) if self.fails_every_run else self.evidence.runs_missing
 
     @property
     def fails_every_run(self) -> bool:
-        """A source that does not load fails whatever the seed, so a single run that loads it proves the fix."""
+        """A system that does not start fails whatever the seed, so a single run that starts proves the fix."""
         return self.group.primary.checker == BUILD
+
+    def returns_in(self, failing: Iterable[JournalEntry]) -> list[JournalEntry]:
+        """Returns the runs in which a fixed failure is back. In a version that counted as fixed, it was never gone."""
+        fixed = version_keys(self.clean) | {None}
+        return [] if self.runs_missing else [run for run in failing if version_key(run.tested) not in fixed]
 
     def add_clean_night(self, runs: Sequence[JournalEntry]) -> None:
         unfixed = set() if self.fails_every_run else version_keys(self.failing) - {None}
@@ -73,8 +97,10 @@ def latest_episode(group: FailureGroup, nights: Sequence[Sequence[JournalEntry]]
         if not failing:
             if episode is not None:
                 episode.add_clean_night(runs)
-        elif episode is None or (not episode.runs_missing and versions - version_keys(earlier)):
+        elif episode is None:
             episode = Episode(group, [*(run for run in earlier if version_key(run.tested) in versions), *runs])
+        elif episode.returns_in(failing):
+            episode = Episode(group, runs)
         else:
             episode = Episode(group, [*episode.affected, *episode.clean, *runs])
         earlier += runs
@@ -91,7 +117,7 @@ def distinct_runs(runs: Iterable[JournalEntry]) -> list[JournalEntry]:
     return [*distinct.values()]
 
 
-def clean_runs_needed(failing: int, total: int) -> int:
+def clean_runs_needed(failing: int, total: int, risk: float = RISK) -> int:
     """Returns how many consecutive clean runs would be unlikely if the failure rate were unchanged.
 
     The rate is estimated from `failing` of `total` runs with a Jeffreys prior, giving a beta-binomial probability.
@@ -100,7 +126,7 @@ def clean_runs_needed(failing: int, total: int) -> int:
 
     def is_unlikely(clean: int) -> bool:
         return (
-            exp(lgamma(misses + clean) - lgamma(hits + misses + clean) + lgamma(hits + misses) - lgamma(misses)) < RISK
+            exp(lgamma(misses + clean) - lgamma(hits + misses + clean) + lgamma(hits + misses) - lgamma(misses)) < risk
         )
 
     return bisect_left(range(1 << 31), True, key=is_unlikely)

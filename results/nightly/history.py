@@ -18,6 +18,8 @@ class CellResult(NamedTuple):
     """The outcomes of one test matrix cell in one nightly run."""
 
     outcomes: Counter[Outcome]
+    expected: int = 0
+    """How many of the invalid runs showed only expected failures."""
 
     @property
     def invalid(self) -> int:
@@ -30,7 +32,7 @@ class CellResult(NamedTuple):
     @property
     def verdict(self) -> str:
         if self.invalid:
-            return "invalid"
+            return "invalid" if self.invalid > self.expected else "expected"
         return "valid" if is_conclusive(self.conclusive, self.outcomes.total()) else "unknown"
 
 
@@ -42,12 +44,13 @@ class CellHistory(NamedTuple):
 
 def cell_histories(results: Sequence[NightlyResult]) -> list[CellHistory]:
     """Returns the result history of every test matrix cell, starting with the cells of the newest result."""
-    columns = [
-        {cell: CellResult(Counter(run.outcome for run in runs)) for cell, runs in result.by_cell().items()}
-        for result in results
-    ]
+    columns = [{cell: _cell_result(runs) for cell, runs in result.by_cell().items()} for result in results]
     cells = dict.fromkeys(cell for column in reversed(columns) for cell in column)
     return [CellHistory(cell, [column.get(cell) for column in columns]) for cell in cells]
+
+
+def _cell_result(runs: Sequence[JournalEntry]) -> CellResult:
+    return CellResult(Counter(run.outcome for run in runs), sum(run.is_expected for run in runs))
 
 
 class FailureHistory(msgspec.Struct, frozen=True, kw_only=True):

@@ -11,7 +11,7 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from raftstorm.results.analysis.metrics import FAILOVER
 from raftstorm.results.nightly import text_summary
-from raftstorm.results.nightly.artifacts import REPORT
+from raftstorm.results.nightly.artifacts import main_file
 from raftstorm.results.nightly.comparison import Comparison
 from raftstorm.results.nightly.history import cell_histories
 from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts
@@ -53,9 +53,7 @@ def render_html(
     page = environment.get_template("page.html.j2").render(
         result=result,
         comparison=comparison,
-        links={
-            run: f"{copy}/{REPORT if (result.folder / copy / REPORT).is_file() else ''}" for run, copy in copies.items()
-        },
+        links={run: link for run, copy in copies.items() if (link := main_file(result.folder, copy))},
         recent=recent,
         histories=dict(cell_histories(recent)),
         trend_titles=[title for title, _, _ in TRENDS],

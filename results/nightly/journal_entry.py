@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 from enum import StrEnum
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -17,7 +17,7 @@ from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.recorded_cluster import bundled_backend
 
 BUILD: Final = "build"
-"""The checker name under which a node source that does not load is reported."""
+"""The checker name under which a system that cannot be built or started is reported."""
 
 
 class Outcome(StrEnum):
@@ -35,7 +35,7 @@ class Revision(msgspec.Struct, frozen=True, kw_only=True):
 
     system: str = "raft"
     version: str | None = None
-    """The version that the server reports."""
+    """The version that the user states, or else the one that the server reports."""
     commit: str | None = None
     sources: str | None = None
     """The git tree id of the source directory. Commits that only touch other directories do not change it."""
@@ -43,6 +43,32 @@ class Revision(msgspec.Struct, frozen=True, kw_only=True):
     clean: bool | None = None
     """False if the source directory had uncommitted changes."""
     raftstorm: str = ""
+    digest: str | None = None
+    """Identifies the executable, or the images that the run did not build."""
+    built: str | None = None
+    """Identifies the images that the run built. Two builds of one commit rarely have the same id."""
+    build: str | None = None
+    """The shell command with which the cell built the system from the commit."""
+
+
+class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
+    """A failure on real nodes after shrinking. It showed the failure in `failed` of `runs` fresh runs."""
+
+    failure: Failure
+    text: str
+    """The schedule file, or nothing if the failure needs no fault."""
+    options: dict[str, Any]
+    """The options that differ from those of the cell."""
+    size: str
+    failed: int
+    runs: int
+
+    @property
+    def group(self) -> FailureGroup:
+        return FailureGroup((ObservedFailure(self.failure, ""),))
+
+    def __str__(self) -> str:
+        return f"{self.size}; fails in {self.failed} of {plural(self.runs, 'run')}"
 
 
 class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
@@ -74,6 +100,8 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     """Performance metrics by name (see results/analysis/metrics.py)."""
     assertions: dict[str, bool] = {}
     """Whether each of the servers' assertions that should hold at least once did so."""
+    schedule: ShortSchedule | None = None
+    """Set if this run replayed a short schedule instead of the cell's own faults."""
 
     @property
     def simulated(self) -> bool:
@@ -91,15 +119,25 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     def build_failed(self) -> bool:
         return any(observed.failure.checker == BUILD for observed in self.failures)
 
+    @property
+    def is_expected(self) -> bool:
+        """True if the run failed, but only in ways that the configuration expects."""
+        failed = bool(self.failures or self.expected or self.tolerated)
+        return failed and all(observed.failure.pattern for observed in self.failures)
+
     def shows(self, group: FailureGroup) -> bool:
         """Returns True if the run has this failure. One that had no pattern then may have been given one since."""
         patterns = ("", group.primary.pattern)
         return bool(self.failures) and any(own.primary.pattern in patterns for own in self.groups if group.matches(own))
 
+    def replays(self, group: FailureGroup) -> bool:
+        """Returns True if this run replayed the short schedule of the given failure."""
+        return self.schedule is not None and group.matches(self.schedule.group)
+
     def could_show(self, group: FailureGroup) -> bool:
         """Returns True if this run could have revealed the given failure.
 
-        A run whose node failed to load can reveal only that failure. One that set it aside as its cell's expected
+        A run whose system did not start can reveal only that failure. One that set it aside as its cell's expected
         failure is no evidence that it is gone.
         """
         if any(group.matches(own) for each in (self.expected, self.tolerated) for own in restore_groups(each)):
@@ -120,6 +158,18 @@ class Bisection(msgspec.Struct, frozen=True, kw_only=True):
     """The first line of the commit message of `bad`."""
     seeds: int
     """The number of seeds that a commit must pass to count as good."""
+    risk: float | None = None
+    """On real nodes, the accepted probability that one bad commit passes all its runs."""
+    passed: dict[str, int] = {}
+    """The clean runs of each commit so far, with which a later night continues."""
+    obstacle: str = ""
+    """Why the range cannot be narrowed further, if the reason is not a lack of time."""
+    confirmed: bool = True
+    """False until `good` has been tested. The previous night may have missed the failure by chance."""
+
+    @property
+    def is_finished(self) -> bool:
+        return self.confirmed and self.candidates <= 1
 
 
 def is_conclusive(conclusive_runs: int, total_runs: int, min_share: float = 0.5) -> bool:

@@ -104,15 +104,15 @@ def _describe_failure(case: Element, failure: CurrentFailure, runs: Sequence[Jou
     if failure.expected:
         SubElement(case, "skipped", message=f"expected: {frequency}")
         return
+    # The failure's example may be from another cell, with other faults.
+    own = next((group for run in runs for group in run.groups if failure.group.is_same(group)), failure.group)
     details = [
-        failure.text,
-        f"Cause: {failure.cause}" if failure.cause not in ("", failure.text) else "",
+        own.text,
+        f"Cause: {own.cause}" if own.cause not in ("", own.text) else "",
         f"Evidence: {text_summary.evidence(failure)}",
         f"Bisection: {text_summary.describe_bisection(failure.bisection)}" if failure.bisection else "",
         f"Seeds: {', '.join(str(run.seed) for run in runs if any(map(failure.group.is_same, run.groups)))}",
         f"Replay{text_summary.replay_location(failure)}: {failure.command}",
     ]
-    element = SubElement(
-        case, "failure", type=clean(failure.failure.kind), message=clean(f"{frequency}: {failure.text}")
-    )
+    element = SubElement(case, "failure", type=clean(failure.failure.kind), message=clean(f"{frequency}: {own.text}"))
     element.text = clean("\n".join(filter(None, details)))

@@ -1,19 +1,22 @@
-"""Renders summary.md, the nightly summary that CI systems show on the page of a job."""
+"""Renders summary.md, which CI systems show on the page of a job, and the text of an issue for each failure."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from hashlib import sha256
 from typing import Final
 
+from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.artifacts import portable_path
-from raftstorm.results.nightly.comparison import Comparison, CurrentFailure
+from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, groups_in
 from raftstorm.results.nightly.journal_entry import format_counts
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.sanitize import encodable, for_terminal
 
+ISSUES: Final = "issues"
 MAX_DETAILED: Final = 20
 _MARKUP: Final = re.compile(r"[\\`*_\[\]<>|#~&$@]|:(?=//)")
 
@@ -37,6 +40,35 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
     if reasons := text_summary.inconclusive_reasons(result)[:MAX_DETAILED]:
         items = (f"- {plural(count, 'run')} of {_escape(reason)}" for reason, count in reasons)
         blocks += ["### Inconclusive runs", "\n".join(items)]
+    return _encode(blocks)
+
+
+def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], comparison: Comparison) -> dict[str, bytes]:
+    """Returns a file for each unexpected failure that occurred or was fixed, by its path in the result.
+
+    The name identifies the failure across nights, and the first line is the title of its issue."""
+    past = groups_in(run for each in earlier for run in each.conclusive)
+    files: dict[str, list[str]] = {}
+
+    def add(state: str, group: FailureGroup, blocks: Iterable[str]) -> None:
+        first = next((each for each in past if each.is_same(group)), group)  # the clearest symptom may vary
+        name = f"raftstorm-{sha256(repr(first.primary.group_key).encode()).hexdigest()[:10]}"
+        title = f"# {' '.join(text_summary.title(group.primary, comparison).split())} [{name}]"
+        files.setdefault(f"{ISSUES}/{state}/{name}.md", [title]).extend(blocks)
+
+    day = text_summary.format_day(result.began)
+    for failure, row in zip(comparison.failures, text_summary.summary_rows(comparison)[0], strict=True):
+        if not failure.expected:
+            where = f"On {day}, in {row.frequency} runs of {', '.join(failure.cells)}: {row.note}."
+            heading, *details = _failure_blocks(result, comparison, failure)
+            add("open", failure.group, [heading, _escape(where), *details])
+    for absent, row in zip(comparison.absent, text_summary.summary_rows(comparison)[1], strict=True):
+        if not absent.more and not absent.expected:
+            add("gone", FailureGroup((ObservedFailure(absent.failure, ""),)), [f"GONE on {day}: {row.frequency}."])
+    return {path: _encode(blocks) for path, blocks in files.items()}
+
+
+def _encode(blocks: Iterable[str]) -> bytes:
     return encodable(for_terminal("\n\n".join(blocks)) + "\n").encode()
 
 

@@ -40,6 +40,7 @@ class NightlyResult:
     """The pattern of each planned cell that must show a failure."""
     skipped: Mapping[str, str] = field(default_factory=dict)
     """The unmet requirement of each cell that was not planned."""
+    missing_shards: tuple[str, ...] = ()
 
     @property
     def conclusive(self) -> list[JournalEntry]:
@@ -80,12 +81,13 @@ class NightlyResult:
     def coverage_gaps(self) -> list[str]:
         """Lists the reasons why this result cannot pass even if nothing failed."""
         gaps = ["the canary was not found"] if self.canary_found is False else []
+        gaps += [f"shard {shard} is missing" for shard in self.missing_shards]
         cells = self.by_cell()
         for cell, runs in cells.items():
             if not runs:
                 gaps.append(f"cell {cell} did not run")
             elif all(run.build_failed for run in runs):
-                gaps.append(f"cell {cell} was not tested, because its node source does not load")
+                gaps.append(f"cell {cell} was not tested, because its system could not be built or started")
             elif any(run.expected for run in runs):
                 continue
             elif not is_conclusive(sum(run.has_verdict for run in runs), len(runs)):

@@ -12,11 +12,12 @@ from raftstorm.results.analysis.failure_signature import Failure, failure_title
 from raftstorm.results.analysis.metrics import THROUGHPUT, metric_label
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.nightly.comparison import AbsentFailure, Comparison, CurrentFailure, Status
+from raftstorm.results.nightly.fix_detection import RISK
 from raftstorm.results.nightly.journal_entry import BUILD, Bisection, format_counts
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression
 from raftstorm.results.nightly.reproductions import Reproduction
-from raftstorm.results.nightly.versions import SHORT, checkout_command, is_commit_id, version_label
+from raftstorm.results.nightly.versions import SHORT, checkout_command, is_commit_id, version_label, version_range
 from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.untrusted_values import plain
 
@@ -25,6 +26,7 @@ MAX_FAILURES: Final = 8
 MAX_OTHER_ROWS: Final = 3
 MAX_DETAILED: Final = 2
 MAX_WIDTH: Final = 60
+_FILE_OPTIONS: Final = ("--node-source", "--node-command", "--compose", "--server")
 
 
 class Row(NamedTuple):
@@ -154,38 +156,47 @@ def evidence(failure: CurrentFailure) -> str:
 
 
 def replay_location(failure: CurrentFailure) -> str:
-    """Returns " after `git checkout COMMIT`" if the replay command needs the node's source, which no artifact holds."""
-    commit = failure.tested.commit
-    if commit is None or not is_commit_id(commit) or "--node-source" not in failure.command.split():
+    """Returns " after `git checkout COMMIT`" if the command needs files of the repository, which no artifact holds."""
+    commit, words = failure.tested.commit, failure.command.split()
+    names_files = any(word in _FILE_OPTIONS or ".py" in word for word in words) or failure.tested.build
+    if commit is None or not is_commit_id(commit) or not names_files:
         return ""
+    build = f" && {failure.tested.build}" if failure.tested.build not in (None, failure.command) else ""
     changes = ", plus the uncommitted changes" if failure.tested.clean is False else ""
-    return f" after `{checkout_command(commit)}`{changes}"
+    return f" after `{checkout_command(commit)}{build}`{changes}"
 
 
 def origin(failure: CurrentFailure) -> str:
-    """Describes when a failure first appeared, as a `good..bad` commit range if possible."""
-    bad, good = version_label(failure.since), failure.before and version_label(failure.before)
+    """Describes when a failure first appeared, as a `good..bad` range of versions if possible."""
     if failure.status is Status.FOUND:
         return "no earlier results"
     if failure.status is Status.RARE:
-        return "first occurrence, " + (f"{plain(bad, 40)} passed before" if bad else "version unknown")
-    if not good or not bad:
+        label = version_label(failure.since)
+        is_known = label and (failure.before is None or version_label(failure.before))
+        return "first occurrence, " + (f"{plain(label, 40)} passed before" if is_known else "version unknown")
+    if not (versions := failure.before and version_range(failure.before, failure.since)):
         text = f"since {format_day(failure.first_seen)}"
     else:
         details = [plural(failure.commits, "commit")] if failure.commits else []
         details += ["uncommitted changes"] if failure.since.clean is False else []
-        text = f"{plain(good, 40)}..{plain(bad, 40)}" + (f" ({', '.join(details)})" if details else "")
+        text = plain(versions, 80) + (f" ({', '.join(details)})" if details else "")
     return f"{text}, expected" if failure.expected else text
 
 
 def describe_bisection(bisection: Bisection) -> str:
     good, bad = bisection.good[:SHORT], bisection.bad[:SHORT]
+    is_build = bisection.failure.checker == BUILD
+    if bisection.candidates == 0 and is_build:
+        return f"{good} now fails in the same way, so the cause is not among the commits since then"
     if bisection.candidates == 0:
         return f"the failure also occurs at {good}, so it is older than this range"
-    if bisection.candidates > 1:
-        return f"bisection incomplete: {bisection.candidates} candidate commits remain in {good}..{bad}"
-    seeds = "" if bisection.failure.checker == BUILD else f" ({plural(bisection.seeds, 'seed')} per commit)"
-    return f'first bad commit: {bad} "{plain(bisection.subject, 100)}"{seeds}'
+    if not bisection.is_finished:
+        remaining = f"{plural(bisection.candidates, 'candidate commit')} in {good}..{bad}"
+        return f"bisection incomplete: {remaining}; {plain(bisection.obstacle, 400) or 'the next night continues'}"
+    effort = f" ({plural(bisection.seeds, 'seed')} per commit)"
+    if bisection.risk is not None:
+        effort = f" ({1 - RISK:.0%} confidence, {plural(bisection.seeds, 'run')} per good commit)"
+    return f'first bad commit: {bad} "{plain(bisection.subject, 100)}"{"" if is_build else effort}'
 
 
 def format_day(timestamp: str) -> str:
@@ -216,7 +227,7 @@ def _absence(failure: AbsentFailure) -> str:
 
 def _regression(regression: Regression) -> tuple[str, str]:
     unit = "ms" if regression.figure.endswith(" ms") else "ops/s" if regression.figure == THROUGHPUT else "s"
-    versions = plain(f"{version_label(regression.before)}..{version_label(regression.since)}", 80)
+    versions = plain(version_range(regression.before, regression.since), 80)
     change = f"{format_number(regression.old)} -> {format_number(regression.new)} {unit}"
     return change, f"{versions} ({regression.pairs} pairs)"
 

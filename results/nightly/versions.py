@@ -18,15 +18,31 @@ Version = tuple[str, ...]
 
 
 def version_key(tested: Revision) -> Version | None:
-    """Returns a value that is equal for identical sources, or None if the version is unknown."""
-    if tested.commit is None:
-        return None if tested.version is None else (tested.version,)
-    return (tested.sources or tested.commit, "" if tested.clean in (True, None) else "changed", tested.version or "")
+    """Returns a value that is equal for identical systems, or None if the version is unknown.
+
+    What was built from a clean checkout is identified by its sources, so that building it again changes nothing."""
+    digests = [tested.digest, tested.built]
+    if tested.commit and tested.clean is not False:
+        digests = [] if tested.build else [tested.digest]
+    source = tested.sources or (None if tested.digest else tested.commit)
+    changes = "changed" if source and tested.clean is False else None
+    return tuple(filter(None, (source, changes, tested.version, *digests))) or None
 
 
 def version_label(tested: Revision) -> str | None:
-    """Returns the abbreviated commit id, or else the version that the server reported."""
-    return tested.version if tested.commit is None else tested.commit[:SHORT]
+    """Returns the abbreviated commit id, or else the version, or else the abbreviated digest."""
+    return next(filter(None, _labels(tested)), None)
+
+
+def version_range(old: Revision, new: Revision) -> str | None:
+    """Returns "OLD..NEW" in terms of what differs, such as the image ids if the commit is the same."""
+    pairs = [pair for pair in zip(_labels(old), _labels(new), strict=True) if all(pair)]
+    return next((f"{first}..{last}" for first, last in sorted(pairs, key=lambda pair: pair[0] == pair[1])), None)
+
+
+def _labels(tested: Revision) -> list[str | None]:
+    digests = (each and each.removeprefix("sha256:")[:UNAMBIGUOUS] for each in (tested.digest, tested.built))
+    return [tested.commit and tested.commit[:SHORT], tested.version, *digests]
 
 
 def version_keys(runs: Iterable[JournalEntry]) -> set[Version | None]:

@@ -51,8 +51,9 @@ def replay_command(directory: Path, run: Mapping[str, Any] | None = None) -> str
             run = RunFolder(directory).run()
     options = (run or {}).get("options")
     explicit = explicit_options(options) if isinstance(options, Mapping) else {}
-    if Path(explicit.get("node-source", "")).is_absolute():
-        explicit["node-source"] = _portable(Path(explicit["node-source"]))
+    for name in explicit.keys() & {"node-source", "compose", "server", "system"}:
+        if Path(explicit[name]).is_absolute():
+            explicit[name] = _portable(Path(explicit[name]))
     flags = [word for name, value in explicit.items() for word in (f"--{name}", value)]
     return shlex.join(["raftstorm", "replay", _portable(directory), *flags])
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from hashlib import sha256
 from typing import Any, Final, NamedTuple
 
@@ -105,3 +105,12 @@ def _obtain(
     if pull_policy == "never":
         raise CannotRun(f"{what} is missing, and it is built locally or its pull_policy is 'never'.")
     raise CannotRun(f"{what} was pulled, but Docker offers another platform: choosing one needs Engine 28.1 or later.")
+
+
+def remove_built_images(project: Project) -> None:
+    """Removes the tags that `prepare_images` built for a project that will not run again. Raises CannotRun."""
+    tags = {_build_spec(service)["image"] for service in project.services.values() if service.build is not None}
+    with closing(connect()) as client:
+        for tag in tags:
+            with suppress(docker.errors.APIError):
+                client.images.remove(tag)

@@ -20,6 +20,7 @@ from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.execution.replay.recorded_timing import fault_period, roles_in
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.harness.plugins.system_loader import split
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
 from raftstorm.harness.run.checking.missing_files import RunMetadata, parse_metadata
 from raftstorm.harness.run.checking.stored_run import parse_options
@@ -59,7 +60,7 @@ def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
     if not metadata.options:
         raise BadInput(f"{folder.name} cannot be replayed: its run.json does not contain the options.")
     commands = None
-    _check_node_source(run, overrides)
+    _check_files(run, overrides)
     _select_plugins(experiment, overrides)
     if experiment.simulated and _same_backend(experiment, overrides):
         simulation = _simulation_record(folder, run)
@@ -95,15 +96,17 @@ def _is_interactive(run: Mapping[str, Any]) -> bool:
     return bool(mapping(run.get("options")).get("steered") or mapping(run.get("simulation")).get("by_hand"))
 
 
-def _check_node_source(run: Mapping[str, Any], overrides: Mapping[str, Any]) -> None:
-    """Raises BadInput with the commit to check out if the node's source is not here, as in a downloaded artifact."""
-    source, commit = overrides.get("node-source", NONE), mapping(run.get("tested")).get("commit")
-    recorded = mapping(run.get("options")).get("node-source")
-    if source != NONE and not Path(source).is_dir() and recorded and is_commit_id(str(commit)):
-        raise BadInput(
-            f"--node-source {source} is not a directory: run `{checkout_command(str(commit))}` in the node's "
-            "repository to get the version that this run tested, and pass its path there as --node-source."
-        )
+def _check_files(run: Mapping[str, Any], overrides: Mapping[str, Any]) -> None:
+    """Raises BadInput with the commit to check out if the system's files are not here, as in a downloaded artifact."""
+    commit, recorded = str(mapping(run.get("tested")).get("commit")), mapping(run.get("options"))
+    for name in ("node-source", "compose", "system", "server"):
+        path = split(str(overrides.get(name, NONE)))[0]
+        is_file = path != NONE and (name != "system" or path.endswith(".py"))
+        if is_file and not Path(path).exists() and recorded.get(name) and is_commit_id(commit):
+            raise BadInput(
+                f"--{name} {path} does not exist here. An artifact holds no code: unpack it in your repository, run "
+                f"`{checkout_command(commit)}`{' and your build' if name == 'server' else ''}, and repeat the command."
+            )
 
 
 def _prepare(

@@ -45,6 +45,8 @@ class Client:
     """How long nodes may take to agree after healing, if `read_modes` has no linearizable mode."""
     isolation: str | None = None
     """The isolation level that transactions promise, such as "read-committed". The default is strict-serializable."""
+    system_version: str | None = None
+    """The version of the servers, if their commit, images and executable do not show it."""
     failure_log_patterns: Sequence[str] = ()
     """Regular expressions for lines of a server's log that are anomalies."""
     ignored_log_patterns: Sequence[str] = ()

@@ -19,7 +19,7 @@ def test_export_and_commit_range(tmp_path: Path) -> None:
     first = commit("First")
     (node / "mine.py").write_text("second")
     second, head = commit("Second"), commit("Change nothing")
-    assert (export_commit(node, first, tmp_path / "old") / "linked.py").read_text() == "first"
+    assert (export_commit(node, first, tmp_path / "old") / "node" / "linked.py").read_text() == "first"
     assert (export_commit(tmp_path, first, tmp_path / "root") / "node" / "mine.py").read_text() == "first"
     assert export_commit(node, "0" * 40, tmp_path / "unknown commit") is None
     assert export_commit(tmp_path.parent, first, tmp_path / "no repository") is None

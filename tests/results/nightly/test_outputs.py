@@ -171,7 +171,7 @@ def test_json_output(nights: tuple[Path, Path]) -> None:
 
 @pytest.mark.parametrize("kind", [JournalEntry, CurrentFailure, AbsentFailure, Regression])
 def test_manual_documents_every_key(kind: type[msgspec.Struct]) -> None:
-    formats = (manual_page("nightly.md")).read_text("utf-8").partition("## Formats")[2]
+    formats = (manual_page("nightly-reference.md")).read_text("utf-8").partition("## Formats")[2]
     assert [field.name for field in msgspec.structs.fields(kind) if f"`{field.encode_name}`" not in formats] == []
 
 
@@ -194,8 +194,8 @@ def test_artifacts_respect_the_size_limit(nights: tuple[Path, Path], monkeypatch
         assert {path.name for path in files} == {"run.json", "trace.jsonl", "report.html"}
         assert len([*(folder / "failures").iterdir()]) == 5
     links = re.findall(r'href="([^"]+)"', (folder / "index.html").read_text())
-    assert len(links) >= 5
-    assert all((folder / link.replace("%2B", "+")).exists() for link in links)
+    assert len(links) == 1, "only one report fits"
+    assert all((folder / link.replace("%2B", "+")).is_file() for link in links)
 
 
 def test_run_with_several_failures_is_copied_once(nights: tuple[Path, Path]) -> None:

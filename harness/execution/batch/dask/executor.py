@@ -11,22 +11,32 @@ import logging
 import re
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Set
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from concurrent.futures import CancelledError
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import cache
+from pathlib import Path
 from threading import Event, Lock
 from typing import Any, Final
 from urllib.parse import urlsplit
 
 from raftstorm.harness.backends.selection import DEFAULT
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.execution.batch.dask.payload import INPUT_OPTIONS, Request, Response, pack_input, unpack_run
+from raftstorm.harness.execution.batch.dask.payload import (
+    INPUT_OPTIONS,
+    Request,
+    Response,
+    pack_input,
+    pack_project,
+    unpack_run,
+)
 from raftstorm.harness.execution.batch.dask.worker import source_fingerprint
 from raftstorm.harness.execution.batch.local_executors import ThreadExecutor
 from raftstorm.harness.execution.batch.runner import IS_CANCELLED, Executor, R, T, WorkerDied
 from raftstorm.harness.plugins.backend import Backend
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.results.storage.errors import StoreError
 
 try:
@@ -106,6 +116,8 @@ class DaskCluster:
         self._last_seen_s = dict.fromkeys(machines, time.monotonic())
         self._last_poll_s = time.monotonic()
         self._pack_input = cache(pack_input)  # every task gets the files as they were for the first one
+        self._projects: dict[object, tuple[Sequence[Path], bytes]] = {}
+        self._project_lock = Lock()
 
     def check_backend(self, backend: type[Backend], subject: str) -> None:
         """Raises BadInput or CannotRun if no worker supports `backend`. The message starts with `subject`."""
@@ -126,11 +138,24 @@ class DaskCluster:
         """Runs one task on a worker and waits for it. Raises WorkerDied, or CannotRun if no suitable worker is left."""
         paths = {name: getattr(task.experiment, name) for name in INPUT_OPTIONS}
         inputs = {name: self._pack_input(path) for name, path in paths.items() if path is not None}
+        project_files, project = self._project(task.experiment)
+        inputs |= {"compose": project} if project else {}
         response = self._send(function, Request(task, source_fingerprint(), inputs))
         if response.run_directory is not None:
             with suppress(StoreError):  # the result still counts, and the caller reports the missing directory
-                unpack_run(task.experiment, response.run_directory)
+                unpack_run(task.experiment, response.run_directory, project_files)
         return response.result
+
+    def _project(self, experiment: Experiment) -> tuple[Sequence[Path], bytes]:
+        """Returns the inputs of a run's compose project and their archive, if it has one."""
+        if experiment.compose is None:
+            return (), b""
+        key = (experiment.compose, experiment.services, experiment.system, experiment.plugin)
+        with self._project_lock:
+            if key not in self._projects:
+                inputs = create_plan(experiment).backend.inputs()
+                self._projects[key] = inputs, pack_project(experiment, inputs)
+            return self._projects[key]
 
     def _send(self, function: Callable[[T], R], request: Request[T]) -> Response[R]:
         while True:

@@ -1,0 +1,93 @@
+"""Merges the shards of one night into one result. It reads their journals and runs, and executes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+
+import msgspec
+
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.execution.batch.journal import Journal, read_settings
+from raftstorm.harness.nightly.plan import Shard
+from raftstorm.harness.nightly.store import PLAN, RUNS, Manifest, NightlyStore, read_manifest
+from raftstorm.results.nightly import artifacts, outputs
+from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, run_id
+from raftstorm.results.nightly.reader import BISECTIONS, PAIRS, NightlyResult, read_result
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import LATEST
+
+
+class _Planned(msgspec.Struct):
+    """What a shard's night.json says about its plan."""
+
+    cells: dict[str, str | None] = {}
+    skipped: dict[str, str] = {}
+    canary: bool | None = None
+    format: int = outputs.FORMAT
+
+
+def find_shards(directory: Path, file: str) -> dict[Path, Manifest]:
+    """Returns the finished shards of the latest night of a configuration, anywhere in `directory`. Raises BadInput."""
+    folders = (path.parent for path in directory.glob("**/night.json") if path.parent.name != LATEST)
+    manifests = {folder: read_manifest(folder) for folder in folders if (folder / PLAN).exists()}
+    shards = [item for item in manifests.items() if Path(item[1].file).name == Path(file).name and not item[1].merged]
+    if not shards:
+        raise BadInput(f"{directory} holds no finished shard of {file}.")
+    shards.sort(key=lambda item: item[1].began[:1])
+    last = shards[-1][1]
+    parts = {each.shard: folder for folder, each in shards if (each.seed, each.shard.of) == (last.seed, last.shard.of)}
+    return {folder: manifests[folder] for folder in sorted(parts.values())}
+
+
+def merge_shards(store: NightlyStore, shards: Mapping[Path, Manifest]) -> NightlyResult:
+    """Copies the shards into a new store, and returns its result. Raises StoreError and BadInput."""
+    results = [read_result(folder) for folder in shards]
+    plans = [read_settings(folder / "night.json", _Planned, outputs.FORMAT) for folder in shards]
+    # Every shard runs the canary, and one that missed it proves nothing.
+    weakest = min(range(len(plans)), key=lambda index: plans[index].canary is not False)
+    for entry in results[weakest].canary:
+        store.add(msgspec.structs.replace(entry, run=None))
+    entries = sorted(((entry, each.folder) for each in results for entry in each.runs), key=lambda pair: pair[0].ended)
+    used, simulated = set[tuple[str, int]](), set[tuple[str, int]]()
+    for entry, folder in entries:
+        if entry.simulated and (entry.cell, entry.seed) in simulated:  # each shard replays the seeds that once failed
+            continue
+        number = next(number for number in count(entry.number) if (entry.cell, number) not in used)
+        store.add(msgspec.structs.replace(entry, number=number, run=entry.run and _copy_run(folder, entry.run, store)))
+        used.add(run_id(store.entries[-1]))
+        simulated.add((entry.cell, entry.seed))
+    with Journal[JournalEntry](store.folder / PAIRS, JournalEntry) as pairs:
+        for entry in (entry for each in results for entry in each.pairs):
+            pairs.append(entry)
+    with Journal[Bisection](store.folder / BISECTIONS, Bisection) as journal:
+        steps = [step for each in results for step in each.bisections]
+        for step in sorted(steps, key=lambda step: (step.confirmed, -step.candidates)):  # the last one counts
+            journal.append(step)
+    cells = {cell: pattern for plan in plans for cell, pattern in plan.cells.items()}
+    found = [manifest.shard for manifest in shards.values()]
+    every = (Shard(part, found[0].of) for part in range(1, found[0].of + 1))
+    return replace(
+        read_result(store.folder),
+        planned_cells=tuple(cells),
+        canary_planned=any(plan.canary is not None for plan in plans),
+        expectations={cell: pattern for cell, pattern in cells.items() if pattern is not None},
+        skipped={cell: reason for plan in plans for cell, reason in plan.skipped.items()},
+        missing_shards=tuple(str(shard) for shard in every if shard not in found),
+    )
+
+
+def _copy_run(folder: Path, run: str, store: NightlyStore) -> str | None:
+    """Copies a shard's run, or what its artifact has of it. Returns the new relative path, if there is anything."""
+    name = Path(run).name
+    for source in (run, f"{artifacts.FOLDER}/{name}"):
+        if files := [*artifacts.run_files(folder, source)]:
+            try:
+                for file in files:
+                    artifacts.link_or_copy(file, store.runs / name / file.relative_to(folder / source))
+            except OSError as error:
+                raise StoreError(f"{store.runs / name} cannot be written: {error.strerror}.") from error
+            return f"{RUNS}/{name}"
+    return None
