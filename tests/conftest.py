@@ -10,6 +10,7 @@ import gc
 from collections.abc import Generator, Iterator
 from functools import cache
 from pathlib import Path
+from random import Random
 from uuid import uuid4
 
 import docker
@@ -31,27 +32,12 @@ pytest_plugins = ["tests.browser"]
 settings.register_profile("raftstorm", deadline=None, derandomize=True)
 settings.load_profile("raftstorm")
 
-QUICK = (
-    "tests/checkers/",
-    "tests/harness/plugins/generator/",
-    "tests/harness/run/checking/",
-    "tests/harness/run/steering/",
-    "tests/harness/schedules/",
-    "tests/harness/simulation/test_rules.py",
-    "tests/harness/simulation/test_safety.py",
-    "tests/harness/world/",
-    "tests/node_image/driver/",
-    "tests/node_image/raft/",
-    "tests/node_image/replica/",
-    "tests/node_image/storage/",
-    "tests/results/",
-    "tests/test_docs_",
-    "tests/test_import_graph.py",
-    "tests/test_old_names.py",
-    "tests/test_sans_io.py",
-    "tests/workloads/",
-)
-"""The paths of the unit tests that `pytest -m quick` runs."""
+NEEDS = ("docker", "processes", "heavy", "slow")
+"""A test is `quick` unless it has one of these markers or uses a browser. pyproject.toml describes them."""
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--shuffle", metavar="SEED", help="Run the tests in an order that this text determines.")
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Scheduling | None:
@@ -80,14 +66,16 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    needs_more = any(map(item.get_closest_marker, ("docker", "slow"))) or "browser" in getattr(item, "fixturenames", ())
-    if item.nodeid.startswith(QUICK) and not needs_more:
+    if not any(map(item.get_closest_marker, NEEDS)) and "browser" not in getattr(item, "fixturenames", ()):
         item.add_marker("quick")
 
 
 @pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    sort_tests(items)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if seed := config.getoption("shuffle"):
+        Random(seed).shuffle(items)
+    else:
+        sort_tests(items)
 
 
 @pytest.fixture

@@ -60,16 +60,14 @@ def test_commands_are_found() -> None:
     assert any("--workload register,leases --concurrency 2n" in line for line in shown)
 
 
-def test_readme_sample_output(tmp_path: Path) -> None:
-    """The README's sample output is exact, except for the timestamp in the run's name."""
-    [block] = [block for _, block in FENCED.findall(PAGES[0].read_text("utf-8")) if block.startswith("$ raftstorm run")]
+def test_the_tutorials_sample_output_is_exact(tmp_path: Path) -> None:
+    blocks = FENCED.findall(manual_page("exploring.md").read_text("utf-8"))
+    [block] = [block for _, block in blocks if block.startswith("$ raftstorm run")]
     command, *shown = block.splitlines()
     words = [sys.executable, "-m", "raftstorm", *command.split()[2:]]
     process = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert process.returncode == 1
-    assert [re.sub(r"\d+T\d+", "", line) for line in process.stdout.splitlines()[: len(shown)]] == [
-        re.sub(r"\d+T\d+", "", line) for line in shown
-    ]
+    assert process.stdout.splitlines()[: len(shown)] == shown
 
 
 @pytest.mark.parametrize(
