@@ -5,6 +5,7 @@ RaftstormError             reported to the user in one sentence, with exit code 
   CannotRun                a prerequisite is missing: the engine, an image, a host
     PluginError            a plug-in raised an unexpected exception
     StartFailed            the system cannot be built or started; in a nightly run, a failure of that commit
+    WrongGuess             a starting cluster contradicts its inferred topology, and starts again
     ControlError           a node could not be controlled; a harness error, never a finding
       ServerEnded          a server exited immediately
   HealFailed               faults could not be healed in time
@@ -43,6 +44,17 @@ class StartFailed(CannotRun):
         """The output of the failed build, by service."""
         self.images: Mapping[str, Any] = {}
         """The cluster's images, if it was created."""
+
+
+class WrongGuess(CannotRun):
+    """The running cluster contradicts the topology that its backend inferred, and must start again with `services`."""
+
+    def __init__(self, changes: Sequence[str], services: Sequence[str], outsiders: Mapping[str, str]) -> None:
+        super().__init__("; ".join(changes) or "the guesses hold, but checking them may have disturbed the servers")
+        self.changes = changes
+        self.services = tuple(services)
+        self.outsiders = outsiders
+        """The services that turned out to be no nodes, with the reasons."""
 
 
 class ControlError(CannotRun):

@@ -9,7 +9,7 @@ from typing import Final
 import click
 
 from raftstorm.harness.backends.compose import read_project
-from raftstorm.harness.backends.compose.topology import infer_topology, pin_selection
+from raftstorm.harness.backends.compose.topology import infer_topology
 from raftstorm.harness.cli.options import debug_option
 from raftstorm.harness.cli.output import echo
 from raftstorm.harness.cli.topology_table import format_topology
@@ -99,12 +99,13 @@ class MySystem(Client):
 EXPERIMENT: Final = """\
 # Any option of `raftstorm run` can go here. Run the commands from this directory.
 compose = {compose}
-services = {services}  # the nodes, which get faults
+{services}
 system = "system.py"
 
 # nemesis = ["partition", "kill", "pause", "packets", "power"]
 # time-limit = 120
 """
+NO_SERVICES: Final = "# services = []  # the nodes; `raftstorm doctor` prints this line if they must be stated"
 
 
 @click.command()
@@ -117,14 +118,15 @@ system = "system.py"
 @debug_option
 def init(compose: str, services: str, debug: bool) -> None:
     """Write system.py and raftstorm.toml, to test your own system. Existing files are never overwritten."""
-    project = read_project(compose, services.replace(",", " ").split())
+    entries = services.replace(",", " ").split()
+    project = read_project(compose, entries)
     topology = infer_topology(project, DeclaredPorts())
     ports = tuple(dict.fromkeys(port for node in topology for port in node.client_ports))
     files = {
         "system.py": CLIENT.format(ports=_ports_line(ports, topology)),
         "raftstorm.toml": EXPERIMENT.format(
             compose=json.dumps(compose, ensure_ascii=False),
-            services=json.dumps(pin_selection(project, DeclaredPorts(ports), topology)),
+            services=f"services = {json.dumps(entries)}" if entries else NO_SERVICES,
         ),
     }
     missing = [name for name in files if not Path(name).exists()]
@@ -141,7 +143,9 @@ def init(compose: str, services: str, debug: bool) -> None:
 def _ports_line(ports: tuple[int, ...], topology: Topology) -> str:
     if not ports:
         return "()  # fill in, for example (8500,)"
-    return f"{ports}  # a guess: check it" if any(node.connection_guessed for node in topology) else str(ports)
+    if any(node.connection_guessed for node in topology):  # written down, a guess would no longer be checked
+        return f"()  # probably {ports}; `raftstorm doctor` finds out"
+    return str(ports)
 
 
 def _create(name: str, text: str) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import secrets
 import shutil
 import signal
@@ -17,10 +18,12 @@ from rich.console import Console
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.topology_table import format_topology
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.execution.deploy import Deployment
 from raftstorm.harness.execution.diagnosis import Check
 from raftstorm.harness.execution.diagnosis.cluster import diagnose
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.execution.log_collection import capture_client_log
+from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.progress import PlainDisplay, Progress
 from raftstorm.results.storage.untrusted_values import plain
 
@@ -38,25 +41,41 @@ def check_system(options: Mapping[str, Any], *, as_json: bool) -> bool:
         checks.append(check if check.ok is False else check._replace(hint=""))
         echo(_format(checks[-1]), err=as_json)
 
-    async def main() -> None:
+    async def main() -> Deployment:
         display = PlainDisplay(Progress(), Console(stderr=True))
         task = asyncio.ensure_future(diagnose(plan, f"doctor-{secrets.token_hex(4)}", display, report))
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
-        await task
+        return await task
 
-    echo(format_topology(plan.topology, plan.backend.other_services()) + "\n", err=as_json)
+    table = format_topology(plan.topology, plan.backend.other_services())
+    echo(table + "\n", err=as_json)
     echo(f"Starting {', '.join(plan.node_names)}; missing images are built first.", err=True)
     with TemporaryDirectory() as directory, capture_client_log(Path(directory)):
         try:
-            asyncio.run(main())
+            deployment = asyncio.run(main())
         except asyncio.CancelledError:
             raise KeyboardInterrupt from None
     failed = sum(check.ok is False for check in checks)
+    guessed = plan.backend.has_guesses and "(guess)" in table
+    if deployment.correction or (guessed and not failed):
+        echo(_describe_observed(plan, deployment), err=as_json)
     workloads = ", ".join(plan.experiment.workload)
     echo(f"\n{failed} of {len(checks)} checks failed." if failed else f"\nReady to run: {workloads}.", err=as_json)
     if as_json:
-        echo_json({"ok": not failed, "checks": [check._asdict() for check in checks]})
+        services = deployment.plan.experiment.services
+        echo_json({"ok": not failed, "checks": [check._asdict() for check in checks], "services": services})
     return not failed
+
+
+def _describe_observed(inferred: Plan, deployment: Deployment) -> str:
+    plan, correction = deployment.plan, deployment.correction
+    line = f"services = {json.dumps(plan.experiment.services)}"
+    if correction is None or not correction.changes:
+        return f"\nThe stack works as guessed. To settle that, put this in raftstorm.toml:\n  {line}"
+    reasons = {**inferred.backend.other_services(), **correction.outsiders}
+    others = {name: reasons[name].removesuffix(" (guess)") for name in plan.backend.other_services()}
+    advice = "Until this is in raftstorm.toml, each run starts the stack twice to find it out:"
+    return f"\nAs observed:\n{format_topology(plan.topology, others)}\n\n{advice}\n  {line}"
 
 
 def _format(check: Check) -> str:

@@ -15,7 +15,7 @@ def format_topology(topology: Topology, others: Mapping[str, str]) -> str:
     widths = [max(len(row[column]) for row in rows) for column in range(4)]
     lines = [plain("  ".join(map(str.ljust, row, widths)).rstrip(), 1000) for row in rows]
     if any("(guess)" in cell for row in rows for cell in row):
-        lines.append("To correct a guess, set client_ports in the client, or --services ROLE=NAME+NAME:PORT,...")
+        lines.append("Guesses are checked when the stack starts. To settle one, use client_ports or --services.")
     return "\n".join(lines)
 
 

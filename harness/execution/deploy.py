@@ -7,16 +7,17 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractContextManager, asynccontextmanager
-from dataclasses import dataclass
+from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, closing
+from dataclasses import dataclass, replace
 from threading import Event
 from typing import Any
 
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.harness import plugins
-from raftstorm.harness.errors import CannotRun, StartFailed
+from raftstorm.harness.errors import CannotRun, StartFailed, WrongGuess
 from raftstorm.harness.execution import tcpdump
 from raftstorm.harness.execution.first_start import FirstStart
+from raftstorm.harness.execution.guesses import ClientProbes, corrected_plan, settled_plan
 from raftstorm.harness.execution.log_collection import collect_logs
 from raftstorm.harness.plugins.backend import Cluster, ClusterSpec
 from raftstorm.harness.plugins.fault import any_declares
@@ -30,17 +31,19 @@ from raftstorm.results.storage.store import RunFolder
 Phase = Callable[[str], AbstractContextManager[None]]
 
 
-@dataclass(frozen=True)
+@dataclass
 class Deployment:
     """The plan and name of the run to deploy, and where to report progress."""
 
     plan: Plan
+    """Once the cluster is up, it has the topology that was observed."""
     name: str
     display: Display
     progress: Progress
     phase: Phase
     folder: RunFolder | None = None
     """Where to keep the logs if the cluster fails to start."""
+    correction: WrongGuess | None = None
 
     async def build(self, phase: str, build: Callable[[Callable[[str], None]], Any]) -> Any:
         """Prepares images in a thread. Cancelling aborts it at its next line of output, so the process can exit."""
@@ -62,6 +65,19 @@ class Deployment:
 @asynccontextmanager
 async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterator[Cluster]:
     """Starts the cluster on entry and tears it down on exit. Raises BadInput or CannotRun."""
+    async with AsyncExitStack() as stack:
+        try:
+            cluster = await stack.enter_async_context(_deploy(deployment, system))
+        except WrongGuess as correction:
+            deployment.display.echo(f"starting again: {correction}")
+            deployment.plan, deployment.correction = corrected_plan(deployment.plan, correction.services), correction
+            cluster = await stack.enter_async_context(_deploy(deployment, system))
+        deployment.plan = settled_plan(deployment.plan)
+        yield cluster
+
+
+@asynccontextmanager
+async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Cluster]:
     plan = deployment.plan
     for reason, kinds in skipped_faults(plan).items():
         deployment.display.echo(f"without {' and '.join(kinds)} faults: {reason}")
@@ -69,11 +85,14 @@ async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterato
     if plan.experiment.upgrade_to is not None and not upgrades:
         deployment.display.echo("warning: no fault of this run upgrades a node, so --upgrade-to has no effect")
     first_start = FirstStart(system, plan.topology.client_nodes)
-    cluster = await plan.backend.create(_cluster_spec(deployment, first_start))
+    probes = ClientProbes(system)
+    probe = None if deployment.correction else probes.probe
+    cluster = await plan.backend.create(replace(_cluster_spec(deployment, first_start), probe=probe))
     try:
         with deployment.phase("cluster up"):
             try:
-                await cluster.up()
+                with closing(probes):
+                    await cluster.up()
                 if plan.upgrade is not None:
                     paths = plan.experiment.server, plan.experiment.upgrade_to
                     await server_binary.upload_versions(plan.server, plan.upgrade, paths, cluster.nodes, system)
@@ -86,7 +105,7 @@ async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterato
             except Exception as error:
                 if isinstance(error, StartFailed):
                     error.images = cluster.images()
-                if deployment.folder is not None:
+                if deployment.folder is not None and not isinstance(error, WrongGuess):
                     await collect_logs(cluster, system, deployment.folder)
                 raise
         yield cluster

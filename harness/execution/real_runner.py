@@ -53,6 +53,7 @@ from raftstorm.harness.schedules import write_script
 from raftstorm.harness.shell.server import start_node
 from raftstorm.harness.world.real import RealWorld, start_background
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.store import RunFolder
 
@@ -107,7 +108,7 @@ class Runner:
                 await self._record()
         except BaseException as error:
             message = plugins.describe(error) if plugins.raised_by_plugin(error) else str(error)
-            self._save_run(trouble=message or type(error).__name__)
+            self._save_run(trouble=mask(message, foreign=True) or type(error).__name__)
             if notice := logs_notice(self._folder):
                 self._display.echo(notice)
                 error.add_note(notice)
@@ -152,7 +153,10 @@ class Runner:
         async with deploy_cluster(deployment, self._system) as cluster:
             world = RealWorld(self._seed)
             self._clock = world.now
+            self._plan, self._experiment = deployment.plan, deployment.plan.experiment
             self._save_run(
+                options=self._experiment.stored_options(),
+                topology=msgspec.to_builtins(list(self._plan.topology)),
                 nodes=[_node_metadata(node) for node in cluster.nodes],
                 wall_base_ns=world.wall_base_ns,
                 mono_base_ns=world.mono_base_ns,
@@ -170,7 +174,7 @@ class Runner:
 
         def write_status(status: bytes) -> None:
             with suppress(OSError):  # only the report needs this file, so keep polling
-                status_file.write(status)
+                status_file.write(mask(status))
 
         monitor = Monitor(
             world,
@@ -297,6 +301,7 @@ class Runner:
             culprit = "Error in a plug-in" if plugins.raised_by_plugin(error) else "Internal error in raftstorm"
             log.exception(culprit)
             message = f"{culprit}: {plugins.describe(error)}; harness.log has the traceback."
+        message = mask(message, foreign=True)
         if message != self.run.get("trouble"):
             self._display.echo(message)
             self._save_run(trouble=f"{self.run.get('trouble', '')} {message}".strip())

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from pathlib import Path
 from typing import Any, ClassVar, Final, NamedTuple, Protocol
 
@@ -25,6 +26,19 @@ DISK_CAPABILITIES: Final = frozenset({"power", "disks"})
 """The capabilities that use faulty disks, which are slower than real ones and need privileges."""
 
 StartHook = Callable[[Node, Sequence[Node]], Coroutine[Any, Any, None]]
+
+
+class ProbeResult(Enum):
+    """What the system's client makes of one port of a node."""
+
+    WORKS = auto()
+    REJECTS = auto()
+    FAILS = auto()
+    BROKEN = auto()
+    """The client raised a programming error."""
+
+
+ClientProbe = Callable[[Node], Coroutine[Any, Any, ProbeResult]]
 
 
 class Limitation(NamedTuple):
@@ -84,6 +98,8 @@ class ClusterSpec:
     on_start: StartHook | None = None
     """A backend that starts servers and waits until they are ready runs `on_start(node, nodes)` while it waits, since
     the system's hooks may be what makes them ready. Other backends ignore it."""
+    probe: ClientProbe | None = None
+    """Tries the client on a node's `port`. A backend that finds its topology wrong raises WrongGuess from `up`."""
 
     def report_removed(self, leftovers: Sequence[str]) -> None:
         if leftovers:
@@ -144,6 +160,8 @@ class Backend:
     """True if a Dask worker can execute its runs, because they need no files or credentials from this machine."""
     simulated: ClassVar[bool] = False
     """True only for the simulator, which executes a plan in virtual time and creates no `Cluster`."""
+    has_guesses = False
+    """True if its cluster may correct the topology. A run then stores `selection` only once the cluster is up."""
 
     def __init__(self, options: Mapping[str, Any], system: System) -> None:
         """Validates the run's options and reads the files that they name. Raises BadInput or CannotRun.

@@ -57,6 +57,10 @@ class RealWorld:
         if task.cancelled() or task.exception() is None:
             self._tasks.pop(task, None)
 
+    def cancel_all(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+
     def has_unretrieved(self, kind: type[Exception]) -> bool:
         return any(task.done() and not task.cancelled() and isinstance(task.exception(), kind) for task in self._tasks)
 

@@ -6,10 +6,11 @@ import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from functools import cached_property, partial
+from pathlib import Path
 from typing import Any, Final
 
 from raftstorm.harness.backends.compose.project import read_project
-from raftstorm.harness.backends.compose.topology import infer_topology, pin_selection
+from raftstorm.harness.backends.compose.topology import doubtful_nodes, infer_topology, pin_selection
 from raftstorm.harness.backends.compose.upgrade import upgradable_nodes
 from raftstorm.harness.backends.docker.backend import DockerBackend
 from raftstorm.harness.errors import BadInput, CannotRun
@@ -31,7 +32,7 @@ class ComposeBackend(DockerBackend):
     name = "compose"
     accepts = (*DockerBackend.accepts, "compose", "services")
     provides_servers = True
-    runs_on_workers = False
+    runs_on_workers = True
 
     def __init__(self, options: Mapping[str, Any], system: System) -> None:
         super().__init__(options, system)
@@ -53,6 +54,8 @@ class ComposeBackend(DockerBackend):
         self.size = len(project.nodes)
         self._declared = DeclaredPorts(traits(system).client_ports, traits(system).peer_ports)
         self._topology = infer_topology(project, self._declared)
+        guessed = any(node.guessed for node in self._topology)
+        self.has_guesses = bool(guessed or project.guessed or doubtful_nodes(project, self._topology))
         self._new_image: str | None = options["upgrade-to"]
         self._upgradable = upgradable_nodes(project, self._topology, self._new_image) if self._new_image else []
         if options["nodes"] not in (None, self.size):
@@ -72,6 +75,13 @@ class ComposeBackend(DockerBackend):
 
     def other_services(self) -> Mapping[str, str]:
         return self.project.others
+
+    def inputs(self) -> Sequence[Path]:
+        services = [self.project.services[name] for name in (*self.project.nodes, *self.project.supporting)]
+        contexts = [service.build.get("context", ".") for service in services if service.build]
+        mounts = [volume.source for service in services for volume in service.volumes if volume.kind == "bind"]
+        paths = map(Path, (*contexts, Path(self.project.path).absolute().parent, *mounts))
+        return [path for path in dict.fromkeys(paths) if path.exists()]
 
     def limitations(self) -> Mapping[str, Limitation]:
         reasons = self.project.unsupported_capabilities(traits(self.system).data_directory, self._image_volumes)
@@ -132,6 +142,7 @@ class ComposeBackend(DockerBackend):
             upgrade=upgrade,
             clocks=clock_setup(spec, "vdso"),
             on_start=spec.on_start,
+            probe=spec.probe,
         )
 
     # The Docker backend checks the same engine, and removes resources with the same labels.

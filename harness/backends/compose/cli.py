@@ -8,7 +8,6 @@ import re
 import shutil
 import subprocess
 import tempfile
-from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -17,8 +16,8 @@ from typing import Any, Final
 import yaml
 
 from raftstorm.harness.backends.docker.engine_address import find_engine
-from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.results.storage.masking import known_secrets
+from raftstorm.harness.errors import BadInput, CannotRun, StartFailed
+from raftstorm.results.storage.masking import known_secrets, mask
 
 MAX_FILE_BYTES: Final = 1 << 20
 CONFIG_TIMEOUT_S: Final = 60.0
@@ -49,17 +48,17 @@ def resolve(path: str, variables: Mapping[str, str] = {}) -> tuple[dict[str, Any
         raise BadInput(f"The compose file {path} exceeds {MAX_FILE_BYTES >> 20} MiB.")
     command = compose_command()
     try:
-        config, stderr = _config(command, path)
+        config, stderr = _config(command, path, variables)
     except BadInput as error:
         if "'environment' does not match" not in str(error):
             raise
-        config, stderr = _config(command, path, _for_compose_1(file))
+        config, stderr = _config(command, path, variables, _for_compose_1(file))
     definitions = [each for key in ("secrets", "configs") for each in (config.get(key) or {}).values() if each]
     for definition in definitions:
         if _VARIABLE_KEY in definition:
             definition["environment"] = definition.pop(_VARIABLE_KEY)
     dotenv = _DOTENV_NAME.findall(_read_text(file.with_name(".env")))
-    variables = {**os.environ, **_read_variables(command, path, dotenv)}
+    variables = {**os.environ, **_read_variables(command, path, dotenv), **variables}
     for definition in definitions:
         if definition.get("environment") in variables:
             definition["content"] = variables[definition["environment"]]
@@ -73,7 +72,9 @@ def resolve(path: str, variables: Mapping[str, str] = {}) -> tuple[dict[str, Any
     return config, sorted(set(_UNSET_VARIABLE.findall(stderr)))
 
 
-def _config(command: list[str], path: str, text: str | None = None) -> tuple[dict[str, Any], str]:
+def _config(
+    command: list[str], path: str, variables: Mapping[str, str], text: str | None = None
+) -> tuple[dict[str, Any], str]:
     """Returns the output and warnings of `compose config` for a file, or for a text in its place. Raises BadInput."""
     file = Path(path).absolute()
     source, directory = (str(file), None) if text is None else ("-", file.parent)
@@ -81,6 +82,7 @@ def _config(command: list[str], path: str, text: str | None = None) -> tuple[dic
         result = subprocess.run(
             [*command, "-f", source, "config"],
             cwd=directory,
+            env={**os.environ, **variables},
             input=(text or "").encode(),
             capture_output=True,
             timeout=CONFIG_TIMEOUT_S,
@@ -109,7 +111,7 @@ def _read_variables(command: list[str], path: str, names: Sequence[str]) -> dict
     if not names:
         return {}
     probe = {"services": {"probe": {"image": "probe", "environment": {name: f"${{{name}-}}" for name in names}}}}
-    environment = _config(command, path, json.dumps(probe))[0]["services"]["probe"]["environment"]
+    environment = _config(command, path, {}, json.dumps(probe))[0]["services"]["probe"]["environment"]
     return {name: str(value) for name, value in environment.items()}
 
 
@@ -137,7 +139,7 @@ def _describe_error(stderr: str) -> str:
     """Returns Compose's error without its warnings, of which only the names of unset variables can explain it."""
     lines = [line for line in stderr.splitlines() if not _WARNING.search(line) and not _UNSET_VARIABLE.search(line)]
     reason = lines[-1] if "Traceback" in stderr else " ".join(" ".join(lines).split())
-    reason = "".join(filter(str.isprintable, known_secrets().mask(reason)))[:500].rstrip(".")
+    reason = "".join(filter(str.isprintable, mask(reason)))[:500].rstrip(".")
     unset = sorted(set(_UNSET_VARIABLE.findall(stderr)))
     return f"{reason} (unset variables: {', '.join(unset)})" if unset else reason
 
@@ -172,7 +174,7 @@ def build(
     for definition in secrets.values():
         if "content" in definition:  # the build does not see .env
             environment[definition["environment"]] = definition.pop("content")
-    tail: deque[str] = deque(maxlen=4)
+    lines: list[str] = []
     with tempfile.TemporaryDirectory(prefix="raftstorm-compose-") as directory:
         file = Path(directory) / "compose.json"
         content = {"services": dict(services), **({"secrets": dict(secrets)} if secrets else {})}
@@ -184,10 +186,12 @@ def build(
             assert process.stdout is not None
             try:
                 for line in filter(None, map(bytes.strip, process.stdout)):
-                    tail.append("".join(filter(str.isprintable, line.decode(errors="replace"))))
-                    progress(tail[-1])
+                    lines.append("".join(filter(str.isprintable, line.decode(errors="replace"))))
+                    progress(mask(lines[-1], foreign=True))
             except BaseException:
                 process.terminate()
                 raise
     if process.returncode != 0:
-        raise CannotRun(f"Compose could not build {', '.join(services)}: {' / '.join(tail).rstrip('.')}.")
+        log = mask("\n".join(lines), foreign=True)
+        message = f"Compose could not build {', '.join(services)}: {' / '.join(log.splitlines()[-4:]).rstrip('.')}."
+        raise StartFailed(message, "build", {next(iter(services)): log})

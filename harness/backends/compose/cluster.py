@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -13,19 +14,21 @@ from docker.types import IPAMConfig, IPAMPool, Mount
 from raftstorm.harness.backends.clock_setup import NO_CLOCKS, ClockSetup
 from raftstorm.harness.backends.compose import clock_launcher
 from raftstorm.harness.backends.compose.container import ContainerSpec, ServiceContainer, container_spec
-from raftstorm.harness.backends.compose.images import Image, Upgrade, image_volumes
+from raftstorm.harness.backends.compose.images import BUILD_REPOSITORY, Image, Upgrade, image_volumes
+from raftstorm.harness.backends.compose.observation import LONG_PATIENCE_S, Observer
 from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.project import Project
+from raftstorm.harness.backends.compose.roles import find_jobs, may_be_job
 from raftstorm.harness.backends.compose.server_process import ContainerServer
-from raftstorm.harness.backends.compose.startup import READY_TIMEOUT_S, Startup
-from raftstorm.harness.backends.compose.topology import infer_topology
+from raftstorm.harness.backends.compose.startup import READY_TIMEOUT_S, Startup, read_sockets
+from raftstorm.harness.backends.compose.topology import doubtful_nodes, infer_topology
 from raftstorm.harness.backends.compose.volumes import COPY_TO_DISK, MARK_SEEDED, SYNC_DISK, Volumes
 from raftstorm.harness.backends.docker.cluster import SSH_PORT, DockerCluster, NodeSpec, image_record
 from raftstorm.harness.backends.docker.published_ports import wait_published
 from raftstorm.harness.backends.docker.shared_fuse_mounts import create_shared_mount
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, in_thread
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.plugins.backend import StartHook
+from raftstorm.harness.plugins.backend import ClientProbe, StartHook
 from raftstorm.harness.plugins.node import Address, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.node.layout import IMAGE, DeclaredPorts
@@ -39,6 +42,7 @@ log = logging.getLogger("raftstorm")
 
 MAX_PUBLISHED_PORTS: Final = 32
 """The limit per service. The engine starts a proxy process for each published port."""
+MAX_CANDIDATE_PORTS: Final = 8
 _HOLDER_CAPABILITIES: Final = ("KILL", "CHOWN", "FOWNER", "FSETID", "DAC_OVERRIDE")
 """The holder signals processes and copies files that belong to other users."""
 _REMOVE_DATA: Final = '[ ! -d "$0" ] || { find "$0" -mindepth 1 -delete && sync "$0"; }'
@@ -66,6 +70,7 @@ class ComposeCluster(DockerCluster):
         upgrade: Upgrade | None = None,
         clocks: ClockSetup = NO_CLOCKS,
         on_start: StartHook | None = None,
+        probe: ClientProbe | None = None,
     ) -> None:
         declared = DeclaredPorts(traits.client_ports, traits.peer_ports)  # also applies to supporting services
         self._topology = topology or infer_topology(project, declared)
@@ -79,14 +84,18 @@ class ComposeCluster(DockerCluster):
         self._traits = traits
         self._notify = notify
         self._on_start = on_start
+        self._probe = probe
         self._volumes = Volumes(project, service_images, self._labels, self._resource_name, traits.data_directory)
         self._containers: dict[str, ServiceContainer] = {}
         self._failed_logs: dict[str, bytes] | None = None
         """The logs after a failed start, which removes the containers."""
         self._main_ports = {node.name: self._main_port(node) for node in self._topology}
+        chosen = probe is None or any(entry.clients for entry in project.selected.values())
+        self._candidates = {} if chosen else {node.name: self._candidate_ports(node) for node in self._topology}
 
     def images(self) -> dict[str, dict[str, Any]]:
         used = {name: image_record(self._project.services[name].image, image) for name, image in self._images.items()}
+        used |= {name: used[name] | {"built": True} for name, image in self._images.items() if _is_built(image)}
         return used | ({"--upgrade-to": image_record(self._upgrade.tag, self._upgrade.image)} if self._upgrade else {})
 
     async def container_logs(self) -> dict[str, bytes]:
@@ -130,8 +139,7 @@ class ComposeCluster(DockerCluster):
         await gather_all([self._create(name) for name in self._containers])
         nodes = {node.name: replace(node, server=self._server(node)) for node in self.nodes}
         try:
-            timeout_s = max(READY_TIMEOUT_S, self._traits.startup_timeout_s)
-            await Startup(self._containers, nodes, timeout_s, self._on_start).run()
+            await self._start_services(nodes)
         except Exception:
             self._failed_logs = await self.container_logs()
             raise
@@ -141,14 +149,33 @@ class ComposeCluster(DockerCluster):
         self._routes.update(dict(self._host_port_routes()))
         self._nodes = tuple(await gather_all([self._with_supporting_ports(node) for node in nodes.values()]))
 
+    async def _start_services(self, nodes: Mapping[str, Node]) -> None:
+        """Starts the services, and meanwhile checks the guesses: a wrong one may be why a node never becomes ready."""
+        project, timeout_s = self._project, max(READY_TIMEOUT_S, self._traits.startup_timeout_s)
+        jobs = {name: LONG_PATIENCE_S for name in project.supporting if may_be_job(name, project.services, nodes)}
+        jobs |= {name: timeout_s for name in project.supporting if name in find_jobs(project.services)}
+        doubtful = doubtful_nodes(project, self._topology) if self._probe else ()
+        startup = Startup(
+            self._containers, nodes, timeout_s, self._on_start, jobs=jobs, doubtful=doubtful, notify=self._notify
+        )
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(startup.run())
+                if self._probe is not None:
+                    observer = Observer(project, self._topology, self._containers, nodes, self._candidates, self._probe)
+                    tasks.create_task(observer.check(startup))
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from None
+
     async def _with_supporting_ports(self, node: Node) -> Node:
         """Notes which of the ports in the file a supporting node really uses, so that a restart can wait for them."""
         if node.name not in self._topology.supporting_nodes:
             return node
         known = find_ports(self._project, node.name)
-        listing = await run_checked(node, "list the listening ports", "ss -Hltn")
-        listening = {int(line.split()[3].rpartition(":")[2]) for line in listing.splitlines()} - {SSH_PORT}
-        ports = sorted(listening & {*known.listed, *known.configured, *known.internal, known.default})
+        sockets = await read_sockets(node)
+        ports = sorted(
+            (sockets.listening | sockets.loopback) & {*known.listed, *known.configured, *known.internal, known.default}
+        )
         return replace(node, layout=replace(node.layout, supporting_ports=tuple(ports)))
 
     async def _prepare_launcher(self) -> None:
@@ -189,7 +216,10 @@ class ComposeCluster(DockerCluster):
         guess = any(node.connection_guessed for node in self._topology)
         if guess or not all(node.clients for node in self._topology):
             addresses = ", ".join(f"{name}:{self._main_ports[name]}" for name in self._topology.client_nodes)
-            self._notify(f"clients connect to {addresses}{' (a guess; see --services)' if guess else ''}")
+            self._notify(f"clients connect to {addresses}{' (a guess, to be checked)' if guess else ''}")
+        pinned, declared = {entry.port for entry in project.selected.values() if entry.port}, self._traits.client_ports
+        if pinned and declared and pinned.isdisjoint(declared):
+            self._notify(f"warning: the port {min(pinned)} in `services` overrides {declared[0]} in `client_ports`")
         for name in sorted(project.others.keys() - project.services.keys()):
             self._notify(f"{name} is {project.others[name]}")
         if project.unset_variables:
@@ -303,17 +333,26 @@ class ComposeCluster(DockerCluster):
         """Returns the container port behind `Node.port`: the holder's if no client connects. Raises BadInput."""
         if SSH_PORT in self._project.services[node.name].ports:
             raise BadInput(f"Service {node.name} uses port {SSH_PORT}, which raftstorm needs to control the node.")
-        if node.client_ports or not node.clients:
+        if node.client_ports or node.name in self._topology.supporting_nodes:
             return next(iter(node.client_ports), SSH_PORT)
-        exposed = self._images[node.name]["Config"].get("ExposedPorts") or ()
-        from_image = {int(port.removesuffix("/tcp")) for port in exposed if port.endswith("/tcp")}
-        candidates = from_image - find_ports(self._project, node.name).internal - {*node.peer_ports, SSH_PORT}
-        if len(candidates) != 1:
+        internal = find_ports(self._project, node.name).internal
+        candidates = [port for port in self._candidate_ports(node) if port not in internal]
+        if len(candidates) != 1 and not (candidates and self._probe):
             raise BadInput(
                 f"The client port of service {node.name} is unknown: list it under 'ports' or 'expose' in "
                 f"{self._project.path}, or in the system's `client_ports`."
             )
-        return candidates.pop()
+        return candidates[0]
+
+    def _candidate_ports(self, node: TopologyNode) -> list[int]:
+        """Returns the ports on which the client may turn out to work, best first."""
+        if self._traits.client_ports:
+            return [*node.client_ports[:1]] or [self._traits.client_ports[0]]
+        known = find_ports(self._project, node.name)
+        exposed = self._images[node.name]["Config"].get("ExposedPorts") or ()
+        from_image = sorted(int(port.removesuffix("/tcp")) for port in exposed if port.endswith("/tcp"))
+        ports = dict.fromkeys([*node.client_ports, *known.candidates, *known.listed, *known.configured, *from_image])
+        return [port for port in ports if port not in (*node.peer_ports, SSH_PORT)][:MAX_CANDIDATE_PORTS]
 
     def _client_ports(self, name: str) -> list[int]:
         """Returns the container ports that the harness must be able to reach. Raises BadInput."""
@@ -323,6 +362,7 @@ class ComposeCluster(DockerCluster):
             ports.add(self._main_ports[name])
         if len(ports) > MAX_PUBLISHED_PORTS:
             raise BadInput(f"Service {name} lists {len(ports)} ports; the limit is {MAX_PUBLISHED_PORTS}.")
+        ports.update(self._candidates.get(name, ()))
         return sorted(ports - {SSH_PORT} if name in self._main_ports else ports)
 
     def _host_port_routes(self) -> Iterator[tuple[Address, Address]]:
@@ -333,3 +373,7 @@ class ComposeCluster(DockerCluster):
             for published, target in service.published.items():
                 if route := self._routes.get((name.lower(), target)):
                     yield from (((host, published), route) for host in _HOST_NAMES)
+
+
+def _is_built(image: Image) -> bool:
+    return any(f"{BUILD_REPOSITORY}:" in tag for tag in image.get("RepoTags") or ())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -21,10 +22,15 @@ from raftstorm.harness.backends.uncancellable_tasks import in_thread
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins.node import CommandResult
 from raftstorm.harness.shell import assertion_files
+from raftstorm.results.storage.masking import mask
 
 T = TypeVar("T")
 
 POLL_INTERVAL_S: Final = 0.1
+_WHOLE_LOG: Final = LogConfig(type="json-file", config={"max-size": "1000g", "max-file": "2"})
+"""Overrides the daemon's rotation, which could drop an early panic. A single file would conflict with `compress`."""
+_IDLE: Final = re.compile(r"(\S*/)?((ba|a|z)?sh|cat|sleep (inf\w*|\d{3,}|\d+[hd])|tail -[fF] .*)")
+_WRAPPER: Final = re.compile(r"(\S*/)?((ba|a|z)?sh|docker-init|tini|dumb-init) ")
 _HEALTH_DEFAULTS: Final = {"Test": ["NONE"], "Interval": 30e9, "Timeout": 30e9, "StartPeriod": 0, "Retries": 3}
 
 
@@ -84,7 +90,7 @@ class ServiceContainer:
                 detach=True,
                 healthcheck={"Test": ["NONE"]},  # see `is_healthy`
                 host_config=self._api.create_host_config(
-                    mounts=spec.mounts, log_config=LogConfig(type="json-file"), **spec.host_options
+                    mounts=spec.mounts, log_config=_WHOLE_LOG, **spec.host_options
                 ),
                 **spec.create_options,
             )
@@ -107,6 +113,14 @@ class ServiceContainer:
         state = (await self.inspect())["State"]
         return None if state["Running"] else int(state["ExitCode"])
 
+    async def is_idle(self) -> bool:
+        """Returns True if its processes only keep it running, as a shell for people or `sleep infinity` does."""
+        with suppress(CannotRun):  # it has just exited
+            processes = (await self.call("list the processes of", partial(self._api.top, self.name)))["Processes"]
+            commands = [process[-1].strip() for process in processes or () if not _WRAPPER.match(process[-1])]
+            return bool(commands) and all(map(_IDLE.fullmatch, commands))
+        return False
+
     async def log(self) -> bytes:
         """Returns stdout and stderr, across all restarts."""
         return self._earlier_log + await self.call("read the log of", lambda: self._api.logs(self.name))
@@ -116,7 +130,7 @@ class ServiceContainer:
 
     async def log_tail(self) -> str:
         tail = await self.call("read the log of", lambda: self._api.logs(self.name, tail=5))
-        lines = tail.decode(errors="replace").strip().splitlines()
+        lines = mask(tail, foreign=True).decode(errors="replace").strip().splitlines()
         return "\n".join("".join(filter(str.isprintable, line))[:300] for line in lines)
 
     @property

@@ -9,7 +9,7 @@ from typing import Final
 
 from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.service_definition import Service
-from raftstorm.harness.backends.compose.software import arguments, identify
+from raftstorm.harness.backends.compose.software import identify, settings
 
 NOT_FOR_CLIENTS: Final = frozenset(
     {2380, 2888, 3888, 4369, 25672, 6222, 8222, 7199, 8300, 8301, 8302, 8201, 9300, 9600, 9009, 9234, 7946, 4567, 4568}
@@ -39,16 +39,24 @@ class Ports:
     """The usual client port of its software."""
     preferred: frozenset[int]
     internal: frozenset[int]
+    dialed: frozenset[int]
+    """Those at which the other nodes of its role reach it."""
 
     @property
     def candidates(self) -> list[int]:
         """The ports that clients might use, best first."""
         ports = [port for port in (*self.listed, *self.configured) if port not in self.internal]
-        ranked = sorted(
-            dict.fromkeys(ports),
-            key=lambda port: (port not in self.listed, port != self.default, port not in self.preferred),
-        )
+        ranked = sorted(dict.fromkeys(ports), key=self._rank)
         return ranked or ([self.default] if self.default and self.default not in self.internal else [])
+
+    @property
+    def ambiguous(self) -> bool:
+        """Whether the file gives no reason to prefer the best candidate to the next."""
+        best = [self._rank(port) for port in self.candidates[:2]]
+        return len(best) == 2 and best[0] == best[1]
+
+    def _rank(self, port: int) -> tuple[bool, ...]:
+        return port not in self.listed, port != self.default, port not in self.preferred, port in self.dialed
 
 
 def find_ports(project: Project, name: str) -> Ports:
@@ -59,19 +67,21 @@ def find_ports(project: Project, name: str) -> Ports:
     plain = {port for label, port, own in uses if own and not _INTERNAL_SETTING.search(label)}
     # One port may serve both peers and clients, as in `--listen-addr=:26257 --join=db1:26257`.
     internal = (internal - plain - ({default} if not plain else set())) | (NOT_FOR_CLIENTS - preferred)
+    peers = [other for other, role in project.roles.items() if other != name and role == project.roles.get(name)]
     return Ports(
         listed=tuple(dict.fromkeys(port for member in project.network_group(name) for port in member.ports)),
         configured=tuple(dict.fromkeys(port for _, port, _ in sorted(uses, key=lambda use: not use[2]))),
         default=default,
         preferred=frozenset(preferred),
         internal=frozenset(internal),
+        dialed=frozenset(port for other in peers for _, port, _ in _uses(project.services[other], service)),
     )
 
 
 def _uses(source: Service, target: Service) -> Iterator[tuple[str, int, bool]]:
     """Yields each port of `target` in the settings of `source`, with the setting's name and whether they are one."""
     own = source is target
-    for key, value in _settings(source):
+    for key, value in settings(source):
         if own and value.isdecimal() and _OWN_PORT.search(key) and not _REMOTE_PORT.search(key):
             found = [("", value)]
         else:
@@ -82,14 +92,3 @@ def _uses(source: Service, target: Service) -> Iterator[tuple[str, int, bool]]:
             ]
         # The scheme of a Kafka listener is its name, as in CONTROLLER://:9093.
         yield from ((f"{key} {scheme}", int(port), own) for scheme, port in found if 0 < int(port[:6]) < 65536)
-
-
-def _settings(service: Service) -> Iterator[tuple[str, str]]:
-    """Yields the variables and command-line options as lower-case names and values."""
-    yield from ((key.lower(), value.lower()) for key, value in service.environment.items())
-    option = ""
-    for word in map(str.lower, arguments(service)):
-        if word.startswith("-"):
-            option, _, word = word.partition("=")
-        yield option, word.strip("'\";")
-        option = "" if word else option

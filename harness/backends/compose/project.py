@@ -11,7 +11,7 @@ from pathlib import PurePosixPath
 from raftstorm.harness.backends.compose.addresses import Subnet, plan_subnet
 from raftstorm.harness.backends.compose.cli import resolve
 from raftstorm.harness.backends.compose.replicas import expand_replicas
-from raftstorm.harness.backends.compose.roles import find_outsiders, group_services, needs
+from raftstorm.harness.backends.compose.roles import UNREFERENCED, find_outsiders, group_services, needs
 from raftstorm.harness.backends.compose.service_definition import (
     Config,
     Service,
@@ -46,6 +46,11 @@ class Project:
     @property
     def supporting(self) -> list[str]:
         return [name for name in self.services if name not in self.nodes]
+
+    @property
+    def guessed(self) -> list[str]:
+        """The supporting services that may turn out to be nodes."""
+        return [name for name, reason in self.others.items() if reason == UNREFERENCED]
 
     def network_group(self, name: str) -> list[Service]:
         """Returns a service, followed by those that share its network namespace."""
@@ -129,6 +134,8 @@ def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_va
         if name in problems:
             optional = name not in selected and [name] in roles.values() and len(services) > 1
             advice = f" If the cluster works without it, add --services=-{name}." if optional else ""
+            if users := [user for user in chosen if name in services[user].depends_on]:
+                advice = f" It is not left out, because {users[0]} depends on it."
             raise BadInput(f"Service {name} in {path}: {problems[name]}.{advice}")
     others = {name: f"left out, because {problem}" for name, problem in problems.items()} | others
     running = _without(services, others)

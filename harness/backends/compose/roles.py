@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
 from raftstorm.harness.backends.compose.service_definition import COMPLETED, Service
@@ -16,13 +15,12 @@ from raftstorm.harness.backends.compose.software import (
     identify,
     program,
     repository,
+    settings,
     words,
 )
 
-_JOB_NAME: Final = re.compile(
-    r"\b(init\w*|setup|bootstrap|cli|client|migrate|migrations?|create|creator|configure|configurator|tests?)\b"
-)
-_JOB_COMMAND: Final = re.compile(r"\b(\w+-cli|mongosh|psql|curl|mc|kafka-topics|cqlsh|etcdctl|init|sleep|tail)\b")
+_JOB_NAME: Final = re.compile(r"\b(init\w*|setup|migrate|migrations?|create|configure)\b")
+UNREFERENCED: Final = "it has no port, and no service refers to it (guess)"
 _REPLICA_WORDS: Final = frozenset(
     "master primary leader main source seed slave secondary replica follower standby node bootstrap "  # noqa: SIM905
     "one two three four five first second third".split()
@@ -80,10 +78,18 @@ def _alike(one: Service, other: Service) -> bool:
         return software.tier == other_software.tier or not all(map(_runs_known_program, (one, other)))
     if software.tier != other_software.tier:
         return False
+    if _naming(one, other) & _naming(other, one) and program(one)[1:] == program(other)[1:]:  # they are peers
+        return True
     same_image = repository(one) == repository(other)
     if set(words(stem(one.name))) - _REPLICA_WORDS == set(words(stem(other.name))) - _REPLICA_WORDS:
         return same_image or software.port == other_software.port
     return same_image and software == other_software and program(one) == program(other)
+
+
+def _naming(source: Service, target: Service) -> set[str]:
+    """Returns the settings of `source` that list `target` and a service other than these two."""
+    lists = {key: set(re.findall(r"([\w.-]+):\d", value)) - source.host_names for key, value in settings(source)}
+    return {key for key, hosts in lists.items() if key and hosts & target.host_names and hosts - target.host_names}
 
 
 def _runs_known_program(service: Service) -> bool:
@@ -91,51 +97,31 @@ def _runs_known_program(service: Service) -> bool:
 
 
 def find_jobs(services: Mapping[str, Service]) -> set[str]:
-    """Returns the services that set the cluster up or use it, and are not expected to keep serving."""
+    """Returns the services that another waits to complete, and those without ports whose name says that they set up."""
     jobs = {name for service in services.values() for name, when in service.depends_on.items() if when == COMPLETED}
-    by_stem = defaultdict(list)
-    for name in services:
-        by_stem[stem(name)].append(name)
-    for name, service in services.items():
-        if service.ports:
-            continue
-        twins = [
-            other
-            for other in services.values()
-            if (repository(other), program(other)) == (repository(service), program(service))
-            and not _JOB_NAME.search(" ".join(words(other.name)))
-            and other is not service
-        ]
-        if _JOB_NAME.search(" ".join(words(name))):
-            # "consul-bootstrap" and "consul-client" run the same agent as the servers.
-            is_job = not (twins and program(service) and {"bootstrap", "client"} & set(words(name)))
-        else:
-            is_job = len(by_stem[stem(name)]) == 1 and not twins and _only_runs_clients(service, services)
-        jobs |= {name} if is_job else set()
-    return jobs
+    return jobs | {name for name, s in services.items() if not s.ports and _JOB_NAME.search(" ".join(words(name)))}
 
 
-def _only_runs_clients(service: Service, services: Mapping[str, Service]) -> bool:
-    if any(service.name in needs(other, services) for other in services.values()):
-        return False
-    script = " ".join(arguments(service))
-    return bool(_JOB_COMMAND.search(script)) and not re.search(r"\bexec\b|-server\b|entrypoint", script)
+def may_be_job(name: str, services: Mapping[str, Service], nodes: Collection[str]) -> bool:
+    """Returns False if the file shows that a supporting service keeps running."""
+    service = services[name]
+    serves = service.ports and not any(repository(service) == repository(services[node]) for node in nodes)
+    stays = service.published or service.network_of or service.restart_policy.on_success
+    used = any(name in needs(other, services) for other in services.values())
+    return not (serves or stays or used or identify(service).tier in (Tier.TOOL, Tier.PROXY))
 
 
 def find_outsiders(services: Mapping[str, Service], roles: Mapping[str, list[str]]) -> dict[str, str]:
     """Returns the services that get no faults by default, each with the reason."""
-    reasons = dict.fromkeys(find_jobs(services), "a job or client (guess)")
-    for name, service in services.items():
-        if identify(service).tier == Tier.TOOL:
-            reasons[name] = "a tool (guess)"
+    reasons = dict.fromkeys(find_jobs(services), "a job")
+    reasons |= {name: "a tool" for name, service in services.items() if identify(service).tier == Tier.TOOL}
     needed = {name for service in services.values() for name in needs(service, services)}
-    publishers = {name: (service.image or "").rpartition("/")[0] for name, service in services.items()}
     for name, *others in roles.values():
-        if others or name not in services or services[name].ports or name in needed or identify(services[name]).name:
+        if others or name not in services or services[name].ports or name in needed:
             continue
-        # Images of one publisher are usually parts of one system.
-        if not publishers[name] or list(publishers.values()).count(publishers[name]) == 1:
-            reasons.setdefault(name, "it has no port, and no service refers to it (guess)")
+        software = identify(services[name])
+        if not software.name or (program(services[name]) and software.tier in (Tier.STORE, Tier.BACKING)):
+            reasons.setdefault(name, UNREFERENCED)
     certain = {name: f"shares the network of {s.network_of}" for name, s in services.items() if s.network_of}
     certain |= {name: "it has no network" for name, service in services.items() if service.offline}
     if set(services) <= {*reasons, *certain}:  # the guesses cannot all be right

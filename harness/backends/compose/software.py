@@ -6,6 +6,7 @@ The result only ranks guesses. Software that is not listed here is grouped and g
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from enum import IntEnum
 from itertools import takewhile
 from typing import Final, NamedTuple
@@ -63,6 +64,7 @@ _TIER_NAME: Final = re.compile(
 )
 _FRONT_NAME: Final = re.compile(r"\b(frontend|gateway)\b")
 _ROLE_VARIABLE: Final = re.compile(r"(^|[_.])(roles?|target|service_?type|node_?type)$", re.IGNORECASE)
+_WAITING: Final = frozenset({"wait", "sleep", "tail", "done", "fi"})
 _SHELLS: Final = frozenset({"sh", "bash", "ash", "exec", "env", "tini", "dumb-init"})
 
 
@@ -81,14 +83,28 @@ def arguments(service: Service) -> list[str]:
 
 
 def program(service: Service) -> tuple[str, ...]:
-    """Returns the executable and its subcommands, such as ("etcd", "gateway", "start"). Empty means the default."""
-    argv = arguments(service)
+    """Returns the executable and its subcommands, such as ("etcd", "gateway", "start"). Empty means the default.
+
+    In a shell script, that is the last command that does more than wait."""
+    commands = [command.split() for command in re.split(r";|&&|\s&\s", " ".join(arguments(service)))]
+    argv = next((each for each in reversed(commands) if each and each[0] not in _WAITING), commands[0])
     while argv and (argv[0].rpartition("/")[2] in _SHELLS or re.fullmatch(r"-[elx]*c[ex]*|--|-\S+=\S*", argv[0])):
         del argv[0]
     if not argv or argv[0].startswith("-"):
         return ()
     subcommands = takewhile(lambda word: re.fullmatch(r"[a-z][a-z-]*", word) and word not in service.aliases, argv[1:])
     return (argv[0].rpartition("/")[2], *subcommands)
+
+
+def settings(service: Service) -> Iterator[tuple[str, str]]:
+    """Yields the variables and command-line options as lower-case names and values."""
+    yield from ((key.lower(), value.lower()) for key, value in service.environment.items())
+    option = ""
+    for word in map(str.lower, arguments(service)):
+        if word.startswith("-"):
+            option, _, word = word.partition("=")
+        yield option, word.strip("'\";")
+        option = "" if word else option
 
 
 def configured_roles(service: Service) -> list[str]:

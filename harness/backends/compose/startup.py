@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from typing import Final
+from typing import Final, Literal, NamedTuple
 
 from raftstorm.harness.backends.compose.container import POLL_INTERVAL_S, ServiceContainer
 from raftstorm.harness.backends.compose.service_definition import COMPLETED, HEALTHY
-from raftstorm.harness.errors import BadInput, CannotRun, ServerEnded
+from raftstorm.harness.backends.docker.cluster import SSH_PORT
+from raftstorm.harness.errors import BadInput, ServerEnded, StartFailed
 from raftstorm.harness.plugins.backend import StartHook
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.shell.server import run_checked
@@ -21,7 +22,10 @@ _MAX_POLL_INTERVAL_S: Final = 1.0
 
 
 class Startup:
-    """The initial startup of a compose project."""
+    """The initial startup of a compose project.
+
+    `jobs` says how long to wait, once the nodes are ready, for each supporting service that may be setting them up.
+    The `doubtful` nodes may exit with code 0."""
 
     def __init__(
         self,
@@ -29,7 +33,15 @@ class Startup:
         nodes: Mapping[str, Node],
         timeout_s: float,
         on_start: StartHook | None,
+        *,
+        jobs: Mapping[str, float],
+        doubtful: Collection[str],
+        notify: Callable[[str], object],
     ) -> None:
+        self.done = False
+        self._jobs = jobs
+        self._doubtful = doubtful
+        self._notify = notify
         self._containers = containers
         self._nodes = nodes
         self._timeout_s = timeout_s
@@ -54,6 +66,27 @@ class Startup:
         for name, container in self._containers.items():
             if code := await container.exit_code():
                 raise await self._error(name, f"exited with code {code}")
+        began = time.monotonic()
+        for name, timeout_s in self._jobs.items():
+            await self._wait_job(name, began, timeout_s)
+        self.done = True
+
+    async def wait_started(self) -> None:
+        for name in self._nodes:
+            await self._started[name].wait()
+
+    async def _wait_job(self, name: str, began: float, timeout_s: float) -> None:
+        container, announced = self._containers[name], False
+        while (code := await container.exit_code()) is None and not await container.is_idle():
+            if time.monotonic() - began > timeout_s:
+                self._notify(f"{name} still runs after {timeout_s:g} s, so it is no job; --services=-{name} omits it")
+                return
+            if not announced and time.monotonic() - began > _MAX_POLL_INTERVAL_S:
+                announced = True
+                self._notify(f"waiting for {name} to finish")
+            await asyncio.sleep(2 * POLL_INTERVAL_S)
+        if code:
+            self._notify(f"warning: {await self._error(name, f'exited with code {code}')}")
 
     async def _bring_up(self, name: str) -> None:
         for dependency, condition in self._containers[name].service.depends_on.items():
@@ -84,9 +117,11 @@ class Startup:
                     return
                 # A hook that is still being repeated has its own timeout, and the better explanation.
                 if elapsed_s > timeout_s * (1 if all(hook.done() for hook in self._hooks) else 2):
-                    raise await self._error(name, f"is not ready after {timeout_s:g} s: {problem}")
-            elif code == 0 and name not in self._nodes:
+                    raise await self._error(name, f"is not ready after {timeout_s:g} s: {problem}", "ready")
+            elif code == 0 and (name not in self._nodes or name in self._doubtful):
                 return
+            elif code == 0 and len(self._nodes) > 1 and not restarts:
+                raise await self._error(name, "exited with code 0; if it is a job, remove it from --services")
             elif restarts:
                 await asyncio.sleep(MAX_RESTARTS - restarts)
                 restarts -= 1
@@ -104,19 +139,46 @@ class Startup:
             return None if await container.is_healthy() else "its health check fails"
         return await _not_listening(self._nodes[name]) if name in self._nodes else None
 
-    async def _error(self, name: str, problem: str) -> CannotRun:
+    async def _error(self, name: str, problem: str, stage: Literal["start", "ready"] = "start") -> StartFailed:
         tail = " / ".join((await self._containers[name].log_tail()).splitlines())
-        return CannotRun(
-            f"Service {name} {problem}. " + (f"Its log ends with: {tail}" if tail else "Its log is empty.")
-        )
+        log = f"Its log ends with: {tail}" if tail else "Its log is empty."
+        return StartFailed(f"Service {name} {problem}. {log}", stage)
+
+
+class Sockets(NamedTuple):
+    """The network activity of a node's service."""
+
+    listening: frozenset[int] = frozenset()
+    """The TCP ports that other hosts can reach."""
+    loopback: frozenset[int] = frozenset()
+    dialed: frozenset[str] = frozenset()
+    """The addresses to which it has opened a TCP connection. The kernel remembers closed ones for a minute at most."""
+    contacted: frozenset[str] = frozenset()
+    """The addresses with which it has exchanged any packet."""
+
+
+async def read_sockets(node: Node) -> Sockets:
+    listing = await run_checked(node, "list the sockets", "ss -Htan && echo - && ip -4 neighbour")
+    sockets, _, neighbours = f"\n{listing}".replace("[::ffff:", "[").partition("\n-\n")
+    ends = [
+        (state, host.strip("[]"), int(port), peer.rpartition(":")[0].strip("[]"))
+        for state, _, _, local, peer, *_ in map(str.split, sockets.strip().splitlines())
+        for host, _, port in [local.rpartition(":")]
+    ]
+    listeners = [(port, host.startswith("127.") or host == "::1") for state, host, port, _ in ends if state == "LISTEN"]
+    return Sockets(
+        frozenset(port for port, local in listeners if not local and port != SSH_PORT),
+        frozenset(port for port, local in listeners if local),
+        frozenset(peer for _, _, port, peer in ends if port not in dict(listeners)),
+        frozenset(line.split()[0] for line in neighbours.splitlines()),
+    )
 
 
 async def _not_listening(node: Node) -> str | None:
-    port = node.layout.client_port
-    listing = await run_checked(node, "list the listening ports", f"ss -Hltn 'sport = :{port}'")
-    addresses = [line.split()[3] for line in listing.splitlines()]
-    if not addresses:
-        return f"nothing listens on its client port {port}"
-    if all(address.startswith(("127.", "[::1]", "[::ffff:127.")) for address in addresses):
-        return f"it listens only on {addresses[0]}, which clients cannot reach"
-    return None
+    port, sockets = node.layout.client_port, await read_sockets(node)
+    if port in (SSH_PORT, *sockets.listening):
+        return None
+    if port in sockets.loopback:
+        return f"it listens on port {port} only on the loopback address, which clients cannot reach"
+    others = f", only on {', '.join(map(str, sorted(sockets.listening)))}" if sockets.listening else ""
+    return f"nothing listens on its client port {port}{others}"

@@ -23,29 +23,50 @@ def infer_topology(project: Project, declared: DeclaredPorts) -> Topology:
     if not serving:
         roles, certain = _serving_roles(project, members, ports, declared.client)
         serving = [name for role in roles for name in members[role]]
-    nodes = []
+    serving_roles, nodes = {project.roles[name] for name in serving}, []
     for name, role in project.roles.items():
         choice, client_ports = project.selected.get(name, Selector(name)), []
-        guessed = [] if choice.role or len({stem(other) for other in members[role]}) == 1 else ["role"]
-        guessed += [] if certain else ["clients"]
-        if name in serving:
+        guessed = [] if choice.role or _is_one_kind(project, members[role]) else ["role"]
+        guessed += ["clients"] if name in serving and not certain else []
+        if role in serving_roles:  # even without clients, the node's status is polled through this port
             siblings = [ports[other] for other in members[role]]
-            port, known = (choice.port, True) if choice.port else _client_port(ports[name], siblings, declared.client)
+            pinned = [entry.port for other in members[role] if (entry := project.selected.get(other)) and entry.port]
+            wanted = declared.client if name in serving else (*pinned, *declared.client)
+            port, known = (choice.port, True) if choice.port else _client_port(ports[name], siblings, wanted)
             client_ports = list(dict.fromkeys([port, *declared.client])) if port else []
-            guessed += [] if known else ["port"]
+            guessed += [] if known or name not in serving else ["port"]
         nodes.append(TopologyNode(name, role, name in serving, tuple(client_ports), declared.peer, tuple(guessed)))
     return Topology(nodes)
 
 
+def _is_one_kind(project: Project, names: Sequence[str]) -> bool:
+    """Returns True for nodes with one numbered name, or with one image of a well-known server."""
+    images = {repository(project.services[name]) for name in names}
+    return len(set(map(stem, names))) == 1 or (len(images) == 1 and bool(identify(project.services[names[0]]).port))
+
+
+def doubtful_nodes(project: Project, topology: Topology) -> set[str]:
+    """Returns the inferred nodes that may turn out to be jobs or outsiders. The clients' largest group is not."""
+    stems = [stem(name) for name in topology.client_nodes]
+    main = max(stems, key=stems.count)
+    exempt = [name for name in project.nodes if stem(name) == main]
+    return (
+        set() if project.selected else set(project.nodes) - set(exempt if len(exempt) > 1 or len(topology) == 1 else ())
+    )
+
+
 def pin_selection(project: Project, declared: DeclaredPorts, topology: Topology) -> list[str]:
-    """Returns `--services` entries, one for each node, that select this topology if the system declares these ports.
+    """Returns `--services` entries, one for each node, that select this topology and leave no guess.
 
     They are plain names wherever that is enough."""
     selected = {name: project.selected.get(name, Selector(name)) for name in project.nodes}
+    selected |= {node.name: selected[node.name]._replace(role=node.role) for node in topology if "role" in node.guessed}
     repeated = infer_topology(replace(project, selected=selected), declared)
-    if [(n.clients, n.client_ports[:1]) for n in repeated] != [(n.clients, n.client_ports[:1]) for n in topology]:
+    if [(n.clients, n.client_ports[:1], n.connection_guessed) for n in repeated] != [
+        (n.clients, n.client_ports[:1], False) for n in topology
+    ]:
         for node in topology:
-            port = next(iter(node.client_ports), None)
+            port = next(iter(node.client_ports), None) if node.clients else None
             selected[node.name] = selected[node.name]._replace(clients=node.clients, port=port)
     return [*map(str, selected.values()), *(f"-{name}" for name in project.excluded)]
 
@@ -83,7 +104,10 @@ def _serving_roles(
         return tiers[role] > Tier.INTERNAL, bool(declared or best_port(role)), tiers[role], listed, published, not used
 
     best = max(roles, key=lambda role: (rank(role), len(members[role])))
-    return [role for role in roles if (rank(role), best_port(role)) == (rank(best), best_port(best))], False
+    serving = [role for role in roles if (rank(role), best_port(role)) == (rank(best), best_port(best))]
+    # Only a well-known server that outranks every other role leaves no doubt.
+    known = identify(project.services[members[best][0]]).port in (*declared, *([] if declared else [best_port(best)]))
+    return serving, known and bool(best_port(best)) and all(tiers[role] < tiers[best] for role in roles if role != best)
 
 
 def _tier(project: Project, names: Sequence[str]) -> Tier:
@@ -93,6 +117,11 @@ def _tier(project: Project, names: Sequence[str]) -> Tier:
     sharing = {name for name in project.nodes if repository(project.services[name]) == image}
     if tier == Tier.UNKNOWN and len(sharing.union(names)) > 1:
         return Tier.STORE
+    same_name = [
+        name for name in project.nodes if identify(project.services[name]) == identify(project.services[names[0]])
+    ]
+    if tier == Tier.STORE and len(sharing.union(names)) == 1 and len(same_name) > 2:
+        return Tier.UNKNOWN  # its image is only named after the cluster's software
     return Tier.INTERNAL if tier == Tier.BACKING and len(names) == 1 else tier
 
 
@@ -104,9 +133,9 @@ def _evidence(ports: Ports, port: int) -> int:
 def _client_port(own: Ports, siblings: Sequence[Ports], declared: Sequence[int]) -> tuple[int | None, bool]:
     """Returns a node's client port, and whether it is certain. `siblings` are all nodes of its role."""
     if not declared:
-        candidates = own.candidates or next((other.candidates for other in siblings if other.candidates), [])
-        port = next(iter(candidates), None)
-        return port, len(candidates) == 1 and port in own.listed and port in (own.default, *own.preferred)
+        source = next((other for other in (own, *siblings) if other.candidates), own)
+        port = next(iter(source.candidates), None)
+        return port, port is not None and port in (*source.listed, source.default) and not source.ambiguous
     if listed := [port for port in declared if port in own.listed]:
         return listed[0], True
     # If the first node has the declared 7001 and this one has 7002 in its place, the ports differ by node.

@@ -35,8 +35,8 @@ FAULT_S: Final = 0.5
 POLL_S: Final = 0.1
 
 
-async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Check], None]) -> None:
-    """Reports each check as it completes. Raises RaftstormError if the cluster cannot be started.
+async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Check], None]) -> Deployment:
+    """Reports each check as it completes, and returns what was deployed. Raises RaftstormError if it cannot start.
 
     After any failure, the servers' logs are kept in the results directory."""
     folder = RunFolder(Path(plan.experiment.results) / name)
@@ -45,13 +45,14 @@ async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Ch
         async with deploy_cluster(deployment, plan.system) as cluster:
             passed = False
             try:
-                passed = await _check_cluster(plan, cluster, report)
+                passed = await _check_cluster(deployment.plan, cluster, report)
             finally:
                 if not passed:
                     await collect_logs(cluster, plan.system, folder)
     finally:
         if notice := logs_notice(folder):
             display.echo(notice)
+    return deployment
 
 
 async def _check_cluster(plan: Plan, cluster: Cluster, report: Callable[[Check], None]) -> bool:

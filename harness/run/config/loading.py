@@ -53,6 +53,7 @@ from raftstorm.harness.run.config.server_binary import read_program
 from raftstorm.harness.run.config.validation import check, check_cluster, check_faults, check_focus
 from raftstorm.harness.schedules import Bounds, Script, read_script
 from raftstorm.harness.toml_file import read_toml
+from raftstorm.results.storage.masking import known_secrets
 
 
 def load_file(path: str) -> dict[str, Any]:
@@ -107,6 +108,8 @@ def build_experiment(*layers: Mapping[str, Any]) -> Experiment:
 def read_plan(*layers: Mapping[str, Any]) -> Plan:
     """Merges layers of options, later ones winning, into a plan. Raises BadInput for invalid options."""
     options = _merge(layers)
+    if options.get("param"):
+        options["param"] = [known_secrets().reveal(str(setting)) for setting in options["param"]]
     chosen = "system" in options
     options["system"] = plugins.register_system(options.get("system", OPTIONS["system"].default))
     system = select_plugins(options)
@@ -162,7 +165,7 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
     experiment = msgspec.structs.replace(
         experiment,
         nodes=backend.size,
-        services=tuple(backend.selection()),
+        services=experiment.services if backend.has_guesses else tuple(backend.selection()),
         workload=resolve_workloads(experiment.workload, backend.system),
     )
     script = read_schedule(experiment, read_topology(backend))

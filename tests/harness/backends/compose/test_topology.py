@@ -38,6 +38,14 @@ KAFKA = {
     "k1": {"image": "kafka", "environment": {"KAFKA_PROCESS_ROLES": "controller"}},
     "k2": {"image": "kafka", "environment": {"KAFKA_PROCESS_ROLES": "broker", "L": "CONTROLLER://:93,OUT://:94"}},
 }
+VIEWER = {"view": {"image": "redis-view", "ports": ["80:80"]}}
+SCRIPTED = series("db-meta", 1, command="sh -c 'ulimit -c 0; metas'", ports=[1]) | series(
+    "db-data", 2, command="sh -c 'ulimit -c 0; datas & wait'", ports=[2]
+)
+TWO_LANGUAGES = {
+    name: {"image": name[:2], "ports": [port], "environment": {"ALL": "py1:1,py2:2,go1:3"}}
+    for port, name in enumerate(["py1", "py2", "go1"], 1)
+}
 BLOCKED = series("db", 2, expose=[80]) | {"logs": {"image": "y", "privileged": True}}
 
 
@@ -55,8 +63,8 @@ BLOCKED = series("db", 2, expose=[80]) | {"logs": {"image": "y", "privileged": T
         (series("db", 1, environment={"REST": "db1:88"}), "", (54, 88), "db/db1:54"),
         (series("db", 1, ports=["9:9"]), "", (54,), "db/db1:54"),
         (series("db", 1, command="s --peer-addr :11 --client-addr :12", expose=[11, 12]), "", (), "db/db1:12"),
-        (series("db", 1, environment={"METRICS_PORT": 11}, expose=[11, 12]), "", (), "db/db1:12?"),
-        (series("db", 1, "etcd", expose=[2380]), "", (), "db/db1:2379?"),
+        (series("db", 1, environment={"METRICS_PORT": 11}, expose=[11, 12]), "", (), "db/db1:12"),
+        (series("db", 1, "etcd", expose=[2380]), "", (), "db/db1:2379"),
         (BALANCED, "", (90,), "db/db1:90? db/db2:90? lb/lb"),
         (BALANCED, "db1 lb", (90,), "db/db1:90? lb/lb:90?"),
         (KAFKA, "", (), "controller/k1 kafka/k2:94?"),
@@ -64,7 +72,7 @@ BLOCKED = series("db", 2, expose=[80]) | {"logs": {"image": "y", "privileged": T
             series("etcd", 2, "p", command="etcd") | series("patroni", 1, "p"),
             "",
             (),
-            "etcd/etcd1 etcd/etcd2 patroni/patroni1:5432?",
+            "etcd/etcd1 etcd/etcd2 patroni/patroni1:5432",
         ),
         (
             series("old", 1, "x:1", command="s") | series("new", 1, "x:2", command="s"),
@@ -81,13 +89,24 @@ BLOCKED = series("db", 2, expose=[80]) | {"logs": {"image": "y", "privileged": T
         ),
         (BLOCKED, "", (80,), "db/db1:80 db/db2:80"),
         (BLOCKED, "db1", (80,), "db/db1:80"),
+        (series("db", 2, expose=[11, 12]), "", (), "db/db1:11? db/db2:11?"),
+        (series("db", 2, expose=[11, 12], environment={"ALL": "db1:11,db2:11"}), "", (), "db/db1:12 db/db2:12"),
+        (series("r", 3, "redis") | VIEWER, "", (), "redis/r1:6379 redis/r2:6379 redis/r3:6379 view/view"),
+        (
+            series("db", 2, command="serve") | {"ping": {"image": "x", "command": "ping db1"}},
+            "",
+            (5,),
+            "db/db1:5 db/db2:5",
+        ),
+        (SCRIPTED, "", (), "db-data/db-data1:2? db-data/db-data2:2? db-meta/db-meta1"),
+        (TWO_LANGUAGES, "", (), "server/go1:3 server/py1:1 server/py2:2"),
     ],
 )
 def test_topology(services: dict[str, Any], selection: str, declared: tuple[int, ...], expected: str) -> None:
     project, ports = load(services, selection), DeclaredPorts(declared)
     assert summary(project, declared) == expected
     stored = pin_selection(project, ports, infer_topology(project, ports))
-    assert summary(load(services, " ".join(stored)), declared).replace("?", "") == expected.replace("?", "")
+    assert summary(load(services, " ".join(stored)), declared) == expected.replace("?", "")
 
 
 def test_the_table_marks_guesses_and_explains_other_services() -> None:
@@ -95,13 +114,18 @@ def test_the_table_marks_guesses_and_explains_other_services() -> None:
     assert format_topology(infer_topology(project, DeclaredPorts()), project.others).splitlines()[:-1] == [
         "service  role   client port  faults",
         "front1   front  70 (guess)   yes",
-        "store1   store  - (guess)    yes",
+        "store1   store  -            yes",
         "logs     -      -            no: left out, because 'privileged' is not supported",
         "front2   -      -            no: left out by --services",
         "store2   -      -            no: left out by --services",
-        "grafana  -      -            no: a tool (guess)",
+        "grafana  -      -            no: a tool",
     ]
     assert list(project.services) == ["front1", "grafana", "store1"]
+
+
+def test_a_replica_without_clients_is_polled_on_the_port_of_its_siblings() -> None:
+    topology = infer_topology(load(series("kv", 2), "kv1:8080 kv2"), DeclaredPorts())
+    assert [(node.clients, node.client_ports) for node in topology] == [(True, (8080,)), (False, (8080,))]
 
 
 def test_a_metrics_port_is_never_the_client_port() -> None:
@@ -134,7 +158,8 @@ def test_other_services_cannot_take_a_static_address() -> None:
 @pytest.mark.parametrize(
     ("services", "selection", "message"),
     [
-        (BLOCKED | series("db", 1, depends_on=["logs"]), "", "'privileged'.*--services=-logs"),
+        (BLOCKED | series("db", 1, depends_on=["logs"]), "", "'privileged'.*because db1 depends on it"),
+        (BLOCKED | series("db", 1, environment={"TO": "logs:1"}), "", "'privileged'.*--services=-logs"),
         (BLOCKED | series("db", 1, environment={"TO": "logs:1"}), "db1", "Service logs"),
         (series("db", 2, privileged=True) | series("web", 2, "y"), "", "Service db1"),
         (TIERS, "front1 -front", "both selects"),
