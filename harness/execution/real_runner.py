@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from typing import Any, BinaryIO
@@ -20,7 +20,7 @@ import msgspec
 from raftstorm.checkers.run_outline import SchedulingDelay
 from raftstorm.checkers.server_exits import ServerExit
 from raftstorm.harness import plugins
-from raftstorm.harness.errors import CannotRun, RaftstormError
+from raftstorm.harness.errors import CannotRun, RaftstormError, ServerEnded, StartFailed
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.execution.log_collection import (
@@ -46,7 +46,7 @@ from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, Coordina
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
-from raftstorm.harness.run.provenance import describe_run
+from raftstorm.harness.run.provenance import describe_run, with_images
 from raftstorm.harness.run.scheduling_delay import measure_delay
 from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.schedules import write_script
@@ -55,7 +55,7 @@ from raftstorm.harness.world.real import RealWorld, start_background
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.phase_names import phase_label
-from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 
 log = logging.getLogger("raftstorm")
 
@@ -109,6 +109,8 @@ class Runner:
         except BaseException as error:
             message = plugins.describe(error) if plugins.raised_by_plugin(error) else str(error)
             self._save_run(trouble=mask(message, foreign=True) or type(error).__name__)
+            if isinstance(error, StartFailed | ServerEnded) and not self.recording:
+                self._record_start_failure(error if isinstance(error, StartFailed) else StartFailed(message))
             if notice := logs_notice(self._folder):
                 self._display.echo(notice)
                 error.add_note(notice)
@@ -116,6 +118,18 @@ class Runner:
         finally:
             refresher.cancel()
             self._display.refresh()
+
+    def _record_start_failure(self, error: StartFailed) -> None:
+        self._save_run(start_failure=error.stage)
+        if error.images:
+            self._save_images(error.images)
+        for service, text in error.logs.items():
+            with suppress(StoreError):
+                make_folder(self._folder.node_folder(service))
+                write_atomically(self._folder.node_folder(service) / "build.log", text.encode())
+
+    def _save_images(self, images: Mapping[str, Any]) -> None:
+        self._save_run(images=images, tested=with_images(self.run["tested"], self._plan, images))
 
     def _save_run(self, **fields: Any) -> None:
         """Updates run.json. Only the first write raises StoreError: a full disk must not abort the run later."""
@@ -161,8 +175,8 @@ class Runner:
                 wall_base_ns=world.wall_base_ns,
                 mono_base_ns=world.mono_base_ns,
                 engine=cluster.engine,
-                images=cluster.images(),
             )
+            self._save_images(cluster.images())
             with self._folder.status_path.open("ab", buffering=0) as status_file:
                 await self._run_on_cluster(world, cluster, status_file)
 
@@ -207,7 +221,7 @@ class Runner:
             self._save_run(phases=self._phases, run_seconds=world.now() / 1e9, evidence=evidence)
 
     async def _record_version(self, world: RealWorld, cluster: Cluster) -> None:
-        if isinstance(self._system, ReportsVersion):
+        if isinstance(self._system, ReportsVersion) and self.run["tested"]["version"] is None:
             node = next(node for node in cluster.nodes if node.name in self._plan.topology.client_nodes)
             reported = await self._system.version(world, node, timeout_s=self._experiment.call_timeout)
             self._save_run(tested={**self.run["tested"], "version": reported})

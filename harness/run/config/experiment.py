@@ -313,7 +313,7 @@ def to_flags(experiment: Experiment, left_out: Sequence[str] = ()) -> list[str]:
         word
         for name, value in given.items()
         if name not in left_out and value != defaults[name]
-        for word in _flag(OPTIONS[name], value)
+        for word in option_flags(OPTIONS[name], value)
     ]
 
 
@@ -323,7 +323,7 @@ def run_command(experiment: Experiment, left_out: Sequence[str] = ()) -> str:
     return shlex.join(["raftstorm", "run", *to_flags(experiment, left_out)])
 
 
-def _flag(option: Option, value: Any) -> list[str]:
+def option_flags(option: Option, value: Any) -> list[str]:
     name = option.name
     if option.verbatim:
         return [word for setting in value for word in (f"--{name}", setting)]
