@@ -335,6 +335,8 @@ class Traits:
     """The isolation level that transactions promise, such as "read-committed". It is the default of `--expect`."""
     watches_changes: bool = False
     """True if sessions have `change_keys`, with which the watch workload deletes keys and runs transactions."""
+    renews_leases: bool = False
+    """True if sessions have `renew_for`, with which the leases workload keeps some leases for several TTLs."""
     server_environment: Mapping[str, str] = field(default_factory=dict)
     """Variables for the compose file and for the environment of its nodes. A client's parameters add theirs."""
     log_events: Mapping[str, str] = field(default_factory=dict)

@@ -284,6 +284,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
             at_least_once=declared.at_least_once,
             omitted_operations=declared.omitted_operations,
             watches_changes=declared.watches_changes,
+            renews_leases=declared.renews_leases,
             lease_share=self.lease_share,
             lease_ttl_s=self.lease_ttl,
             extra_checkers=self.checker,
