@@ -31,6 +31,8 @@ class Log:
 
     def __init__(self, path: str, offset: int, stop_file: str) -> None:
         self._path, self._offset, self._stop_file = path, offset, stop_file
+        self.age_s = 0.0
+        """How long before the latest read the file was last written."""
         libc = ctypes.CDLL(None)
         self._changes = libc.inotify_init()
         watched = {os.path.dirname(stop_file): IN_CREATE, os.path.dirname(path): IN_CREATE, path: IN_MODIFY}
@@ -52,7 +54,9 @@ class Log:
     def _read(self) -> list[str]:
         try:
             with open(self._path, "rb") as file:
-                if os.fstat(file.fileno()).st_size < self._offset:
+                stat = os.fstat(file.fileno())
+                self.age_s = max(0.0, time.time() - stat.st_mtime)
+                if stat.st_size < self._offset:
                     self._offset = 0
                 file.seek(self._offset)
                 text, newline, _ = file.read().rpartition(b"\n")
@@ -122,7 +126,8 @@ def watch(
                 return None
             time.sleep(min(left_s, 0.05))
         pids, stopped_at = ([], read_at) if pid_file is None else freeze(pid_file, list_pids)
-        return {"line": matches[skip][:MAX_LINE_CHARS], "pids": pids, "after_s": round(stopped_at - read_at, 4)}
+        after_s = round(log.age_s + stopped_at - read_at, 4)
+        return {"line": matches[skip][:MAX_LINE_CHARS], "pids": pids, "after_s": after_s}
     return None
 
 
