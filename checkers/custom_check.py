@@ -44,7 +44,7 @@ def _to_op(op: Operation) -> CheckedOp:
     ok, unknown, last = op.outcome is EventType.OK, op.outcome is EventType.INFO, op.completion or op.invoke
     start, end = op.invoke.time / 1e9, float("inf") if unknown else last.time / 1e9
     output = last.value if ok else None
-    return CheckedOp(op.f, op.invoke.value, output, op.key, op.process, unknown, ok, last.node, start, end, op.invoked)
+    return CheckedOp(op.f, op.invoke.value, output, op.key, op.process, unknown, ok, op.node, start, end, op.invoked)
 
 
 @dataclass(frozen=True)
@@ -59,6 +59,7 @@ class FunctionChecker:
     def check(self, recording: Recording, budget: Budget) -> Result:
         operations = [_to_op(op) for op in recording.history.operations]
         result = Result(checker=self.name, verdict=Verdict.VALID, operations=len(operations))
+        result.details["promise"] = " ".join((self.function.__doc__ or "").partition("\n\n")[0].split())
         try:
             result.anomalies += islice(self._anomalies(operations), MAX_ANOMALIES)
         except (Exception, SystemExit) as error:

@@ -70,7 +70,5 @@ def _newest(claims: Sequence[NodeState]) -> list[NodeState]:
 def polled_groups(polls: Sequence[Mapping[str, Any]], nemesis: Iterable[Event]) -> dict[str, ReplicationGroup]:
     """Returns the groups that the polls declare, or else one group named ""."""
     first_fault = first_fault_ns(nemesis)
-    return {
-        name: ReplicationGroup(timelines_from_statuses(own), name, first_fault)
-        for name, own in (polls_by_group(polls) or {"": polls}).items()
-    }
+    by_group = polls_by_group(polls) or {"": [*polls]}
+    return {name: ReplicationGroup(timelines_from_statuses(own), name, first_fault) for name, own in by_group.items()}

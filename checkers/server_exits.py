@@ -6,7 +6,7 @@ that only kills does not explain the exit of the process that healing starts aft
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -14,8 +14,11 @@ import msgspec
 
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects, declaration_advice, declared_effects, effects_of
+from raftstorm.checkers.fault_intervals import FaultInterval, fault_intervals
+from raftstorm.checkers.operation_text import fault_label
+from raftstorm.checkers.stack_traces import crash_reason
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
-from raftstorm.checkers.version_changes import VersionChange, version_changes
+from raftstorm.checkers.version_changes import version_changes
 
 NAME: Final = "server-exits"
 FORCED: Final = "forced"
@@ -27,6 +30,8 @@ QUIT_DELAY_NS: Final = 10_000_000_000
 QUOTED_LINES: Final = 3
 QUOTED_CHARACTERS: Final = 300
 """Earlier lines are left out beyond this length, so that a summary does not cut off the last one."""
+RECENT_NS: Final = 10_000_000_000
+"""A crash names a fault that ended at most this long before it."""
 MAX_REPORTED: Final = 10
 _SIGNALLED: Final = 128
 """Shells and container engines add this to the number of the signal that ended a process."""
@@ -58,8 +63,10 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
     def signalled(self) -> bool:
         return self.code is not None and self.code - _SIGNALLED in _SIGNALS
 
-    def describe(self, circumstance: str = "") -> str:
-        """Returns a sentence with the time, the exit code or signal, and the end of the log."""
+    def describe(self, circumstance: str = "", log: Sequence[str] = ()) -> str:
+        """Returns a sentence with the time, the exit code or signal, and the reason or else the end of the log.
+
+        `log` is a longer part of the process's log than its last lines."""
         if self.code is None:
             how = "exited with an unknown status"
         elif self.signalled:
@@ -70,6 +77,9 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
         while len(lines) > 1 and sum(map(len, lines)) > QUOTED_CHARACTERS:
             del lines[0]
         tail = f"Its log ends with: {' / '.join(lines)}" if lines else "Its log is empty."
+        reason = crash_reason(log or self.log)
+        if reason is not None and not any(reason in line for line in lines):
+            tail = f"It logged: {reason[:QUOTED_CHARACTERS]}"
         return f"at {max(self.time, 0) / 1e9:.3f} s: {self.node} {how}{circumstance}. {tail}"
 
 
@@ -159,17 +169,42 @@ def _forced_stops(nemesis: Iterable[Event]) -> Iterator[tuple[str, str]]:
                 yield FORCED, f"{text} Check that the signal reaches the server, or raise the grace period."
 
 
-def _crash_text(exited: ServerExit, changes: Iterable[VersionChange]) -> str:
-    earlier = [change for change in changes if change.node == exited.node and change.time <= exited.time]
-    return exited.describe(f" after its {earlier[-1].describe()}" if earlier else "")
+def _circumstance(exited: ServerExit, nemesis: Sequence[Event]) -> str:
+    """Names the node's last change of version, or else the last fault that hit it just before the exit."""
+    if changes := [each for each in version_changes(nemesis) if each.node == exited.node and each.time <= exited.time]:
+        return f" after its {changes[-1].describe()}"
+    faults = (each for each in fault_intervals(nemesis, FaultInterval) if exited.node in each.names("targets"))
+    recent = [each for each in faults if each.overlaps(exited.time - RECENT_NS, exited.earliest)]
+    if not recent:
+        return ""
+    last = max(recent, key=lambda each: (min(each.to_ns(exited.time), exited.time), each.from_ns))
+    name, since_ns = f"{fault_label(last.id)} {last.kind}", exited.time - last.to_ns(exited.time)
+    if since_ns > 0:
+        return f", {since_ns / 1e9:.1f} s after {name} ended"
+    return f" while {name} was being healed" if last.end and last.end.time < exited.time else f" during {name}"
 
 
-def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event]) -> Result:
+def _with_logs(exits: Sequence[ServerExit], logs: Mapping[str, str]) -> Iterator[tuple[ServerExit, list[str]]]:
+    """Pairs each exit with what its node logged since the previous one, which ends with the recorded last lines."""
+    unread = {
+        node: [*filter(None, map(str.strip, logs.get(node, "").splitlines()))] for node in {e.node for e in exits}
+    }
+    for exited in exits:
+        lines, tail = unread[exited.node], [*filter(None, map(str.strip, exited.log))]
+        ends = (
+            end for end, line in enumerate(lines, 1) if tail[-1:] == [line] and lines[end - len(tail) : end] == tail
+        )
+        end = next(ends, 0)
+        yield exited, lines[:end]
+        del lines[:end]
+
+
+def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Mapping[str, str] | None = None) -> Result:
     """Reports the crashes among a run's exits. One that a really full disk explains only makes the run unknown."""
     events = list(nemesis)
-    periods, changes = downtimes(events), version_changes(events)
+    periods = downtimes(events)
     anomalies, warnings, reason = [], dict(_forced_stops(events)), None
-    for exited in sorted(exits, key=lambda exited: exited.time):
+    for exited, log in _with_logs(sorted(exits, key=lambda exited: exited.time), logs or {}):
         if not is_crash(exited, periods):
             if not any(period.covers(exited) and period.caused(exited) for period in periods):
                 event = "A server exited by design" if exited.expected else "A restart failed and was repeated"
@@ -181,7 +216,9 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event]) -> Result
             reason = f"a disk is full, which no fault caused: {exited.describe()}"
         else:
             details = {"node": exited.node, "time": exited.time, "exit_code": exited.code, "log": exited.log}
-            anomalies.append(Anomaly(kind="node-failed", text=_crash_text(exited, changes), details=details))
+            anomalies.append(
+                Anomaly(kind="node-failed", text=exited.describe(_circumstance(exited, events), log), details=details)
+            )
     return Result(
         checker=NAME,
         verdict=Verdict.INVALID if anomalies else Verdict.UNKNOWN if reason else Verdict.VALID,

@@ -16,6 +16,15 @@ _GO_FRAME: Final = re.compile(r"\t(\S+\.go):(\d+)")
 _RUST_PANIC: Final = re.compile(r"panicked at (\S+\.rs):(\d+):\d+:$")
 _JAVA_THREAD: Final = re.compile(r'Exception in thread "[^"]*" (.+)')
 _JAVA_FRAME: Final = re.compile(r"\s+at (?:\S+/)?(\S+)\((\S+):(\d+)\)")
+_REASONS: Final = (
+    re.compile(r"^(?:panic: |fatal error: ).*"),
+    re.compile(r"(?:Guru Meditation: |\bPANIC:  |==> '.*' is not true|\b[Aa]ssertion .*\bfailed\b|^what\(\): ).*"),
+    re.compile(r"ERROR: \w+Sanitizer\b.*|\bcrashed by signal\b.*"),
+)
+"""What processes write only as they die, most telling first. Long reports follow these lines."""
+MAX_REPORT_LINES: Final = 5000
+MAX_TRAILING_LINES: Final = 40
+"""An exception that is logged earlier than this before the end of a log was probably handled."""
 
 
 class Crash(NamedTuple):
@@ -28,6 +37,20 @@ class Crash(NamedTuple):
 def parse_crash(lines: Sequence[str]) -> Crash | None:
     """Parses the Python, Go, Rust or JVM stack trace that the first line starts or announces."""
     return _python(lines) or _go(lines) or _rust(lines) or _java(lines)
+
+
+def crash_reason(lines: Sequence[str]) -> str | None:
+    """Returns the message that says why a process died, given its log."""
+    lines = lines[-MAX_REPORT_LINES:]
+    for pattern in _REASONS:
+        if found := next(filter(None, map(pattern.search, reversed(lines))), None):
+            return found[0].strip()
+    for start in range(len(lines) - 1, max(0, len(lines) - MAX_TRAILING_LINES) - 1, -1):
+        if crash := _rust(lines[start:]):
+            return crash.error.strip()
+        if thread := _JAVA_THREAD.match(lines[start]):
+            return thread[1].strip()
+    return None
 
 
 def _python(lines: Sequence[str]) -> Crash | None:

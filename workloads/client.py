@@ -107,13 +107,12 @@ class SessionClient:
             return self._completion(EventType.FAIL, node, min_index, str(error))
         except NotLeader as error:
             self._search.rejected(node, kind)
-            await self._world.sleep(BACK_OFF_S)
-            return self._completion(EventType.FAIL, node, min_index, f"{NOT_LEADER}: {error}".removesuffix(": "))
+            text = f"{NOT_LEADER}: {error}".removesuffix(": ")
+            return self._completion(EventType.FAIL, node, min_index, text, BACK_OFF_S)
         except Definite as error:
             self._search.failed(node, kind, self._world.now())
             # Without a back-off, clients of a dead node would fail so fast that they use up the whole rate.
-            await self._world.sleep(BACK_OFF_S)
-            return self._completion(EventType.FAIL, node, min_index, str(error))
+            return self._completion(EventType.FAIL, node, min_index, str(error), BACK_OFF_S)
         except Indefinite as error:
             self._search.failed(node, kind, self._world.now())
             return self._completion(EventType.FAIL if read_only else EventType.INFO, node, min_index, str(error))
@@ -160,5 +159,9 @@ class SessionClient:
             return None
         return next((each.name for each in self._nodes if each is not node and (each.host, each.port) == address), None)
 
-    def _completion(self, outcome: EventType, node: Node, min_index: int | None, error: str) -> Completion:
-        return Completion(type=outcome, node=node.name, min_index=min_index, session=self._session, error=error)
+    def _completion(
+        self, outcome: EventType, node: Node, min_index: int | None, error: str, back_off_s: float = 0
+    ) -> Completion:
+        return Completion(
+            type=outcome, node=node.name, min_index=min_index, session=self._session, error=error, back_off_s=back_off_s
+        )

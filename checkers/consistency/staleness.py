@@ -184,6 +184,7 @@ def summary(reads_from: ReadsFrom, stale: Sequence[StaleRead], measured: int) ->
         }
     if stale:
         result["histogram_ms"] = _histogram([each.stale_ns / 1e6 for each in stale])
+        result["operations"] = sorted(reads_from.steps[each.read].operation.invoked for each in stale)
         result["worst"] = _worst(reads_from, max(stale, key=lambda each: (each.stale_ns, each.versions)))
         result["most_versions"] = _worst(reads_from, max(stale, key=lambda each: (each.versions, each.stale_ns)))
     return result

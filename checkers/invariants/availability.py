@@ -17,9 +17,7 @@ from raftstorm.checkers.invariants.failover_time import measure_failovers, summa
 from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.invariants.outages import (
     NS,
-    done_ns,
     is_write,
-    node_of,
     served_row,
     width_s,
     without_follower_rejections,
@@ -51,7 +49,7 @@ class Availability:
         restart = next((event.index for event in recording.history.nemesis if event.f == FINAL_RESTART), None)
         if restart is not None:  # the harness stops all nodes and clients there, which is no outage
             operations = [operation for operation in operations if operation.invoked < restart]
-        end_ns = max((done_ns(op) for op in operations), default=0)
+        end_ns = max((op.done_ns for op in operations), default=0)
         width = width_s(end_ns)
         groups = {name: list(filter(owns, operations)) for name, owns in self.workloads.items()}
         rows = [served_row(name, own, width, end_ns) for name, own in (groups or {ALL: list(operations)}).items()]
@@ -162,6 +160,6 @@ def _report(findings: Findings, kind: str, text: str) -> None:
 def _by_node(operations: Sequence[Operation]) -> dict[str, list[Operation]]:
     nodes: dict[str, list[Operation]] = {}
     for op in operations:
-        if (node := node_of(op)) is not None:
+        if (node := op.node) is not None:
             nodes.setdefault(node, []).append(op)
     return nodes

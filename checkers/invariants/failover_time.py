@@ -19,12 +19,13 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from itertools import islice
 from math import inf
+from operator import attrgetter
 from statistics import median_high
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.outages import NS, done_ns, is_served, is_write
+from raftstorm.checkers.invariants.outages import NS, is_served, is_write
 from raftstorm.checkers.invariants.recovery_time import Window, any_overlaps
 from raftstorm.checkers.leadership import MAX_POLL_AGE_NS, ReplicationGroup
 from raftstorm.checkers.node_timelines import NodeState, timelines_from_statuses
@@ -78,7 +79,7 @@ def _failovers(
     outages: Sequence[Window],
     load_pauses: Sequence[Window],
 ) -> Iterator[dict[str, Any]]:
-    served = sorted(filter(is_served, writes), key=done_ns)
+    served = sorted(filter(is_served, writes), key=attrgetter("done_ns"))
     last_write_ns = max((write.invoke.time for write in writes), default=0)
     for index, window in enumerate(outages):
         if window.confirmed_ns is None or last_write_ns <= window.confirmed_ns:
@@ -156,8 +157,8 @@ def _next_election(polls: Sequence[Status], old: NodeState, start_ns: int) -> El
 
 def _first_write_ns(served: Sequence[Operation], invoked_ns: int, done_after_ns: int, old_leader: str) -> int | None:
     """Returns the first completion of a write through another node, among those invoked and done after these times."""
-    writes = islice(served, bisect_left(served, done_after_ns, key=done_ns), None)
-    return next((done_ns(op) for op in writes if op.invoke.time > invoked_ns and op.node != old_leader), None)
+    writes = islice(served, bisect_left(served, done_after_ns, key=attrgetter("done_ns")), None)
+    return next((op.done_ns for op in writes if op.invoke.time > invoked_ns and op.node != old_leader), None)
 
 
 def _removes_leader(window: Window, active: Sequence[Window], leader: str, tiers: Sequence[Set[str]]) -> bool:

@@ -2,7 +2,7 @@
 
 An operation is *served* if it succeeded or was rejected by its object's state, as in "the lock is held". An outage is a
 period in which some client is waiting and none is served. It ends with the next served operation, or when the last
-client gives up.
+client gives up and none tries again soon.
 
 A follower that rejects a request as "not the leader" works as designed, provided that there is a leader. Only the
 rejections during an outage count.
@@ -13,14 +13,15 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from raftstorm.checkers.events import NOT_LEADER, EventType
-from raftstorm.checkers.history import READS, Operation
-from raftstorm.checkers.operation import is_declared_read
+from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operation import OBSERVING, is_declared_read
 
 Times = NDArray[np.int64]
 REJECTIONS: Final = frozenset(
@@ -30,6 +31,8 @@ REJECTIONS: Final = frozenset(
 WIDTHS_S: Final = (1, 2, 5, 10, 30, 60, 300, 600, 3600)
 MAX_BUCKETS: Final = 120
 NS: Final = 1_000_000_000
+IDLE_NS: Final = NS
+IDLE_FACTOR: Final = 5
 BRIEF_NS: Final = NS // 2
 """An error from a leader that serves again within this time, such as a transaction conflict, is no outage."""
 
@@ -54,10 +57,6 @@ def _failure_code(op: Operation) -> str | None:
     return error and error.split(":")[0]
 
 
-def node_of(op: Operation) -> str | None:
-    return (op.completion or op.invoke).node
-
-
 def without_follower_rejections(operations: Sequence[Operation]) -> Sequence[Operation]:
     """Leaves out the "not the leader" rejections that were made while another node served such requests."""
     if not any(_failure_code(op) == NOT_LEADER for op in operations):
@@ -71,18 +70,18 @@ def without_follower_rejections(operations: Sequence[Operation]) -> Sequence[Ope
 
 def _follower_rejections(operations: Sequence[Operation]) -> Iterator[Operation]:
     """Yields the rejections between two served operations, unless a node that served either failed in between."""
-    served = sorted(filter(is_served, operations), key=done_ns)
-    times = [done_ns(op) for op in served]
+    served = sorted(filter(is_served, operations), key=attrgetter("done_ns"))
+    times = [op.done_ns for op in served]
     between = defaultdict(list)
     for op in operations:
         if served and not is_served(op):
             between[bisect_right(times, op.invoke.time)].append(op)
     for position, failed in between.items():
         around = served[max(position - 1, 0) : position + 1]
-        leaders = {node_of(op) for op in around}
-        brief = len(around) == 2 and done_ns(around[1]) - done_ns(around[0]) < BRIEF_NS
+        leaders = {op.node for op in around}
+        brief = len(around) == 2 and around[1].done_ns - around[0].done_ns < BRIEF_NS
         rejected = [op for op in failed if _failure_code(op) == NOT_LEADER]
-        if not any(node_of(op) in leaders for op in (rejected if brief else failed)):
+        if not any(op.node in leaders for op in (rejected if brief else failed)):
             yield from rejected
 
 
@@ -90,12 +89,7 @@ def is_write(op: Operation) -> bool:
     """Returns True if the operation may change state and therefore goes through the log."""
     if op.f == "txn":
         return any(step[0] != "r" for step in op.invoke.value or ())
-    return op.f not in (*READS, "contains", "watch", "catch-up") and not is_declared_read(op.f, op.invoke.read)
-
-
-def done_ns(op: Operation) -> int:
-    """Returns the completion time, or the invocation time if there is no completion."""
-    return op.invoke.time if op.completion is None else op.completion.time
+    return op.f not in OBSERVING and not is_declared_read(op.f, op.invoke.read)
 
 
 def width_s(end_ns: int) -> int:
@@ -105,7 +99,7 @@ def width_s(end_ns: int) -> int:
 
 def served_row(name: str, operations: Sequence[Operation], width: int, end_ns: int) -> dict[str, Any]:
     """Returns the share served, overall and per bucket of `width` seconds (None if empty), and the longest gap."""
-    done = np.array([done_ns(op) for op in operations], dtype=np.int64)
+    done = np.array([op.done_ns for op in operations], dtype=np.int64)
     served = np.array([is_served(op) for op in operations], dtype=bool)
     buckets = end_ns // (width * NS) + 1
     ended = np.bincount(done // (width * NS), minlength=buckets)
@@ -124,14 +118,25 @@ def served_row(name: str, operations: Sequence[Operation], width: int, end_ns: i
     }
 
 
+def idle_periods(operations: Sequence[Operation]) -> list[Gap]:
+    """Returns when no request was in flight for much longer than the rate explains, as while the cluster heals."""
+    called = np.sort(np.array([op.invoke.time for op in operations], dtype=np.int64))
+    done = np.sort(np.array([op.done_ns for op in operations], dtype=np.int64))
+    usual_ns = np.quantile(np.diff(called), 0.9, method="lower") if len(called) > 1 else 0
+    # If the k-th completion precedes the next invocation, no request is in flight between the two.
+    idle = np.flatnonzero(called[1:] - done[:-1] > max(IDLE_NS, IDLE_FACTOR * usual_ns))
+    return [Gap(int(done[k]), int(called[k + 1])) for k in idle]
+
+
 def longest_gap(operations: Sequence[Operation]) -> Gap:
     if not operations:
         return Gap(0, 0)
     called = np.sort(np.array([op.invoke.time for op in operations], dtype=np.int64))
-    done = np.sort(np.array([done_ns(op) for op in operations], dtype=np.int64))
-    served = np.sort(np.array([done_ns(op) for op in operations if is_served(op)], dtype=np.int64))
-    begins = np.concatenate([called[:1], served])
-    ends = np.concatenate([served, done[-1:]])
+    done = np.sort(np.array([op.done_ns for op in operations], dtype=np.int64))
+    served = np.sort(np.array([op.done_ns for op in operations if is_served(op)], dtype=np.int64))
+    breaks = np.sort(np.append(served, np.array([idle.begin for idle in idle_periods(operations)], dtype=np.int64)))
+    begins = np.concatenate([called[:1], breaks])
+    ends = np.concatenate([breaks, done[-1:]])
     waiting = np.searchsorted(called, begins, "right") > np.searchsorted(done, begins, "right")
     next_call = np.append(called, done[-1])[np.searchsorted(called, begins, "right")]
     begins = np.minimum(np.where(waiting, begins, next_call), ends)

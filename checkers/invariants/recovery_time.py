@@ -4,7 +4,7 @@ Three times are counted from the event that confirms the heal: to the first resp
 and to the first second of normal throughput. Normal means at least half the median rate of the fault-free seconds.
 
 If another fault is active during recovery, it is listed under `meanwhile`, and the times are not compared with a limit.
-A time during which the user paused the load says nothing about the system, and is left out.
+A time during which the load was paused says nothing about the system, and is left out.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ import numpy as np
 
 from raftstorm.checkers.events import LOAD, Event, EventType
 from raftstorm.checkers.fault_effects import Effects, effects_of
+from raftstorm.checkers.fault_intervals import HEAL, FaultInterval, fault_intervals
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.outages import NS, Times, done_ns, is_served, is_write
+from raftstorm.checkers.invariants.outages import NS, Times, idle_periods, is_served, is_write
 
 NORMAL_SHARE: Final = 0.5
-HEAL: Final = "heal"
 TIMES: Final = ("first_ok_ms", "first_write_ms", "normal_ms")
 PAUSED_LOAD: Final = "paused load"
 
@@ -47,34 +47,21 @@ class Window:
 
 def windows(nemesis: Sequence[Event]) -> list[Window]:
     """Returns the active periods of the faults that took effect, or may have, in order of injection."""
-    begun: dict[str, int] = {}
-    found: dict[str, Window] = {}
-    for event in nemesis:
-        if event.f == HEAL and event.type is EventType.OK:
-            for window in found.values():
-                window.end = window.end or event
-        elif event.fault is not None:
-            _update_window(event, event.fault, begun, found)
-    return list(found.values())
-
-
-def _update_window(event: Event, fault: str, begun: dict[str, int], found: dict[str, Window]) -> None:
-    action = event.value.get("action") if isinstance(event.value, dict) else None
-    if event.type is EventType.INVOKE:
-        if action == "begin":
-            begun[fault] = event.time
-    elif action == "begin" and event.type is not EventType.FAIL:
-        confirmed_ns = event.time if event.type is EventType.OK else None
-        found[fault] = Window(
-            fault,
-            event.f,
-            begun.get(fault, event.time),
-            confirmed_ns=confirmed_ns,
-            details=event.value,
-            effects=effects_of(event),
+    begun = [
+        (fault.begun, fault) for fault in fault_intervals(nemesis, FaultInterval) if fault.begun and fault.in_force
+    ]
+    return [
+        Window(
+            fault.id,
+            fault.kind,
+            fault.from_ns,
+            fault.healed,
+            event.time if fault.effective else None,
+            fault.details,
+            effects_of(event),
         )
-    elif action == "end" and event.type is EventType.OK and fault in found:
-        found[fault].end = event
+        for event, fault in sorted(begun, key=lambda each: each[0].index)
+    ]
 
 
 def load_pauses(nemesis: Sequence[Event]) -> list[Window]:
@@ -97,8 +84,9 @@ class Recovery:
     def __init__(self, operations: Sequence[Operation], nemesis: Sequence[Event]) -> None:
         self.windows = windows(nemesis)
         self.pauses = load_pauses(nemesis)
+        self._unmeasured = [*((each.begin_ns, each.end_ns) for each in self.pauses), *idle_periods(operations)]
         served = sorted(
-            (op.completion.index, done_ns(op), is_write(op))
+            (op.completion.index, op.done_ns, is_write(op))
             for op in operations
             if op.completion is not None and is_served(op)
         )
@@ -150,11 +138,14 @@ class Recovery:
             if other is not window and other.begin_ns <= until_ns and other.end_ns > window.end.time
         ]
         for name, time_ns in times_ns.items():
-            if time_ns and any_overlaps(self.pauses, window.end.time, window.end.time + time_ns):
+            if time_ns and self._was_paused(window.end.time, window.end.time + time_ns):
                 row[name] = None
-        if any_overlaps(self.pauses, window.end.time, until_ns):
+        if self._was_paused(window.end.time, until_ns):
             row["meanwhile"].append(PAUSED_LOAD)
         return row
+
+    def _was_paused(self, begin_ns: int, end_ns: int) -> bool:
+        return any(begin < end_ns and end > begin_ns for begin, end in self._unmeasured)
 
     def _times_after(self, end: Event) -> tuple[int | None, int | None, int | None]:
         """Returns the nanoseconds until the first response, the first write, and normal throughput."""

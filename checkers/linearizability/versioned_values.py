@@ -19,10 +19,9 @@ from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import READS, Operation
 from raftstorm.checkers.linearizability.actions import NotARegister
-from raftstorm.checkers.operation import Table
+from raftstorm.checkers.operation import REGISTER_UPDATES, Table
 from raftstorm.checkers.verdict import Anomaly
 
-_CHANGES: Final = ("write", "put", "cas")
 _KINDS: Final = {"index-behind": "old-version", "shared-index": "shared-version", "impossible-index": "wrong-value"}
 
 
@@ -54,10 +53,10 @@ def _first_informative(operations: Sequence[Operation]) -> Operation | None:
         from raftstorm.checkers.operation_columns import FAIL, Operations
 
         assert isinstance(operations, Operations)
-        rows = np.flatnonzero(operations.with_f(*_CHANGES) & (operations.outcome != FAIL))
+        rows = np.flatnonzero(operations.with_f(*REGISTER_UPDATES) & (operations.outcome != FAIL))
         first = operations[int(rows[0])] if len(rows) else None
     else:
-        first = next((op for op in operations if op.f in _CHANGES and op.outcome is not EventType.FAIL), None)
+        first = next((op for op in operations if op.f in REGISTER_UPDATES and op.outcome is not EventType.FAIL), None)
     return first or next(iter(operations), None)
 
 
@@ -135,4 +134,5 @@ def find_version_anomaly(operations: Sequence[Operation], initial: Any) -> Anoma
     first = min(found, key=lambda anomaly: max(anomaly.operations))
     first.kind = _KINDS.get(first.kind, first.kind)
     first.text = first.text.replace("log index", "version")
+    first.details["by_version"] = True
     return first

@@ -41,7 +41,7 @@ def traces_of(simulated: Simulated) -> dict[str, list[dict[str, Any]]]:
 
 def evidence_of(simulated: Simulated, history: History) -> Evidence:
     """Collects the input for root cause analysis. Simulated monotonic clocks start at 0."""
-    return Evidence.of(history, traces_of(simulated), {"mono_base_ns": 0})
+    return Evidence.of(history, traces_of(simulated), {"mono_base_ns": 0, "phases": simulated.phases})
 
 
 def explained(verdict: Mapping[str, Any], simulated: Simulated, history: History) -> dict[str, Any]:

@@ -47,7 +47,7 @@ class Occurrences(NamedTuple):
 
     @property
     def address(self) -> str:
-        return urlencode(msgspec.structs.asdict(self.failure))
+        return urlencode({name: part for name, part in msgspec.structs.asdict(self.failure).items() if name != "id"})
 
     @property
     def _sources(self) -> list[FailureStats | FailureHistory]:

@@ -13,7 +13,7 @@ from difflib import get_close_matches
 from typing import Final
 
 from raftstorm.checkers.raft_invariants import INVARIANTS, invariant_title
-from raftstorm.results.analysis.cause.direct_violations import CRASH, SIMULATION
+from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, SIMULATION
 from raftstorm.results.analysis.failure_signature import Failure
 
 _WORD: Final = re.compile(r"[^\W_]+")
@@ -39,10 +39,11 @@ def is_named(failure: Failure, name: str) -> bool:
     """Returns True if the signature contains all the words of `name`, in any order.
 
     An invariant may also be named by its whole title."""
-    words, title = _words(name), _words(invariant_title(failure.rule))
+    rule = failure.rule or (CRASH if failure.kind == NODE_FAILED else "")  # as earlier releases named a log match
+    words, title = _words(name), _words(invariant_title(rule))
     if name.strip() in INVARIANTS:  # same-state is not same-log-same-state
-        return name.strip() == failure.rule
-    signature = _words(" ".join((failure.system, failure.workload, failure.checker, failure.kind, failure.rule)))
+        return name.strip() == rule
+    signature = _words(" ".join((failure.system, failure.workload, failure.checker, failure.kind, rule)))
     return bool(words) and words <= (signature | title | {"violated"} if title and title <= words else signature)
 
 

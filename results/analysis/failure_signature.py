@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.raft_invariants import invariant_title
-from raftstorm.results.analysis.cause.direct_violations import CRASH, SIMULATION, first_words
+from raftstorm.results.analysis.cause.direct_violations import CRASH, INDEX_CHECKERS, SIMULATION, first_words
 from raftstorm.results.storage.stored_verdict import (
     AnyVerdict,
     StoredAnomaly,
@@ -40,6 +40,11 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     """The id of the violated invariant, if the root cause is known."""
     pattern: str = ""
     """The `--expected` pattern that covered the failure in its run. Unexpected failures are never merged with it."""
+    id: str = ""
+    """Derived: the violated invariant, or else the workload and the kind. Titles may change, but ids do not."""
+
+    def __post_init__(self) -> None:
+        msgspec.structs.force_setattr(self, "id", self.rule or ":".join(filter(None, (self.workload, self.kind))))
 
     def may_be(self, other: Failure) -> bool:
         """Compares two signatures, treating an unknown root cause as compatible with any other."""
@@ -148,7 +153,7 @@ def _group(anomalies: Iterable[_Anomaly]) -> list[FailureGroup]:
         else:
             unexplained.append((observed, operations, circumstance))
     # Anomalies in values are easier to understand than anomalies in log indexes, so they name a group.
-    unexplained.sort(key=lambda anomaly: "index" in anomaly[0].failure.checker)
+    unexplained.sort(key=lambda anomaly: anomaly[0].failure.checker in INDEX_CHECKERS)
     components = _connected([each[1] for each in unexplained], [each[2] for each in unexplained])
     groups = [*explained, *(FailureGroup(tuple(unexplained[i][0] for i in part)) for part in components)]
     return _fold_consequences(merge_groups(groups))

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import dropwhile
 from typing import Final
 
 from msgspec import Struct, field
 
+from raftstorm.checkers.canonical_json import canonical
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.operation import READS
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.stored_verdict import (
     StoredVerdict,
     convert,
@@ -16,8 +21,6 @@ from raftstorm.results.storage.stored_verdict import (
 from raftstorm.results.storage.untrusted_values import listing, plain
 
 MARKS: Final = {"yes": "✓", "no": "✗", "unknown": "?"}
-_BAR_WIDTH: Final = 58
-_BAR_HEIGHT: Final = 120
 
 
 @dataclass(frozen=True)
@@ -37,10 +40,9 @@ class LevelRow:
 
 @dataclass(frozen=True)
 class Bar:
-    """A histogram bar, with `label` below it and `count` above it."""
+    """A histogram bar. `share` is its length relative to the longest."""
 
-    x: float
-    height: float
+    share: float
     label: str
     count: int
 
@@ -76,6 +78,14 @@ class Mode:
         return "" if self.stale is None or self.reads is None else f"{self.stale:,} of {self.reads:,}"
 
     @property
+    def missed(self) -> str:
+        """The guaranteed levels that do not hold or, if there are none, those that are undecided."""
+        no, unknown = (
+            [row.name for row in self.levels if row.promised and row.holds == each] for each in ("no", "unknown")
+        )
+        return ", ".join(no or unknown or self.promised)
+
+    @property
     def sentence(self) -> str:
         """Compares the levels that were reached with those that are guaranteed."""
         reached = ", ".join(self.reached) or "none"
@@ -83,14 +93,10 @@ class Mode:
         if not promised:
             return f"{reached} (no guarantee)"
         if self.verdict == Verdict.INVALID:
-            return f"{reached} (weaker than the guarantee: {promised})"
+            return f"{reached} (missed the guarantee: {self.missed})"
         if self.verdict == Verdict.UNKNOWN:
-            return f"{reached} (the guarantee is undecided: {promised})"
+            return f"{reached} (the guarantee is undecided: {self.missed})"
         return f"{reached} (stronger than the guarantee: {promised})" if self.more else f"{reached} (as guaranteed)"
-
-    @property
-    def width(self) -> int:
-        return _BAR_WIDTH * len(self.bars)
 
     @property
     def explanations(self) -> Sequence[Explanation]:
@@ -121,6 +127,7 @@ class _Staleness(Struct):
     milliseconds: dict[str, float] = {}
     versions: dict[str, float] = {}
     histogram_ms: list[tuple[float | None, int]] = []
+    operations: list[int] = []
     worst: _StaleRead | None = None
     most_versions: _StaleRead | None = None
 
@@ -135,14 +142,35 @@ class _StoredMode(Struct):
     staleness: _Staleness = field(default_factory=_Staleness)
 
 
+def _stored_modes(verdict: StoredVerdict) -> Iterator[tuple[str, _StoredMode]]:
+    for result in verdict.checkers:
+        if result.checker.rpartition(": ")[2] == "read-consistency":
+            rows = convert(listing(result.details.get("modes")), list[_StoredMode])
+            yield from ((plain(result.checker), row) for row in rows)
+
+
 def modes(verdict: StoredVerdict) -> list[Mode]:
     """Returns all checked read modes, in the order of verdict.json."""
-    return [
-        _mode(plain(result.checker), row)
-        for result in verdict.checkers
-        if result.checker.endswith("read-consistency")
-        for row in convert(listing(result.details.get("modes")), list[_StoredMode])
-    ]
+    return [_mode(checker, row) for checker, row in _stored_modes(verdict)]
+
+
+def stale_reads(verdict: StoredVerdict, model: RunModel) -> set[int]:
+    """Returns the event indexes of all reads that missed a write which had taken effect before they began.
+
+    The checker has measured those of registers. Sets are examined only if the run has anomalies."""
+    stale = {index for _, row in _stored_modes(verdict) for index in row.staleness.operations}
+    for anomaly in verdict.anomalies:
+        if anomaly.kind == "stale-read":
+            stale |= {op.invoked for op in model.operations_at(anomaly.operations)[-1:] if op.f in READS}
+    for key in model.set_keys if verdict.anomalies else ():
+        on_key = model.on_key(key)
+        removed = {canonical(op.invoke.value) for op in on_key if op.f == "remove"}
+        done = [op for op in on_key if op.outcome is EventType.OK]
+        added = {canonical(op.invoke.value): op.returned for op in done if op.f == "add"}
+        for read in (op for op in done if op.f in READS and isinstance(op.value, list)):
+            if any(added[each] < read.invoked for each in added.keys() - removed - {*map(canonical, read.value)}):
+                stale.add(read.invoked)
+    return stale
 
 
 def _mode(checker: str, row: _StoredMode) -> Mode:
@@ -186,15 +214,8 @@ def _violated_title(levels: Sequence[LevelRow]) -> str:
 
 def _bars(counts: Sequence[tuple[float | None, int]]) -> list[Bar]:
     highest = max((count for _, count in counts), default=0)
-    return [
-        Bar(
-            x=at * _BAR_WIDTH,
-            height=_BAR_HEIGHT * count / highest if highest else 0.0,
-            label="more" if end is None else _milliseconds(end),
-            count=count,
-        )
-        for at, (end, count) in enumerate(counts)
-    ]
+    shown = dropwhile(lambda bucket: not bucket[1], counts)
+    return [Bar(count / highest, "more" if end is None else _milliseconds(end), count) for end, count in shown]
 
 
 def _milliseconds(end: float) -> str:

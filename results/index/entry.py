@@ -23,6 +23,7 @@ from raftstorm.results.analysis.metrics import extract_metrics
 from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.storage.comments import read_comments
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.recorded_cluster import system_name
 from raftstorm.results.storage.sanitize import printable
 from raftstorm.results.storage.store import RunFolder, created_ns
 from raftstorm.results.storage.stored_verdict import (
@@ -57,6 +58,8 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     why_none: str | None = None
     """The reason for a missing verdict."""
     system: str = ""
+    """The `--system` option, by which runs are filtered. `system_name` is the name to display."""
+    system_name: str = ""
     workloads: tuple[str, ...] = ()
     place: str = ""
     """The backend, such as sim or docker."""
@@ -145,6 +148,7 @@ def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Fail
         name=folder.name,
         created=metadata.created or created,
         system=metadata.options.system,
+        system_name=system_name(run) or metadata.options.system,
         workloads=tuple(metadata.options.workload),
         place=metadata.options.cluster,
         bug=metadata.options.bug,

@@ -1,8 +1,4 @@
-"""Reconstructs faults from nemesis events, pairing each injection with its healing by fault id.
-
-A fault counts as active from the request to inject it until its healing is confirmed, or else until the run ends. A
-fault that had no effect was never active.
-"""
+"""Labels and colours for the faults of a run."""
 
 from __future__ import annotations
 
@@ -11,9 +7,10 @@ from dataclasses import dataclass
 from itertools import cycle
 from typing import Any, Final
 
-from raftstorm.checkers.events import NOTE, Event, EventType
+from raftstorm.checkers.events import NOTE, Event
 from raftstorm.checkers.fault_coverage import idle_faults
-from raftstorm.checkers.fault_effects import Effect, Effects, effects_of
+from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.fault_intervals import FaultInterval, fault_intervals
 from raftstorm.checkers.operation_text import fault_label
 from raftstorm.results.storage.untrusted_values import mapping, plain, shorten
 
@@ -23,23 +20,19 @@ COLOURS: Final = 8
 
 
 @dataclass
-class Fault:
-    id: str
-    kind: str
-    variant: str = ""
-    targets: str = ""
-    begin: Event | None = None
-    begun: Event | None = None
-    end: Event | None = None
-    ended: Event | None = None
+class Fault(FaultInterval):
+    """A fault whose texts are safe to display."""
+
+    def __post_init__(self) -> None:
+        self.id, self.kind = plain(self.id, 40), plain(self.kind, 40)
 
     @property
-    def effects(self) -> Effects:
-        return effects_of(self.events[0]) if self.events else frozenset()
+    def variant(self) -> str:
+        return plain(self.details.get("variant") or "", 40)
 
     @property
-    def effective(self) -> bool:
-        return self.begun is not None and self.begun.type is EventType.OK
+    def targets(self) -> str:
+        return targets_text(self.details.get("groups") or self.details.get("targets"))
 
     @property
     def is_idle(self) -> bool:
@@ -47,42 +40,9 @@ class Fault:
         return bool(idle_faults(self.events))
 
     @property
-    def lifted(self) -> bool:
-        return self.ended is not None and self.ended.type is EventType.OK
-
-    @property
-    def uncertain(self) -> bool:
-        """True if the harness failed or was killed during the injection, so that the effect is unknown."""
-        return self.begun is None or self.begun.type is EventType.INFO
-
-    @property
-    def in_force(self) -> bool:
-        return self.effective or self.uncertain
-
-    @property
-    def from_ns(self) -> int:
-        event = self.begin or self.begun or self.end or self.ended
-        return event.time if event is not None else 0
-
-    def to_ns(self, end_ns: int) -> int:
-        """Returns when healing was confirmed, or `end_ns` if it never was."""
-        return self.ended.time if self.lifted and self.ended is not None else max(end_ns, self.from_ns)
-
-    def surely_ns(self, end_ns: int) -> tuple[int, int]:
-        """Returns the interval in which the fault was certainly active: from its confirmation to the request to heal
-        it.
-        """
-        begun = self.begun.time if self.begun is not None and self.effective else self.from_ns
-        return begun, self.to_ns(end_ns) if self.end is None else max(begun, self.end.time)
-
-    @property
     def why_not(self) -> str:
         """The reason why the fault did not take effect."""
         return plain(self.begun.error or "", 300) if self.begun is not None and not self.effective else ""
-
-    @property
-    def events(self) -> list[Event]:
-        return [event for event in (self.begin, self.begun, self.end, self.ended) if event is not None]
 
     @property
     def label(self) -> str:
@@ -96,25 +56,7 @@ class Fault:
 
 
 def pair(nemesis: Iterable[Event]) -> list[Fault]:
-    """Pairs nemesis events into faults, in injection order.
-
-    Events without a fault id, such as the final heal, are ignored.
-    """
-    faults: dict[str, Fault] = {}
-    for event in nemesis:
-        if event.fault is not None:
-            fault = faults.setdefault(event.fault, Fault(plain(event.fault, 40), plain(event.f, 40)))
-            _attach(fault, event)
-    return list(faults.values())
-
-
-def _attach(fault: Fault, event: Event) -> None:
-    value = mapping(event.value)
-    fault.variant = fault.variant or plain(value.get("variant") or "", 40)
-    fault.targets = fault.targets or targets_text(value.get("groups") or value.get("targets"))
-    ends = value.get("action") == "end" or (fault.begun is not None and "action" not in value)
-    invoked = event.type is EventType.INVOKE
-    setattr(fault, ("end" if invoked else "ended") if ends else ("begin" if invoked else "begun"), event)
+    return fault_intervals(nemesis, Fault)
 
 
 def targets_text(targets: Any) -> str:

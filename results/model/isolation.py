@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.storage.untrusted_values import listing, mapping
 
 
 class Isolation(NamedTuple):
@@ -58,7 +57,7 @@ def in_force(fault: Fault, time: int) -> bool:
 def cut_links(faults: Sequence[Fault], time: int) -> set[str]:
     """Returns the links that were cut at a time, in the form "n1->n2"."""
     partitions = (fault for fault in faults if in_force(fault, time) and Effect.CUTS_LINKS in fault.effects)
-    return {link for fault in partitions for link in _links(fault)}
+    return {link for fault in partitions for link in fault.names("cut")}
 
 
 def _is_isolated(node: str, time: int, partitions: Sequence[Fault], nodes: Sequence[str]) -> bool:
@@ -66,8 +65,3 @@ def _is_isolated(node: str, time: int, partitions: Sequence[Fault], nodes: Seque
     others = [other for other in nodes if other != node]
     reached = [other for other in others if not {f"{node}->{other}", f"{other}->{node}"} & links]
     return bool(others) and len(reached) + (node in nodes) <= len(nodes) // 2
-
-
-def _links(fault: Fault) -> Iterator[str]:
-    value = mapping(fault.begun.value if fault.begun is not None else None)
-    yield from (link for link in listing(value.get("cut")) if isinstance(link, str))

@@ -90,9 +90,10 @@ def load_run(path: Path) -> RunData:
     history = _history(folder, missing)
     run: Mapping[str, Any] = _or_note(folder.run, {}, missing)
     verdict = _or_note(folder.verdict, None, missing)
+    traces: Mapping[str, Sequence[Mapping[str, Any]]] = _or_note(folder.traces, {}, missing)
     data = RunData(
         name=folder.name,
-        model=RunModel.of(history, _or_note(folder.traces, {}, missing), run, _or_note(folder.statuses, [], missing)),
+        model=RunModel.of(history, traces, run, _or_note(folder.statuses, [], missing)),
         verdict=None if verdict is None else decode_verdict(verdict),
         logs=_or_note(partial(_logs, folder), [], missing),
         missing=missing,

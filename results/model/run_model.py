@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from operator import attrgetter
@@ -97,6 +97,11 @@ class RunModel:
         return self._by_key.get(key, ())
 
     @cached_property
+    def set_keys(self) -> Set[str | None]:
+        """The keys that have `add` operations."""
+        return {operation.key for operation in self.operations if operation.f == "add"}
+
+    @cached_property
     def faults(self) -> Sequence[Fault]:
         return pair(self.nemesis)
 
@@ -107,12 +112,11 @@ class RunModel:
         if not restart:
             return self.faults
         done = restart[-1]
-        return [*self.faults, Fault("", FINAL_RESTART, begin=restart[0], begun=done, end=done, ended=done)]
+        return [*self.faults, Fault("", FINAL_RESTART, begin=restart[0], begun=done, end=done, ended=done, healed=done)]
 
     def during(self, begin: int, end: int, faults: Iterable[Fault] | None = None) -> list[Fault]:
         """Returns the disruptions, or those of `faults`, that may have been active at any time in a period."""
-        active = (fault for fault in (self.disruptions if faults is None else faults) if fault.in_force)
-        return [fault for fault in active if fault.from_ns <= end and fault.to_ns(self.end_ns) >= begin]
+        return [fault for fault in (self.disruptions if faults is None else faults) if fault.overlaps(begin, end)]
 
     def isolation_at(self, node: str, time: int) -> Isolation | None:
         """A group of two has no majority that survives a failure, so the whole cluster elects its leader."""

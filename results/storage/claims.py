@@ -14,6 +14,9 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One fragment of a root-cause sentence, with a pointer to the evidence that supports it."""
 
     text: str
+    fact: str = ""
+    """What the fields below assert, for programs to read (docs/reference/causes.md)."""
+    count: int | None = None
     time: int | None = None
     """Nanoseconds since the run began."""
     until: int | None = None
@@ -24,7 +27,7 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     fault: str | None = None
     """The fault's id in the history."""
     node: str | None = None
-    """The node whose trace or log holds the evidence. Line numbers start at 1."""
+    """The node that the claim is about, or whose trace or log holds the evidence. Line numbers start at 1."""
     trace_line: int | None = None
     log_line: int | None = None
 

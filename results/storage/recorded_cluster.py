@@ -1,4 +1,4 @@
-"""What run.json says about a run's backend and topology. Reading a stored run therefore loads no backend."""
+"""What run.json says about a run's backend and system. Reading a stored run therefore loads no backend."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 import msgspec
+
+from raftstorm.results.storage.untrusted_values import mapping, plain
 
 
 class RecordedBackend(msgspec.Struct, frozen=True):
@@ -23,6 +25,15 @@ def recorded_backend(run: Mapping[str, Any]) -> RecordedBackend:
     except msgspec.ValidationError:
         options = run.get("options")
         return bundled_backend(str(options.get("cluster", "docker")) if isinstance(options, Mapping) else "docker")
+
+
+def system_name(run: Mapping[str, Any]) -> str:
+    """Returns the name of a run's system. That of a client file comes from its class, and not from its path."""
+    option, recorded = (
+        plain(mapping(run.get("options")).get("system") or "", 80),
+        mapping(run.get("system")).get("name"),
+    )
+    return plain(recorded, 80) if recorded else option
 
 
 def bundled_backend(name: str) -> RecordedBackend:

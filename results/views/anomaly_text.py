@@ -17,6 +17,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, READS, History, Operation
 from raftstorm.checkers.linearizability.actions import NotARegister
 from raftstorm.checkers.linearizability.versioned_values import without_versions
+from raftstorm.checkers.operation import REGISTER_UPDATES
 from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.stored_verdict import (
     StoredAnomaly,
@@ -46,7 +47,7 @@ def explain(verdict: Mapping[str, Any], history: History, *, width: int | None =
 
 def _display_operations(history: History) -> Sequence[Operation]:
     """Returns the operations, with [version value] pairs split into a value and a log index where that is possible."""
-    if any(operation.f not in (*READS, "write", "put", "cas") for operation in history.operations):
+    if any(operation.f not in (*READS, *REGISTER_UPDATES) for operation in history.operations):
         return history.operations
     try:
         return without_versions(history.operations) or history.operations
@@ -61,7 +62,7 @@ def _explain_one(
     head = f"{number}. {plain(anomaly.kind, 60)}{key}: {plain(anomaly.text, 2000)}"
     found = [by_index[index] for index in anomaly.operations if index in by_index]
     operations = sorted(found, key=lambda operation: operation.invoked)
-    versions = " version " in anomaly.text  # show versions only if the explanation refers to them
+    versions = bool(anomaly.details.get("by_version"))
     shown = _table(operations[:MAX_OPERATIONS], history, versions)
     parts = [textwrap.fill(head, columns, subsequent_indent="   "), *shown]
     left_out = len(operations) - MAX_OPERATIONS

@@ -36,10 +36,10 @@ def gap_text(row: Served) -> str:
     return f"{row.longest_gap_s:.3f} s, from {row.longest_gap_from_s:.3f} s"
 
 
-def time_text(time_ms: float | None) -> str:
-    """Formats milliseconds as "12 ms" or "1.05 s", and None as "never"."""
+def time_text(time_ms: float | None, missing: str = "never") -> str:
+    """Formats milliseconds as "12 ms" or "1.05 s", and None as `missing`."""
     if time_ms is None:
-        return "never"
+        return missing
     return f"{time_ms / 1000:.2f} s" if time_ms >= 1000 else f"{time_ms:.0f} ms"
 
 
@@ -94,7 +94,7 @@ def by_fault(measured: Availability) -> dict[str, dict[str, Any]]:
     """Maps the id of each healed fault to its recovery times and the faults that overlapped with it."""
     return {
         plain(row.fault, 40): {
-            "times": [(title, time_text(getattr(row, name))) for name, title in RECOVERY],
+            "times": [(title, time_text(getattr(row, name), "not observed")) for name, title in RECOVERY],
             "meanwhile": plain(", ".join(map(fault_label, row.meanwhile[:MAX_OVERLAPS]))),
         }
         for row in measured.recovery

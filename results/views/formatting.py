@@ -21,31 +21,28 @@ from raftstorm.results.storage.stored_verdict import (
 )
 from raftstorm.results.storage.untrusted_values import plain, shorten, show
 
-GUARANTEES: Final = (
-    ("list-append", "The transactions satisfy the isolation level (strict serializability by default)."),
-    ("rw-register", "The transactions satisfy the isolation level (strict serializability by default)."),
-    ("read-consistency", "Each read mode reaches the consistency level that it guarantees."),
-    (
-        "linearizable-by-index",
-        "A read returns the state at its log index, which is at least any index reported earlier.",
-    ),
-    ("stale-by-index", "A read returns the state at the log index that its node reports."),
-    ("linearizab", "Every operation takes effect at one instant between its invocation and its response."),
-    ("index", "A read returns the state at the log index that its node reports, and that index never decreases."),
-    ("sequential", "All reads fit one order of the writes that preserves each client's program order."),
-    ("follower", "A client reads its own writes on any node, and its reads are monotonic."),
-    ("session", "A client reads its own writes on any node, and its reads are monotonic."),
-    ("leader", "A leader's log never shrinks, and contains everything committed before its term."),
-    ("election", "There is at most one leader per term, terms never decrease, and a node votes once per term."),
-    ("state-machine", "Nodes that have applied the same log index have applied the same entries."),
-    ("invented", "A read returns only values that were written."),
-    ("statistics", "Enough operations of each kind succeed for the result to be meaningful."),
-    ("fault", "Every requested kind of fault took effect."),
-    ("evidence", "All files that the run should have recorded are present."),
-    ("coverage", "The run reached every node, made progress, and read every acknowledged write back."),
-    ("run", "The harness completed the run without errors."),
-)
-"""What each checker verifies, keyed by a substring of its name. The first match applies."""
+_LINEARIZABLE: Final = "Every operation takes effect at one instant between its invocation and its response."
+GUARANTEES: Final = {
+    "list-append": "The transactions satisfy the isolation level (strict serializability by default).",
+    "rw-register": "The transactions satisfy the isolation level (strict serializability by default).",
+    "read-consistency": "Each read mode reaches the consistency level that it guarantees.",
+    "linearizable": _LINEARIZABLE,
+    "linearizable-writes": _LINEARIZABLE,
+    "linearizable-by-index": "A read returns the state at its log index, which is at least any index reported earlier.",
+    "stale-by-index": "A read returns the state at the log index that its node reports.",
+    "sequential-by-index": "A read returns the state at the log index that its node reports, which never decreases.",
+    "sequential-by-value": "All reads fit one order of the writes that preserves each client's program order.",
+    "leader-safety": "A leader's log never shrinks, and contains everything committed before its term.",
+    "election-safety": "There is at most one leader per term, terms never decrease, and a node votes once per term.",
+    "state-machine-safety": "Nodes that have applied the same log index have applied the same entries.",
+    "no-invented-values": "A read returns only values that were written.",
+    "statistics": "Enough operations of each kind succeed for the result to be meaningful.",
+    "faults": "Every requested kind of fault took effect.",
+    "evidence": "All files that the run should have recorded are present.",
+    "coverage": "The run reached every node, made progress, and read every acknowledged write back.",
+    "run": "The harness completed the run without errors.",
+}
+"""What the built-in checkers verify, by their exact names."""
 
 SYMBOLS: Final = {
     Verdict.INVALID.value: "✗",
@@ -59,10 +56,8 @@ SYMBOLS: Final = {
 
 def guarantee(result: CheckerResult) -> str:
     """Describes what a checker verifies. A checker can supply its own text as details["promise"]."""
-    if promise := result.details.get("promise"):
-        return plain(promise, 400)
-    name = result.checker.rsplit(": ", 1)[-1].lower()
-    return next((text for substring, text in GUARANTEES if substring in name), "")
+    built_in = GUARANTEES.get(result.checker.rpartition(": ")[2], "")
+    return plain(result.details.get("promise", built_in) or "", 400)
 
 
 def worst_first(results: Iterable[CheckerResult]) -> list[CheckerResult]:

@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftstorm.results.analysis.cause.direct_violations import SIMULATION
+from raftstorm.results.analysis.cause.direct_violations import SIMULATION, is_declared_failure
 from raftstorm.results.analysis.failure_signature import failure, failure_groups, failure_title
 from raftstorm.results.storage.claims import Cause, Claim
 from raftstorm.results.storage.stored_verdict import (
@@ -37,15 +37,15 @@ class Headline:
     title: str
     """The kind of anomaly and its key, such as "Stale read on r0"."""
     text: str
-    circumstances: Sequence[Claim] = ()
-    """Continues `text` with the faults that were active, if the root cause is unknown."""
     cause: Sequence[Claim] = ()
     """The root cause, or the reason why it is unknown. Empty if it would only repeat `text`."""
     log_lines: Sequence[Claim] = ()
+    is_own_cause: bool = False
+    """True if `text` gives the cause, as that of a crash does."""
 
     @property
     def sentence(self) -> str:
-        return f"{self.title}: {self.text}{_join(self.circumstances)}"
+        return f"{self.title}: {self.text}"
 
     @property
     def cause_text(self) -> str:
@@ -74,13 +74,11 @@ def headline(anomalies: Sequence[StoredAnomaly], position: int, causes: Sequence
     title, text = _headline_title(anomaly) + key + expected, plain(anomaly.text, 1200)
     cause = next((cause for cause in causes if position in cause.anomalies), None)
     if cause is None or cause.text == anomaly.text:
-        return Headline(title, text)
-    if cause.is_known:
-        return Headline(title, text, cause=cause.claims, log_lines=cause.log_lines)
+        return Headline(title, text, is_own_cause=cause is not None)
     # An unknown cause gives its reason first, and then the circumstances of its clearest anomaly.
-    if position != cause.anomalies[0]:
-        return Headline(title, text, cause=cause.claims[:1])
-    return Headline(title, text, cause.claims[1:], cause.claims[:1], cause.log_lines)
+    if not cause.is_known and position != cause.anomalies[0]:
+        return Headline(title, text, cause.claims[:1] if not is_declared_failure(anomaly) else ())
+    return Headline(title, text, cause.claims, cause.log_lines)
 
 
 def _headline_title(anomaly: StoredAnomaly) -> str:
@@ -95,6 +93,8 @@ def anomaly_title(anomaly: StoredAnomaly) -> str:
     kind = plain(anomaly.kind or "anomaly", 60)
     if anomaly.checker == SIMULATION and kind in _VIOLATION_TITLES:
         return _VIOLATION_TITLES[kind]
+    if is_declared_failure(anomaly):
+        return "Failure logged"
     if kind in _SESSION_GUARANTEES:
         return f"{kind.removeprefix('not-').capitalize()} violation"
     return kind if kind[:1].isupper() else kind.replace("-", " ").capitalize()

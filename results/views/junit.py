@@ -17,6 +17,7 @@ from xml.etree import ElementTree
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.recorded_cluster import system_name
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import RunFolder, write_atomically
 from raftstorm.results.storage.stored_verdict import (
@@ -27,7 +28,7 @@ from raftstorm.results.storage.stored_verdict import (
     StoredVerdict,
     decode_verdict,
 )
-from raftstorm.results.storage.untrusted_values import mapping, plain
+from raftstorm.results.storage.untrusted_values import mapping
 
 MAX_ANOMALIES: Final = 50
 _NOT_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
@@ -48,10 +49,10 @@ def write_junit(run_folder: Path) -> Path:
 def suite_name(folder: RunFolder) -> str:
     """Returns a suite name that is stable between runs: the run's explicit name, or else that of its system."""
     try:
-        options = mapping(folder.run().get("options"))
+        run = folder.run()
     except StoreError:
-        options = {}
-    return folder.name if options.get("name") else plain(options.get("system") or "run", 80)
+        run = {}
+    return folder.name if mapping(run.get("options")).get("name") else system_name(run) or "run"
 
 
 def junit(name: str, checked: AnyVerdict) -> bytes:

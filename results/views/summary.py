@@ -7,7 +7,7 @@ import textwrap
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.read_consistency import Mode, modes
@@ -41,8 +41,12 @@ UNTIMED: Final = "The file has no timestamps, so each event counts as one millis
 _ROOT_REASONS: Final = ("run", "evidence")
 """These checkers report harness errors and missing files, which usually explain why others are inconclusive."""
 
-Field = tuple[str, str]
-"""A label and its text."""
+
+class Field(NamedTuple):
+    label: str
+    text: str
+    whole: bool = False
+    """True if the text must not be shortened."""
 
 
 def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | None = None, verbose: bool = False) -> str:
@@ -55,16 +59,14 @@ def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | Non
     status, footer = _status(verdict), _footer(verdict, report)
     # What a run left untested matters less than the anomalies that it found.
     evidence = _evidence(verdict) if verbose or not verdict.anomalies else []
-    isolation = [("Isolation", line) for line in isolation_lines(verdict)]
-    findings = _wrap([*_findings(verdict), *isolation, *_notes(verdict), *evidence], columns)
+    isolation = [Field("Isolation", line) for line in isolation_lines(verdict)]
+    remarks = [*isolation, *_notes(verdict), *evidence]
     if verbose:
-        body = [_join(findings), *tables(verdict, columns)]
+        body = [_join(_wrap([*_findings(verdict, MAX_FAILURES), *remarks], columns)), *tables(verdict, columns)]
     else:
-        statistics = _wrap([field for field in _statistics(verdict) if field[1]], columns)
         # Paths and commands are never wrapped or shortened, so that they can be copied.
-        fixed = sum(-(-len(line) // columns) for line in (status, *footer))
-        _shorten(findings, statistics, MAX_LINES - fixed - sum(map(bool, (findings, statistics, footer))), columns)
-        body = [_join(findings), _join(statistics)]
+        lines = MAX_LINES - sum(-(-len(line) // columns) for line in (status, *footer)) - bool(footer)
+        body = _fit(verdict, remarks, lines, columns)
     return "\n\n".join(part for part in (status, *body, "\n".join(footer)) if part)
 
 
@@ -78,20 +80,20 @@ def _status(verdict: StoredVerdict) -> str:
     return f"{', '.join(filter(None, parts))}{f': {plain(run)}' if run else ''}{model}"
 
 
-def _findings(verdict: StoredVerdict) -> Iterator[Field]:
+def _findings(verdict: StoredVerdict, shown: int) -> Iterator[Field]:
     """Yields the summary lines for the failures, or else for the reasons why the run is inconclusive or its pass is
     unproven.
     """
     failures = headlines(verdict)
-    for failure in failures[:MAX_FAILURES]:
-        yield "Anomaly", failure.sentence
+    for failure in failures[:shown]:
+        yield Field("Anomaly", failure.sentence, failure.is_own_cause)
         if failure.cause and not verdict.source:  # a history file alone never reveals a cause
-            yield "Cause", failure.cause_text
+            yield Field("Cause", failure.cause_text, True)
         if failure is failures[0]:
             for number, line in enumerate(failure.logged(MAX_LOG_LINES)):
-                yield "" if number else "Logs", line.text
-    if len(failures) > MAX_FAILURES:
-        yield "", f"and {plural(len(failures) - MAX_FAILURES, 'more failure')}"
+                yield Field("" if number else "Logs", line.text)
+    if len(failures) > shown:
+        yield Field("", f"and {plural(len(failures) - shown, 'more failure')}")
     labels = {Verdict.INVALID.value: "Failed", Verdict.UNKNOWN.value: "Inconclusive", NOT_PROVEN: "Not proven"}
     if not failures:
         for kind, label in labels.items():
@@ -99,9 +101,9 @@ def _findings(verdict: StoredVerdict) -> Iterator[Field]:
             results.sort(key=lambda result: result.checker not in _ROOT_REASONS)
             for result in results[:MAX_FAILURES]:
                 reason = plain(result.reason or result.algorithm or "no reason was given", 600)
-                yield label, f"{plain(result.checker, 60)}: {reason}"
+                yield Field(label, f"{plain(result.checker, 60)}: {reason}")
             if len(results) > MAX_FAILURES:
-                yield "", f"and {plural(len(results) - MAX_FAILURES, 'more checker')}"
+                yield Field("", f"and {plural(len(results) - MAX_FAILURES, 'more checker')}")
 
 
 def _notes(verdict: StoredVerdict) -> list[Field]:
@@ -112,27 +114,31 @@ def _notes(verdict: StoredVerdict) -> list[Field]:
         f"This result was not stored: {plain(verdict.not_kept)}" if verdict.not_kept else "",
     ]
     entries = [f"{meaning}={name}" for meaning, names in (verdict.map or {}).items() for name in names]
-    return [("Read as", plain(", ".join(entries), 600))] * bool(entries) + [("Note", note) for note in notes if note]
+    return [Field("Read as", plain(", ".join(entries), 600))] * bool(entries) + [
+        Field("Note", note) for note in notes if note
+    ]
 
 
 def _evidence(verdict: StoredVerdict) -> list[Field]:
-    warnings = [("Warning", plain(gap.text, 600)) for gap in verdict.warnings]
+    warnings = [Field("Warning", plain(gap.text, 600)) for gap in verdict.warnings]
     if len(warnings) > MAX_WARNINGS + 1:
-        warnings[MAX_WARNINGS:] = [("", f"and {len(warnings) - MAX_WARNINGS} more warnings, which the report lists")]
-    return [*warnings, *([("Tested", plain(" ".join(verdict.tested), 600))] if verdict.tested else [])]
+        warnings[MAX_WARNINGS:] = [
+            Field("", f"and {len(warnings) - MAX_WARNINGS} more warnings, which the report lists")
+        ]
+    return [*warnings, *([Field("Tested", plain(" ".join(verdict.tested), 600))] if verdict.tested else [])]
 
 
 def _statistics(verdict: StoredVerdict) -> Iterator[Field]:
     details = verdict.availability
-    yield "Checkers", _checkers(verdict)
-    yield "Operations", _operations(verdict.operations)
-    yield "Faults", "" if verdict.faults is None else _faults(verdict.faults)
-    yield "Reads", "; ".join(dict.fromkeys(_reads(mode) for mode in modes(verdict) if mode.reads != 0))
-    yield "Availability", _served(details.workloads, details.groups)
+    yield Field("Checkers", _checkers(verdict))
+    yield Field("Operations", _operations(verdict.operations))
+    yield Field("Faults", "" if verdict.faults is None else _faults(verdict.faults))
+    yield Field("Reads", "; ".join(dict.fromkeys(_reads(mode) for mode in modes(verdict) if mode.reads != 0)))
+    yield Field("Availability", _served(details.workloads, details.groups))
     if failover := availability_text.failover_text(details):
-        yield "Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}"
+        yield Field("Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}")
     if recovery := availability_text.recovery_text(details):
-        yield "Recovery", f"{availability_text.RECOVERY_DEFINITION}: {recovery}"
+        yield Field("Recovery", f"{availability_text.RECOVERY_DEFINITION}: {recovery}")
 
 
 def _checkers(verdict: StoredVerdict) -> str:
@@ -165,7 +171,7 @@ def _reads(mode: Mode) -> str:
     name, level = mode.name.rpartition(": ")[2], mode.reached[0] if mode.reached else "no consistency level"
     if mode.verdict != Verdict.VALID and mode.promised:
         outcome = "missed" if mode.verdict == Verdict.INVALID else "may have missed"
-        text = f"{name} reads {outcome} their guarantee: {level} instead of {mode.promised[0]}"
+        text = f"{name} reads {outcome} their guarantee ({mode.missed}), and reached {level}"
     elif mode.promised:
         text = f"{name} reads exceeded their guarantee: {level}" if mode.more else f"{name} reads met their guarantee"
     else:
@@ -199,17 +205,29 @@ def _wrap(fields: Sequence[Field], columns: int) -> list[list[str]]:
         textwrap.wrap(
             text, columns, initial_indent=label.ljust(LABEL_WIDTH), subsequent_indent=indent, break_on_hyphens=False
         )
-        for label, text in fields
+        for label, text, _ in fields
     ]
 
 
-def _shorten(findings: list[list[str]], statistics: list[list[str]], lines: int, columns: int) -> None:
-    """Removes lines until at most `lines` remain. The first anomaly and its cause are shortened last."""
-    primary, others = findings[:2], [*statistics, *findings[2:]]
-    for fields in (others, primary):
-        while sum(map(len, findings + statistics)) > lines and len(field := max(fields, key=len, default=[])) > 1:
-            field.pop()
-            field[-1] = f"{field[-1][: columns - 1]}…"
+def _fit(verdict: StoredVerdict, remarks: Sequence[Field], lines: int, columns: int) -> list[str]:
+    """Returns the findings and the statistics in at most `lines`, unless the first cause alone is too long.
+
+    A cause is never cut: other texts are shortened, the first anomaly last, and then fewer failures are shown."""
+    for shown in range(MAX_FAILURES, 0, -1):
+        fields = [*_findings(verdict, shown), *remarks]
+        findings = _wrap(fields, columns)
+        statistics = _wrap([field for field in _statistics(verdict) if field.text], columns)
+        others = [wrapped for field, wrapped in zip(fields[1:], findings[1:], strict=True) if not field.whole]
+        first = findings[:1] if shown == 1 and fields and not fields[0].whole else []
+        excess = sum(map(len, findings + statistics)) + bool(findings) + bool(statistics) - lines
+        for candidates in ([*statistics, *others], first):
+            while excess > 0 and len(longest := max(candidates, key=len, default=[])) > 1:
+                longest.pop()
+                longest[-1] = f"{longest[-1][: columns - 1]}…"
+                excess -= 1
+        if excess <= 0:
+            break
+    return [_join(findings), _join(statistics)]
 
 
 def _join(fields: Sequence[Sequence[str]]) -> str:

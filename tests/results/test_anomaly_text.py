@@ -71,11 +71,8 @@ def test_operations_missing_from_the_history() -> None:
     assert explain(verdict_with(77), history((0, 0, 1))) == "1. lost-write of k: something went wrong"
 
 
-@pytest.mark.parametrize(
-    ("text", "shown"),
-    [("no order explains these", "cas 3→4  "), ("read 4, at version 2, too late", "cas 3→4 (version 2)")],
-)
-def test_versioned_values(text: str, shown: str) -> None:
+@pytest.mark.parametrize(("details", "shown"), [({}, "cas 3→4  "), ({"by_version": True}, "cas 3→4 (version 2)")])
+def test_versioned_values(details: dict, shown: str) -> None:
     answers = [("write", [None, 3], [1, 3]), ("cas", [None, [3, 4]], [2, [3, 4]])]
     steps = [
         (type_, f, value)
@@ -86,5 +83,5 @@ def test_versioned_values(text: str, shown: str) -> None:
         Event(index=at, time=at * 1_000_000, process=0, type=type_, f=f, value=value)
         for at, (type_, f, value) in enumerate(steps)
     ]
-    verdict = {"anomalies": [{"kind": "any", "text": text, "operations": [0, 2]}]}
+    verdict = {"anomalies": [{"kind": "any", "text": "at version 2", "operations": [0, 2], "details": details}]}
     assert shown in explain(verdict, History(events))

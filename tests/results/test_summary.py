@@ -190,13 +190,18 @@ def test_the_default_summary_fits_80_by_24(failures: int) -> None:
     assert lines[-1] == f"Replay: raftstorm replay {run}"
 
 
-def test_an_unknown_cause_follows_the_anomaly_and_its_circumstances() -> None:
-    claims = [{"text": "not known: this system does not expose its Raft state"}, {"text": ". n1 was partitioned"}]
-    index_behind = {"kind": "index-behind", "text": "index 4 < 5", "operations": [3, 9], "checker": "by-index"}
+def test_an_unknown_cause_is_followed_by_the_circumstances() -> None:
+    claims = [{"text": "not known: no traces"}, {"text": ". n1 was partitioned"}]
+    index_behind = {
+        "kind": "index-behind",
+        "text": "index 4 < 5",
+        "operations": [3, 9],
+        "checker": "linearizable-by-index",
+    }
     cause = {"rule": "", "text": "", "claims": claims, "anomalies": [1, 0]}
     assert summary({"verdict": "invalid", "anomalies": [index_behind, STALE], "cause": cause}).splitlines()[2:] == [
-        "Anomaly       Stale read: process 7 read 41. n1 was partitioned",
-        "Cause         not known: this system does not expose its Raft state",
+        "Anomaly       Stale read: process 7 read 41",
+        "Cause         not known: no traces. n1 was partitioned",
     ]
 
 
@@ -204,8 +209,8 @@ def test_an_unknown_cause_follows_the_anomaly_and_its_circumstances() -> None:
     ("verdict", "reached", "expected"),
     [
         ("valid", "linearizable", "linearizable reads met their guarantee"),
-        ("invalid", "causal", "linearizable reads missed their guarantee: causal instead of linearizable"),
-        ("unknown", "causal", "linearizable reads may have missed their guarantee: causal instead of linearizable"),
+        ("invalid", "causal", "linearizable reads missed their guarantee (linearizable), and reached causal"),
+        ("unknown", "causal", "linearizable reads may have missed their guarantee (linearizable), and reached causal"),
     ],
 )
 def test_reads_are_compared_with_their_guarantee(verdict: str, reached: str, expected: str) -> None:

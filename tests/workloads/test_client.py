@@ -145,8 +145,7 @@ def test_a_refusal_causes_no_back_off() -> None:
     for f, waited in (("acquire", False), ("release", True)):
         world = VirtualWorld()
         client = client_factory(Fixed(Response()), make_nodes(3), call, timeout_s=2.0)(world, 0)  # type: ignore[arg-type]
-        world.run(client.invoke(Invocation(f=f)))
-        assert (world.now() > 0) is waited
+        assert (world.run(client.invoke(Invocation(f=f))).back_off_s > 0) is waited
 
 
 def test_only_sequential_reads_send_the_index() -> None:

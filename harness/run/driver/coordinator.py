@@ -146,6 +146,7 @@ class Coordinator:
             concurrency=self._workload_mix.concurrency,
             call_timeout_s=experiment.call_timeout,
             log=_log,
+            backs_off_first=plan.backend.simulated,
         )
         self._read_back: ReadBack | None = None
         if not plan.backend.simulated:  # the simulator verifies committed entries directly

@@ -53,11 +53,14 @@ class Interpreter:
         call_timeout_s: float = 5.0,
         nemesis: Client | None = None,
         log: Log = silent,
+        backs_off_first: bool = False,
     ) -> None:
         assert concurrency >= 1
         self._world = world
         self._recorder = recorder
         self.concurrency: Final = concurrency
+        self.backs_off_first: Final = backs_off_first
+        """Records a failure only after its back-off, which the latency then includes. Stored simulations do that."""
         self._call_timeout_ns = round(call_timeout_s * NS)
         self._threads = [_Thread(self, world, factory, number, log) for number in range(concurrency)]
         if nemesis is not None:
@@ -309,6 +312,8 @@ class _Thread:
 
     async def _do(self, invocation: Invocation) -> None:
         completion, healthy = await self._call(invocation)
+        if completion.back_off_s and self._interpreter.backs_off_first:
+            await self._world.sleep(completion.back_off_s)
         if self._invocation is invocation:  # else it was abandoned
             retire = completion.type is EventType.INFO or not healthy
             await self._complete(invocation, completion, retire)
@@ -328,6 +333,8 @@ class _Thread:
     async def _complete(self, invocation: Invocation, completion: Completion, retire: bool) -> None:
         self._interpreter.completed(invocation, completion)
         self._invocation = None
+        if completion.back_off_s and not self._interpreter.backs_off_first:
+            await self._world.sleep(completion.back_off_s)
         if retire:
             await self.retire()
         self._interpreter.freed(self.number)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence, Set
 from typing import Final
 
 import msgspec
@@ -15,6 +15,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     PROPERTIES,
     from_node_checkers,
     from_simulator,
+    is_about_indexes,
     is_final_check,
 )
 from raftstorm.results.analysis.cause.elections import Elections
@@ -60,13 +61,15 @@ RULES: Final[Sequence[Rule]] = (
 
 SPREADING: Final = frozenset({ANSWERED, APPLIED, HOLDS_ALL, *PROPERTIES.values()}) - {CRASH}
 """Violations that corrupt state, and can therefore explain any other anomaly. A correct cluster survives a crash."""
+_ASIDES: Final = ("last-seen", "returned", "missed")
+"""These facts come from reads that no counterexample needs."""
 Found = dict[str, list[tuple[int, Cause]]]
 """Maps each invariant id to the positions and causes of the anomalies that it explains."""
 
 
-def causes(records: Sequence[StoredAnomaly], evidence: Evidence) -> list[Cause]:
+def causes(records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int] = frozenset()) -> list[Cause]:
     """Returns the root causes of a verdict's anomalies: simulator findings first, then other violated invariants by
-    frequency, then failed final checks, circumstances and unknown causes.
+    frequency, then failed final checks, circumstances and unknown causes. `stale` has the stale reads.
     """
     found, search = Found(), _Search(evidence)
     remaining: Sequence[int] = range(len(records))
@@ -76,14 +79,16 @@ def causes(records: Sequence[StoredAnomaly], evidence: Evidence) -> list[Cause]:
     ranks: dict[str, int] = {}
     for record in records:
         if (observed := from_simulator(record)) is not None:
-            rank = 4 if is_final_check(record) else 2 if record.kind == "liveness" else 0
+            rank = 4 if is_final_check(record, evidence) else 2 if record.kind == "liveness" else 0
             ranks[observed.rule] = min(rank, ranks.get(observed.rule, rank))
     ranks |= {CRASH: 1} if ranks else {}
     ordered = sorted(found, key=lambda rule: (ranks.get(rule, 3), -len(found[rule])))
-    return [*(_merge(found[rule], records) for rule in ordered), *_by_circumstance(remaining, records, evidence)]
+    return [*(_merge(found[rule], records) for rule in ordered), *_by_circumstance(remaining, records, evidence, stale)]
 
 
-def _by_circumstance(positions: Sequence[int], records: Sequence[StoredAnomaly], evidence: Evidence) -> list[Cause]:
+def _by_circumstance(
+    positions: Sequence[int], records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
+) -> list[Cause]:
     """Groups the anomalies that violate no known invariant by their circumstance. Those without one come last."""
     explained, unexplained = [], []
     for position in positions:
@@ -94,7 +99,7 @@ def _by_circumstance(positions: Sequence[int], records: Sequence[StoredAnomaly],
         else:
             unexplained.append((position, unknown(operations, own, kind)))
     rest = [_with_log(_merge(unexplained, records), records, evidence)] if unexplained else []
-    return [*summarize(explained, records, evidence), *rest]
+    return [*summarize(explained, records, evidence, stale), *rest]
 
 
 def _with_log(cause: Cause, records: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
@@ -161,7 +166,6 @@ def _clearness(position: int, cause: Cause, anomaly: StoredAnomaly) -> tuple[int
     values rather than log indexes, then smaller ones.
     """
     operations = anomaly.operations
-    cited = {claim.operation for claim in cause.claims} - {None}
+    cited = {claim.operation for claim in cause.claims if claim.fact not in _ASIDES} - {None}
     missing = len(cited - {*operations}) if cited else 1
-    by_index = "index" in f"{anomaly.kind} {anomaly.checker}"
-    return missing, by_index or not operations, len(operations), position
+    return missing, is_about_indexes(anomaly) or not operations, len(operations), position

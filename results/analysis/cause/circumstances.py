@@ -34,7 +34,6 @@ from raftstorm.results.analysis.cause.disruptions import (
     served_elsewhere,
     serving_leader,
     successor,
-    targets_of,
 )
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import (
@@ -43,13 +42,13 @@ from raftstorm.results.analysis.cause.formatting import (
     format_time,
     join_names,
     operation_claim,
-    pluralize,
     trace_claim,
 )
-from raftstorm.results.analysis.cause.missed_writes import Miss, disappearance, find_miss
+from raftstorm.results.analysis.cause.missed_writes import Miss, disappearance, final_reads, find_miss, shows
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.isolation import Isolation
 from raftstorm.results.storage.claims import Claim
+from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.untrusted_values import plain
 
 DEPOSED_LEADER: Final = "deposed-leader"
@@ -88,11 +87,12 @@ def find_circumstance(kind: str, operations: Sequence[Operation], evidence: Evid
     if miss.write.node is None or miss.reader.node is None:
         return None
     # A cut-off or paused node misses writes whether or not they survive, so its read proves no loss.
-    rules = (_isolated_reader, _paused_reader, _lost_in_failover, _lost_in_crash, _restarted_reader, _lagging_reader)
-    losses = (_lost_in_failover, _lost_in_crash)
+    losses = (_lost_in_failover, _lost_while_isolated, _lost_in_crash)
+    rules = (_isolated_reader, _paused_reader, *losses, _restarted_reader, _lagging_reader)
     applicable = losses if miss.is_lost else [rule for rule in rules if not (miss.by_index and rule in losses)]
     found = next(filter(None, (rule(miss, evidence) for rule in applicable)), None)
-    return found or _during_two_leaders([miss.write, miss.reader], evidence)
+    found = found or _during_two_leaders([miss.write, miss.reader], evidence)
+    return found and found._replace(claims=[*found.claims, *disagreement(miss, evidence)])
 
 
 def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
@@ -107,15 +107,32 @@ def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
         return None
     if (state := _state_of_leader(old, new, write, evidence)) is None:
         return None
-    via = "" if write.node == old.node else f" through {write.node}"
-    outcome = "acknowledged" if write.outcome is EventType.OK else "left unanswered"
-    action = f"{old.node} {outcome} {describe_operation(write)} at {format_time(written)}"
-    if via:
-        action = f"{describe_operation(write)} was {outcome}{via} at {format_time(written)} under the leader {old.node}"
+    action = f"{old.node} {_outcome(write)} {describe_operation(write)} at {format_time(written)}"
     claims = [operation_claim(action, write), *state]
+    if write.node != old.node:
+        claims = [_written(write, "through"), trace_claim(f" under the leader {old.node}", old.elected), *state]
     if new.begin > written:
         claims.append(trace_claim(f". {new.node} was leader by {format_time(new.begin)}", new.elected))
     return Circumstance(DEPOSED_LEADER, write, [*claims, _gone(miss)], [old.node, new.node], miss.is_lost)
+
+
+def _outcome(write: Operation) -> str:
+    return "acknowledged" if write.outcome is EventType.OK else "left unanswered"
+
+
+def _written(write: Operation, via: str) -> Claim:
+    text = f"{describe_operation(write)} was {_outcome(write)} {via} {write.node} at {format_time(write.done_ns)}"
+    return operation_claim(text, write)
+
+
+def _lost_while_isolated(miss: Miss, evidence: Evidence) -> Circumstance | None:
+    """Detects a write through a cut-off node that no other node ever showed, in a system whose leaders are unknown."""
+    write, node = miss.write, miss.write.node or ""
+    cut = evidence.isolation_at(node, write.done_ns)
+    if cut is None or evidence.leaderships or not miss.is_lost or any(read.node != node for read in miss.sightings):
+        return None
+    claims = [_written(write, "through"), _isolation_claim(node, cut, write.done_ns, evidence), _gone(miss)]
+    return Circumstance(ISOLATED_NODE, write, claims, [node], is_loss=True)
 
 
 def _state_of_leader(old: Leadership, new: Leadership, write: Operation, evidence: Evidence) -> list[Claim] | None:
@@ -124,15 +141,15 @@ def _state_of_leader(old: Leadership, new: Leadership, write: Operation, evidenc
     replaced = [trace_claim(f", when {new.node} was already leader", new.elected)] if new.begin <= written else []
     soon = min(written + NEAR_NS, max(written, new.begin))
     if (cut := first_isolation(old.node, sent, soon, evidence)) is not None:
-        return [_isolation_claim(cut, written, evidence), *replaced]
+        return [_isolation_claim(old.node, cut, written, evidence), *replaced]
     for pause in evidence.during(sent, soon, pauses(old.node, evidence))[:1]:
         when = f"{format_duration(pause.from_ns - written)} before" if pause.from_ns > written else "around the time"
         return [fault_claim(f", {when} it was paused", pause, evidence), *replaced]
-    crashed = any(old.node in targets_of(fault) for fault in evidence.during(sent, soon, crashes(evidence)))
+    crashed = any(old.node in fault.names("targets") for fault in evidence.during(sent, soon, crashes(evidence)))
     return None if crashed or new.begin > written + NEAR_NS else replaced
 
 
-def _isolation_claim(cut: Isolation, time: int, evidence: Evidence) -> Claim:
+def _isolation_claim(node: str, cut: Isolation, time: int, evidence: Evidence) -> Claim:
     fault = next((fault for fault in evidence.faults if fault.id == cut.fault), None)
     if time < cut.since:
         text = f", {format_duration(cut.since - time)} before it was cut off from {cut.majority}"
@@ -140,7 +157,9 @@ def _isolation_claim(cut: Isolation, time: int, evidence: Evidence) -> Claim:
         text = f", as it was being cut off from {cut.majority}"
     else:
         text = f", while it was cut off from {cut.majority} (since {format_time(cut.since)})"
-    return Claim(text=text, time=cut.since) if fault is None else fault_claim(text, fault, evidence)
+    return Claim(
+        text=text, fact="cut-off", node=node, time=cut.since, until=max(time, cut.since), fault=cut.fault or None
+    )
 
 
 def _gone(miss: Miss) -> Claim:
@@ -156,36 +175,35 @@ def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
     leader = serving_leader(write.node or "", sent, evidence)
     holders = {write.node if leader is None else leader.node}
     holders |= {read.node for read in miss.sightings if read.returned < miss.reader.invoked}
-    reader, (begin, end) = miss.reader.node, disappearance(miss, evidence)
+    last, first = disappearance(miss, evidence)
+    reader, begin, end = miss.reader.node, last.invoke.time, first.done_ns
     if miss.is_lost:
         holders.add(reader)
     elif all(each.node != reader for each in last_leaders(end, evidence)):
         holders &= {reader}  # a follower may simply lag, unless it had the write
     later = [fault for fault in evidence.during(begin, end, crashes(evidence)) if fault.surely_ns(end)[0] >= sent]
-    if not (hits := [fault for fault in later if holders & {*targets_of(fault)}]):
+    if not (hits := [fault for fault in later if holders & {*fault.names("targets")}]):
         return None
     crash = hits[0]
     others = [fault for fault in evidence.during(sent, end) if fault is not crash]
     others = [fault for fault in others if fault.to_ns(end) >= begin or fault.from_ns <= written]
     if crash.from_ns > written + NEAR_NS and any(fault.effects != crash.effects for fault in others):
         return None  # any of several kinds of fault may have lost it
-    outcome = "acknowledged" if write.outcome is EventType.OK else "left unanswered"
     via = "by" if leader is not None and leader.node == write.node else "through"
     when = f"{format_duration(crash.from_ns - written)} before" if crash.from_ns > written else "as"
     claims = [
-        operation_claim(
-            f"{describe_operation(write)} was {outcome} {via} {write.node} at {format_time(written)}", write
-        ),
+        _written(write, via),
         fault_claim(f", {when} {_describe_crash(crash)}", crash, evidence),
         _gone(miss),
-        *(fault_claim(f" ({pluralize(len(others), 'other fault')} meanwhile)", one, evidence) for one in others[:1]),
+        *([] if last is write else [last_seen(last)]),
+        *(fault_claim(f" ({plural(len(others), 'other fault')} meanwhile)", one, evidence) for one in others[:1]),
     ]
     name = _LOSSES.get(crash_effect(crash) or Effect.STOPS_PROCESS, "lost-in-crash")
-    return Circumstance(name, write, claims, targets_of(crash), miss.is_lost)
+    return Circumstance(name, write, claims, crash.names("targets"), miss.is_lost)
 
 
 def _describe_crash(fault: Fault) -> str:
-    nodes = targets_of(fault)
+    nodes = fault.names("targets")
     verb = CRASH_VERBS[crash_effect(fault) or Effect.STOPS_PROCESS][len(nodes) > 1]
     return f"{join_names(nodes)} {verb} ({_label(fault)})"
 
@@ -204,7 +222,7 @@ def _isolated_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
         return None
     cut = evidence.isolation_at(node, end) or evidence.isolation_at(node, begin)
     if cut is not None and cut.since <= miss.written + REPLICATION_NS:
-        return _behind(ISOLATED_NODE, _isolation_claim(cut, end, evidence), miss, evidence)
+        return _behind(ISOLATED_NODE, _isolation_claim(node, cut, end, evidence), miss, evidence)
     cut = evidence.isolation_at(node, miss.written)
     healed = [fault for fault in evidence.faults if cut is not None and fault.id == cut.fault]
     return _after_fault(ISOLATED_NODE, "was reconnected", healed, miss, evidence)
@@ -220,7 +238,7 @@ def _restarted_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """A restart explains a much older write's absence only if the node showed that write again afterwards."""
     node = miss.reader.node
     recovered = any(read.node == node for read in miss.seen_after(miss.reader.invoke.time))
-    faults = [fault for fault in crashes(evidence) if node in targets_of(fault)]
+    faults = [fault for fault in crashes(evidence) if node in fault.names("targets")]
     faults = [fault for fault in faults if recovered or fault.from_ns <= miss.written + NEAR_NS]
     return _after_fault(RESTARTED_NODE, "restarted", faults, miss, evidence)
 
@@ -262,8 +280,29 @@ def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
         return None
     role = [] if leader is None else [trace_claim(f", lagging behind the leader {leader.node}", leader.elected)]
     quiet = not evidence.during(miss.write.invoke.time - NEAR_NS, end)
-    calm = [Claim(text=". No fault was active", time=miss.write.invoke.time, until=end)] if quiet else []
+    calm = (
+        [Claim(text=". No fault was active", fact="no-fault", time=miss.write.invoke.time, until=end)] if quiet else []
+    )
     return Circumstance(LAGGING_NODE, miss.reader, [_served(miss.reader), *role, _missed(miss), lag, *calm], [node])
+
+
+def last_seen(read: Operation) -> Claim:
+    return operation_claim(
+        f". The missing value was last read on {read.node} at {format_time(read.done_ns)}", read, "last-seen"
+    )
+
+
+def disagreement(miss: Miss, evidence: Evidence) -> list[Claim]:
+    """Says which nodes returned the missed write in their last reads of its key, if some did and some did not."""
+    last = final_reads(miss, evidence)
+    sides = [[read for read in last if shows(read, miss.write) is side] for side in (True, False)]
+    if not all(sides):
+        return []
+    have, lack = (join_names([read.node or "" for read in reads]) for reads in sides)
+    return [
+        operation_claim(f". In their last reads, {have} returned it", sides[0][0], "returned"),
+        operation_claim(f", and {lack} did not", sides[1][0], "missed"),
+    ]
 
 
 def _served(operation: Operation) -> Claim:
@@ -286,7 +325,7 @@ def _served_in_split(operations: Sequence[Operation], evidence: Evidence) -> Cir
         cut = evidence.isolation_at(node, end)
         fault = next((fault for fault in evidence.faults if cut is not None and fault.id == cut.fault), None)
         if cut is not None and fault is not None and fault.surely_ns(end)[0] <= begin:
-            claims, nodes = [_served(operation), _isolation_claim(cut, end, evidence)], [node]
+            claims, nodes = [_served(operation), _isolation_claim(node, cut, end, evidence)], [node]
             old = serving_leader(node, begin, evidence)
             last = max(other.done_ns for other in served)
             if old is not None and old.node == node and (new := successor(old, begin, last, evidence)) is not None:
@@ -335,12 +374,12 @@ def _applied_twice(operations: Sequence[Operation], evidence: Evidence) -> Circu
     for attempt in attempts if len(attempts) == 1 and read.f in OBSERVING else ():
         done = attempt.done_ns
         for crash in crashes(evidence):
-            if done < crash.from_ns <= min(done + NEAR_NS, read.invoke.time) and read.node in targets_of(crash):
+            if done < crash.from_ns <= min(done + NEAR_NS, read.invoke.time) and read.node in crash.names("targets"):
                 claims = [
                     operation_claim(f"{describe_operation(attempt)} was sent once", attempt),
                     fault_claim(
                         f", {format_duration(crash.from_ns - done)} before {_describe_crash(crash)}", crash, evidence
                     ),
                 ]
-                return Circumstance(REPEATED, attempt, [*claims, repeated], targets_of(crash))
+                return Circumstance(REPEATED, attempt, [*claims, repeated], crash.names("targets"))
     return None

@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from raftstorm.results.storage.claims import Cause, Claim, cause
+from raftstorm.checkers.node_logs import DECLARED
+from raftstorm.results.model.run_model import RunModel
+from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import (
     StoredAnomaly,
 )
@@ -14,6 +16,13 @@ from raftstorm.results.storage.untrusted_values import plain, whole
 SIMULATION: Final = "simulation"
 """The name of the checker that reports the simulator's findings."""
 CRASH: Final = "nodes-keep-running"
+NODE_FAILED: Final = "node-failed"
+PROBING: Final = "probing"
+"""The phase of the simulator's final checks."""
+ROUNDING_NS: Final = 1_000_000
+"""The simulator's findings state their time to the millisecond."""
+INDEX_CHECKERS: Final = ("sequential-by-index", "linearizable-by-index", "stale-by-index")
+_INDEX_KINDS: Final = ("index-behind", "index-went-back", "shared-index", "impossible-index")
 PROPERTIES: Final = {
     "two-leaders": "one-leader-a-term",
     "voted-twice": "one-vote-a-term",
@@ -26,7 +35,7 @@ PROPERTIES: Final = {
     "different-snapshots": "the-log-decides",
     "different-members": "newest-configuration-counts",
     "members-differ": "same-log-same-state",
-    "node-failed": CRASH,
+    NODE_FAILED: CRASH,
     "disk-fault-ignored": "disk-faults-stop-the-node",
 }
 """Maps the anomaly kinds of the trace, log and state checkers to invariant ids."""
@@ -44,14 +53,26 @@ def from_simulator(anomaly: StoredAnomaly) -> Cause | None:
     return _create_cause(plain(rule, 80), text, anomaly) if rule else None
 
 
-def is_final_check(anomaly: StoredAnomaly) -> bool:
+def is_final_check(anomaly: StoredAnomaly, model: RunModel) -> bool:
     """Returns True for a finding of the simulator's final checks, which see only the late symptoms of a bug."""
-    return anomaly.checker == SIMULATION and (anomaly.kind == "quiescence" or "during the final checks" in anomaly.text)
+    begins = [phase.begin for phase in model.phases if phase.name == PROBING and phase.begin is not None]
+    late = any((_time_of(anomaly) or 0) + ROUNDING_NS // 2 >= begin for begin in begins)
+    return anomaly.checker == SIMULATION and (anomaly.kind == "quiescence" or late)
+
+
+def is_about_indexes(anomaly: StoredAnomaly) -> bool:
+    """Returns True for an anomaly in log indexes, which is harder to understand than one in values."""
+    return anomaly.kind in _INDEX_KINDS or anomaly.checker.rpartition(": ")[2] in INDEX_CHECKERS
+
+
+def is_declared_failure(anomaly: StoredAnomaly) -> bool:
+    """Returns True for a log line that matched `failure_log_patterns`. The server may well be running."""
+    return anomaly.kind == NODE_FAILED and anomaly.details.get("pattern") == DECLARED
 
 
 def from_node_checkers(anomaly: StoredAnomaly) -> Cause | None:
     """Returns the cause for an anomaly in a node's trace, log or state."""
-    rule = PROPERTIES.get(anomaly.kind)
+    rule = UNKNOWN if is_declared_failure(anomaly) else PROPERTIES.get(anomaly.kind)
     return None if rule is None else _create_cause(rule, plain(anomaly.text, MAX_CHARACTERS), anomaly)
 
 
@@ -60,10 +81,15 @@ def first_words(text: str) -> str:
     return _NUMBERS.sub("#", text.split(" s: ", 1)[-1].split(":", 1)[0])
 
 
+def _time_of(anomaly: StoredAnomaly) -> int | None:
+    """The simulator's findings have always stored their time only as the start of their text."""
+    timestamp = _AT.match(anomaly.text)
+    return None if timestamp is None else round(float(timestamp[1]) * 1e9)
+
+
 def _create_cause(rule: str, text: str, anomaly: StoredAnomaly) -> Cause:
-    details, timestamp = anomaly.details, _AT.match(text)
-    time = None if timestamp is None else round(float(timestamp[1]) * 1e9)
+    details, time = anomaly.details, _time_of(anomaly)
     node = details.get("node")
-    log_line = whole(details.get("line")) if anomaly.kind == "node-failed" else None
+    log_line = whole(details.get("line")) if anomaly.kind == NODE_FAILED else None
     claim = Claim(text=text, time=time, node=node if isinstance(node, str) else None, log_line=log_line)
     return cause(rule, [claim])

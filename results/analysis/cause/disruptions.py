@@ -13,7 +13,6 @@ from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.isolation import Isolation, cut_links
 from raftstorm.results.storage.claims import Claim
-from raftstorm.results.storage.untrusted_values import listing, mapping, plain
 
 NEAR_NS: Final = 2_000_000_000
 """Events at most this far apart are considered related."""
@@ -33,11 +32,6 @@ CRASH_VERBS: Final = {
 """What to say of one node and of several. The first effect that a fault has describes it."""
 
 
-def targets_of(fault: Fault) -> list[str]:
-    value = mapping(fault.events[0].value) | mapping(fault.begun.value if fault.begun is not None else None)
-    return [plain(node, 40) for node in listing(value.get("targets"))]
-
-
 def crash_effect(fault: Fault) -> Effect | None:
     return next((effect for effect in CRASH_VERBS if effect in fault.effects), None)
 
@@ -49,7 +43,7 @@ def crashes(evidence: Evidence) -> list[Fault]:
 
 def pauses(node: str, evidence: Evidence) -> list[Fault]:
     paused = (fault for fault in evidence.faults if fault.effective and Effect.PAUSES_PROCESS in fault.effects)
-    return [fault for fault in paused if node in targets_of(fault)]
+    return [fault for fault in paused if node in fault.names("targets")]
 
 
 def are_connected(one: str, other: str, time: int, evidence: Evidence) -> bool:
@@ -65,12 +59,14 @@ def first_isolation(node: str, begin: int, end: int, evidence: Evidence) -> Isol
 
 
 def fault_claim(text: str, fault: Fault, evidence: Evidence) -> Claim:
-    return Claim(text=text, time=fault.from_ns, until=fault.to_ns(evidence.end_ns), fault=fault.id or None)
+    return Claim(
+        text=text, fact="fault", time=fault.from_ns, until=fault.to_ns(evidence.end_ns), fault=fault.id or None
+    )
 
 
 def last_leaders(time: int, evidence: Evidence) -> list[Leadership]:
     """Returns the leaderships of the running nodes that led when they last reported, oldest first."""
-    down = {node for fault in crashes(evidence) if _is_down(fault, time, evidence) for node in targets_of(fault)}
+    down = {node for fault in crashes(evidence) if _is_down(fault, time, evidence) for node in fault.names("targets")}
     latest = {each.node: each for each in evidence.leaderships if each.begin <= time and each.node not in down}
     states = ((each, evidence.timelines[node].at(time)) for node, each in latest.items())
     leading = [each for each, state in states if state is not None and state.role == LEADER]
@@ -84,7 +80,7 @@ def _is_down(fault: Fault, time: int, evidence: Evidence) -> bool:
 
 def served_elsewhere(operation: Operation, evidence: Evidence) -> bool:
     """Returns True if an operation succeeded although its recorded node was certainly stopped throughout."""
-    stops = (fault for fault in crashes(evidence) if operation.node in targets_of(fault))
+    stops = (fault for fault in crashes(evidence) if operation.node in fault.names("targets"))
     down = any(all(_is_down(fault, time, evidence) for time in operation.span_ns) for fault in stops)
     return down and operation.outcome is EventType.OK
 

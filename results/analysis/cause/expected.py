@@ -8,22 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence, Set
 from math import inf
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
 from raftstorm.checkers.events import EventType
 from raftstorm.results.analysis.cause.consequences import may_cause
-from raftstorm.results.analysis.cause.direct_violations import CRASH, from_simulator
+from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, ROUNDING_NS, from_simulator
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.verdict_json import find_causes
+from raftstorm.results.analysis.cause.verdict_json import find_causes, with_failures
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
 from raftstorm.results.storage.claims import Cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
-
-ROUNDING_NS: Final = 1_000_000
-"""The simulator's findings state their time to the millisecond."""
 
 
 def with_expected(verdict: dict[str, Any], patterns: Sequence[str], system: str, evidence: Evidence) -> dict[str, Any]:
@@ -40,7 +37,9 @@ def with_expected(verdict: dict[str, Any], patterns: Sequence[str], system: str,
     ]
     parts = [part for cause in stored.causes for part in _split(cause, covered.keys(), stored, evidence)]
     causes = msgspec.to_builtins(sorted(parts, key=lambda cause: covered.keys() >= {*cause.anomalies}))
-    return verdict | {"anomalies": anomalies, "cause": causes[0] if causes else None, "other_causes": causes[1:]}
+    return with_failures(
+        verdict | {"anomalies": anomalies, "cause": causes[0] if causes else None, "other_causes": causes[1:]}
+    )
 
 
 def _split(cause: Cause, covered: Set[int], verdict: StoredVerdict, evidence: Evidence) -> Iterator[Cause]:
@@ -51,7 +50,9 @@ def _split(cause: Cause, covered: Set[int], verdict: StoredVerdict, evidence: Ev
         return
     for part in parts:
         anomalies = [verdict.anomalies[position] for position in part]
-        for own in find_causes(StoredVerdict(verdict.verdict, anomalies=anomalies), evidence):
+        for own in find_causes(
+            StoredVerdict(verdict.verdict, anomalies=anomalies, checkers=verdict.checkers), evidence
+        ):
             yield msgspec.structs.replace(own, anomalies=tuple(part[position] for position in own.anomalies))
 
 
@@ -83,7 +84,9 @@ def _covered(
 
 def _follows(cause: Failure, cause_ns: int | None, failure: Failure, failure_ns: int | None) -> bool:
     # An unmatched anomaly of the same name is what `containing` sets apart.
-    if failure.group_key == cause.group_key or (failure_ns is None and failure.rule == CRASH):
+    if failure.group_key == cause.group_key or (
+        failure_ns is None and (failure.rule == CRASH or failure.kind == NODE_FAILED)
+    ):
         return False
     is_later = (inf if failure_ns is None else failure_ns + ROUNDING_NS) >= (cause_ns or 0)
     return is_later and may_cause(cause, failure)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.node_timelines import NodeState
+from raftstorm.checkers.node_timelines import LEADER, NodeState
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.untrusted_values import plain, show
@@ -38,18 +38,21 @@ def join_names(names: Sequence[str]) -> str:
     return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
 
 
-def pluralize(count: int, what: str) -> str:
-    plural = f"{what[:-1]}ies" if what.endswith("y") else f"{what}s"
-    return f"{count:,} {what if count == 1 else plural}"
-
-
-def operation_claim(text: str, operation: Operation) -> Claim:
+def operation_claim(text: str, operation: Operation, fact: str = "operation") -> Claim:
     begin, end = operation.span_ns
-    return Claim(text=text, time=begin, until=end, operation=operation.invoked, key=operation.key)
+    return Claim(
+        text=text, fact=fact, time=begin, until=end, operation=operation.invoked, key=operation.key, node=operation.node
+    )
 
 
 def trace_claim(text: str, state: NodeState) -> Claim:
-    return Claim(text=text, time=state.time, node=state.node, trace_line=state.line)
+    return Claim(
+        text=text,
+        fact="leader" if state.role == LEADER else "",
+        time=state.time,
+        node=state.node,
+        trace_line=state.line,
+    )
 
 
 def isolation_claims(node: str, time: int, evidence: Evidence) -> list[Claim]:
@@ -58,4 +61,4 @@ def isolation_claims(node: str, time: int, evidence: Evidence) -> list[Claim]:
     if cut is None:
         return []
     text = f", cut off since {format_time(cut.since)},"
-    return [Claim(text=text, time=cut.since, fault=cut.fault or None)]
+    return [Claim(text=text, fact="cut-off", node=node, time=cut.since, until=time, fault=cut.fault or None)]

@@ -19,12 +19,11 @@ from raftstorm.results.analysis.cause.formatting import (
     describe_operation,
     format_time,
     operation_claim,
-    pluralize,
     trace_claim,
 )
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import Cause, Claim, cause
-from raftstorm.results.storage.untrusted_values import listing, mapping
+from raftstorm.results.storage.plural import plural
 
 KEPT: Final = "entries-are-kept"
 _ON_PURPOSE: Final = frozenset({Effect.DAMAGES_FILES, Effect.REPLACES_NODE})
@@ -80,7 +79,7 @@ class Losses:
 
     def _general_cause(self, loss: Loss) -> Cause:
         count = loss.kept - loss.back.last_index
-        lost = f" and came back without {pluralize(count, 'entry')} that had been committed and on its disk"
+        lost = f" and came back without {plural(count, 'entry')} that had been committed and on its disk"
         return cause(KEPT, [self._exit_claim(loss, f"{loss.last.node} "), trace_claim(lost, loss.back)])
 
     def _exit_claim(self, loss: Loss, before: str) -> Claim:
@@ -89,7 +88,7 @@ class Losses:
             overlaps = (
                 fault.effective and fault.from_ns <= loss.back.time and fault.to_ns(loss.back.time) >= loss.last.time
             )
-            if overlaps and fault.effects & _KILLS and _hit(fault, loss.last.node):
+            if overlaps and fault.effects & _KILLS and loss.last.node in fault.names("targets"):
                 how = "lost its power" if Effect.LOSES_UNSYNCED_DATA in fault.effects else "was killed"
                 text = f"{before}{how} at {format_time(loss.last.time)}"
                 return Claim(text=text, time=loss.last.time, fault=fault.id, node=loss.last.node)
@@ -101,10 +100,5 @@ def _losses_of(timeline: NodeTimeline, faults: Sequence[Fault]) -> Iterator[Loss
         loss = Loss(last, back)
         if last.pid != back.pid and back.event == "start" and back.last_index < loss.kept:
             touched = (fault for fault in faults if fault.effects & _ON_PURPOSE and fault.from_ns <= back.time)
-            if not any(_hit(fault, timeline.node) for fault in touched):
+            if not any(timeline.node in fault.names("targets") for fault in touched):
                 yield loss
-
-
-def _hit(fault: Fault, node: str) -> bool:
-    value = mapping(fault.begun.value if fault.begun is not None else None)
-    return node in listing(value.get("targets"))

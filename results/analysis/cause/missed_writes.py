@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS
 from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
@@ -101,16 +102,32 @@ def shows(read: Operation, write: Operation) -> bool:
     return read.f in READS and read.outcome is EventType.OK and writes(write, read.value)
 
 
-def disappearance(miss: Miss, evidence: Evidence) -> tuple[int, int]:
-    """Returns the period in which the write vanished: from when the reader's node last showed it, or else from its
-    invocation, to the first read there that had to return it and did not."""
-    node, write, reader = miss.reader.node, miss.write, miss.reader
-    seen = [read for read in miss.sightings if read.node == node and read.returned < reader.invoked]
-    last = max([write, *seen], key=lambda operation: operation.invoked)
-    later = (op for op in evidence.on_key(reader.key) if last.returned < op.invoked < reader.invoked)
-    strict = (op for op in later if _is_listing(op) and op.node == node and op.invoke.read != "stale")
-    first = next((op for op in strict if write.f in ADDITIONS and not shows(op, write)), reader)
-    return last.invoke.time, first.done_ns
+def disappearance(miss: Miss, evidence: Evidence) -> tuple[Operation, Operation]:
+    """Returns the operations between which the write vanished: its last sighting, or else the write itself, and the
+    first read that had to return it and did not. Unless it was lost for good, only the reader's node counts."""
+    write, reader = miss.write, miss.reader
+
+    def counts(read: Operation) -> bool:
+        return read.invoked < reader.invoked and (miss.is_lost or read.node == reader.node)
+
+    last = max([write, *filter(counts, miss.sightings)], key=lambda operation: operation.invoked)
+    later = (op for op in evidence.on_key(reader.key) if last.returned < op.invoked and counts(op))
+    strict = (op for op in later if _is_listing(op) and op.invoke.read not in ("stale", "eventual"))
+    return last, next((op for op in strict if write.f in ADDITIONS and not shows(op, write)), reader)
+
+
+def final_reads(miss: Miss, evidence: Evidence) -> list[Operation]:
+    """Returns the nodes' last reads of the key that are close in time, unless the write may have been replaced."""
+    write, on_key = miss.write, evidence.on_key(miss.write.key)
+    updates = [op for op in on_key if op.f not in OBSERVING and op.outcome is not EventType.FAIL and op != write]
+    if write.f in ADDITIONS:
+        updates = [op for op in updates if op.f != write.f and op.value == write.invoke.value]
+    if miss.by_index or miss.is_lost or any(op.returned > write.invoked for op in updates):
+        return []
+    reads = (op for op in on_key if op.f in READS and op.outcome is EventType.OK and op.invoked > write.returned)
+    by_node = {op.node: op for op in reads if op.node}
+    latest_ns = max((read.done_ns for read in by_node.values()), default=0)
+    return [read for _, read in sorted(by_node.items()) if read.done_ns >= latest_ns - NEAR_NS]
 
 
 def lost_additions(like: Operation, evidence: Evidence) -> list[Operation]:

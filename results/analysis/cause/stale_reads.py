@@ -17,10 +17,10 @@ from raftstorm.results.analysis.cause.formatting import (
     format_duration,
     isolation_claims,
     operation_claim,
-    pluralize,
     trace_claim,
 )
 from raftstorm.results.storage.claims import Cause, Claim, cause
+from raftstorm.results.storage.plural import plural
 
 CONFIRMED: Final = "reads-are-confirmed"
 LEASE: Final = "leases-end-in-time"
@@ -91,7 +91,7 @@ def new_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     holds = elected.last_index >= known.commit
     count = known.commit - stale.saw
     unconfirmed = _unconfirmed_read(stale.leadership, begin, end, evidence)
-    lacked = f"{' and' if unconfirmed else ','} {'before it knew' if holds else 'without'} {pluralize(count, 'entry')}"
+    lacked = f"{' and' if unconfirmed else ','} {'before it knew' if holds else 'without'} {plural(count, 'entry')}"
     answered = "answered a read" if stale.node == elected.node else f"let {stale.node} answer a read"
     claims: list[Claim] = [
         operation_claim(f"{elected.node} {answered}", operation),

@@ -10,6 +10,8 @@ import msgspec
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.cause.analysis import causes
 from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.failure_signature import failure_groups, signatures
+from raftstorm.results.analysis.read_consistency import stale_reads
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import (
     AnyVerdict,
@@ -26,7 +28,22 @@ def with_causes(verdict: Mapping[str, Any], evidence: Evidence) -> dict[str, Any
         "cause": serialized[0] if serialized else None,
         "other_causes": serialized[1:],
     }
-    return first | {name: value for name, value in verdict.items() if name not in first}
+    return with_failures(first | {name: value for name, value in verdict.items() if name not in first})
+
+
+def with_failures(verdict: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the verdict object with `failures`: the stable id, the title and the anomalies of each."""
+    stored = decode_verdict(verdict)
+    symptoms = sorted(signatures({}, stored).items())
+    failures = [
+        {
+            "id": group.primary.id,
+            "title": group.title,
+            "anomalies": [position for position, symptom in symptoms if symptom in group.symptoms],
+        }
+        for group in failure_groups({}, stored)
+    ]
+    return {**verdict, "failures": failures}
 
 
 def find_causes(checked: AnyVerdict, evidence: Evidence) -> list[Cause]:
@@ -36,7 +53,7 @@ def find_causes(checked: AnyVerdict, evidence: Evidence) -> list[Cause]:
         return []
     anomalies = verdict.anomalies
     try:
-        return causes(anomalies, evidence)
+        return causes(anomalies, evidence, stale_reads(verdict, evidence))
     except Exception as error:
         what = f"not known: the analysis failed with {type(error).__name__}: {error}"
         return [msgspec.structs.replace(cause(UNKNOWN, [Claim(text=what)]), anomalies=tuple(range(len(anomalies))))]

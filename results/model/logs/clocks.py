@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.recorded_cluster import recorded_backend
-from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, number, whole
+from raftstorm.results.storage.untrusted_values import mapping, mappings, number, whole
 
 NS: Final = 10**9
 SLACK_NS: Final = 900 * NS
@@ -98,7 +98,11 @@ def node_clock(
     whole_run = Piece(-SLACK_NS, end_ns + SLACK_NS, [_CORRECT])
     if node is None or backend.simulated:
         return Clock(base_ns, [whole_run], simulated=node is not None)
-    skews = [fault for fault in faults if fault.in_force and Effect.SKEWS_CLOCK in fault.effects and _hits(fault, node)]
+    skews = [
+        fault
+        for fault in faults
+        if fault.in_force and Effect.SKEWS_CLOCK in fault.effects and node in (fault.names("targets") or [node])
+    ]
     if skews:
         # A reading from a clock that was ahead must not be mistaken for a time long after the logs were collected.
         ends = [whole(phase.get("end")) or 0 for phase in mappings(run.get("phases"))]
@@ -113,17 +117,9 @@ def node_clock(
     return Clock(base_ns, _sum(sources), skewed=bool(skews), measured=bool(polls), foreign=differs and not polls)
 
 
-def _value(fault: Fault) -> dict[str, Any]:
-    return mapping(fault.events[0].value) | mapping(fault.begun.value if fault.begun is not None else None)
-
-
-def _hits(fault: Fault, node: str) -> bool:
-    return node in (listing(_value(fault).get("targets")) or [node])
-
-
 def _injected(fault: Fault, end_ns: int) -> Iterator[Piece]:
     """Yields the offsets that one fault added to a clock."""
-    value, begin, end = _value(fault), fault.from_ns, fault.to_ns(end_ns)
+    value, begin, end = fault.details, fault.from_ns, fault.to_ns(end_ns)
     offset, step, period = (_nanoseconds(value.get(name)) for name in ("offset_s", "step_s", "period_s"))
     sure_begin, sure_end = fault.surely_ns(end_ns) if fault.effective else (end, end)
     length = max(NS, (end - begin) // MAX_DRIFT_PIECES) if step else UNBOUNDED_NS

@@ -331,11 +331,7 @@ def _fault_title(fault: Fault, end_ns: int) -> str:
 
 
 def faults_within(scene: Scene, begin_ns: int, end_ns: int) -> list[Fault]:
-    return [
-        fault
-        for fault in scene.faults
-        if fault.in_force and fault.from_ns <= end_ns and fault.to_ns(scene.end_ns) >= begin_ns
-    ]
+    return [fault for fault in scene.faults if fault.overlaps(begin_ns, end_ns)]
 
 
 def leaders_within(scene: Scene, begin_ns: int, end_ns: int) -> list[RolePeriod]:

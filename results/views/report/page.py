@@ -22,11 +22,11 @@ from markupsafe import Markup
 from raftstorm.checkers.events import LOAD, NOTE, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.raft_invariants import invariant_title
-from raftstorm.results.analysis.read_consistency import modes
+from raftstorm.results.analysis.read_consistency import modes, stale_reads
 from raftstorm.results.model.fault_intervals import Fault, kind_colours, note_text
 from raftstorm.results.model.run_data import RunData, from_history, load_run
 from raftstorm.results.storage.plural import plural
-from raftstorm.results.storage.recorded_cluster import recorded_backend
+from raftstorm.results.storage.recorded_cluster import recorded_backend, system_name
 from raftstorm.results.storage.replay_command import documented_options
 from raftstorm.results.storage.store import write_atomically
 from raftstorm.results.storage.stored_verdict import (
@@ -154,6 +154,7 @@ def _context(data: RunData) -> dict[str, Any]:
         "timed": data.timed,
         "line_of": data.line_of,
         "run": data.model.run,
+        "system": system_name(data.model.run),
         "verdict": verdict,
         "word": word,
         "sentence": sentence,
@@ -259,6 +260,7 @@ def _history(data: RunData, scene: Scene) -> dict[str, Any]:
         "timed": data.timed,
         "faults": fault_rows(scene.faults, scene.colours, data.model.end_ns),
         "anomalies": [[index, number] for index, number in anomaly_numbers.items()],
+        "stale": sorted(stale_reads(decode_verdict(data.verdict), data.model)),
         "kinds": [plain(anomaly.kind or "anomaly", 60) for anomaly in found],
         "titles": [anomaly_title(anomaly) for anomaly in found],
         "nodes": data.node_names,

@@ -17,7 +17,7 @@ const Search = (() => {
   function joined(query) {
     return query.replace(/"[^"]*"|[^"]+/g, (part) => part.startsWith('"') ? part : part
       .replace(/\b(process|event|anomaly|fault|term|log)(?: index)?:? (#?\d+)\b:?/gi, "$1:$2").replace(/^(\d+): /, "anomaly:$1 ").replace(/\b(key|node|outcome|error|session): /gi, "$1:")
-      .replace(/\bread mode:? (?=\S)/gi, "read:").replace(/(\d) (s|ms|µs)(?![^\s,)])/g, "$1$2").replaceAll("->", "→"));
+      .replace(/(?<![\w:-])stale reads?\b/gi, "stale:yes").replace(/\bread mode:? (?=\S)/gi, "read:").replace(/(\d) (s|ms|µs)(?![^\s,)])/g, "$1$2").replaceAll("->", "→"));
   }
 
   // Numbers match whole (52 does not find 152), other text anywhere.
@@ -59,7 +59,7 @@ const Search = (() => {
       return (i) => value(i) >= low * scale - digit / 2 && value(i) < low * scale + digit;  // rounded or truncated
     };
 
-    // The word "read" in "stale read" picks out the anomaly's reads. A word that names none of its operations finds all.
+    // The word "write" in "lost write" picks out the anomaly's writes. A word that names none of its operations finds all.
     function anomaly(wanted) {
       if (wanted.startsWith("-")) return () => false;
       const named = new Set(H.anomalous.filter(fields.f(wanted)).map(H.anomalyNumber)), parts = words(wanted);
@@ -91,9 +91,13 @@ const Search = (() => {
       fault: (wanted) => during(data.faults.filter(isNamed(wanted))),
       phase: (wanted) => during(data.phases.filter(({ name }) => ` ${name.toLowerCase()} `.includes(` ${wanted} `))),
       role: (wanted) => servedIn((role) => role.toLowerCase() === (wanted === "leads" ? "leader" : wanted)),
+      stale(wanted) {
+        const stale = new Set(data.stale);
+        return ["yes", "no"].includes(wanted) ? (i) => stale.has(H.index[i]) === (wanted === "yes") : null;
+      },
       term: (wanted) => servedIn((_, term) => term === wanted),
     };
-    const EXPECTED = { outcome: "ok, failed or indeterminate", time: "seconds, such as 6.2, >6 or 6-7", completed: "seconds, such as 6.2, >6 or 6-7", took: "milliseconds, such as >100 or 5-10" };
+    const EXPECTED = { stale: "yes or no", outcome: "ok, failed or indeterminate", time: "seconds, such as 6.2, >6 or 6-7", completed: "seconds, such as 6.2, >6 or 6-7", took: "milliseconds, such as >100 or 5-10" };
 
     // The fields with few values, so that a misspelled one can be told from one that no operation has.
     const VALUES = {

@@ -110,6 +110,11 @@ def test_an_operation_is_recorded_before_it_is_sent_and_after_it_was_answered(tm
     ]
 
 
+def test_a_back_off_delays_the_next_operation_and_not_the_response(tmp_path: Path) -> None:
+    lab = Lab(tmp_path, after(0.001, Completion(type=EventType.FAIL, back_off_s=0.1)))
+    assert [time for time, *_ in rows(lab.run([Invocation(f="write")] * 2))] == [0, 0.001, 0.101, 0.102]
+
+
 def test_a_completion_without_a_value_has_that_of_its_invocation(tmp_path: Path) -> None:
     events = Lab(tmp_path, after(0, OK)).run({"f": "cas", "key": "k", "value": [1, 2]})
     assert [event.value for event in events] == [[1, 2], [1, 2]]

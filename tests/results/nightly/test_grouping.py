@@ -30,16 +30,16 @@ def cause(rule: str, *anomalies: int) -> dict[str, Any]:
 
 
 STALE = [
-    anomaly("by-index", "index-behind", 8, 10),
+    anomaly("linearizable-by-index", "index-behind", 8, 10),
     anomaly("linearizable", "stale-read", 2, 10),
-    anomaly("by-index", "index-behind", 12, 14),
+    anomaly("linearizable-by-index", "index-behind", 12, 14),
     anomaly("read-consistency", "stale-read", 16, 18),
 ]
 # This second bug shares a witness (operation 2) and two kinds of anomaly with the first.
 LOST = [
     anomaly("linearizable", "lost-write", 2, 50),
-    anomaly("by-index", "index-behind", 48, 50),
-    anomaly("by-index", "stale-read", 2, 50),
+    anomaly("linearizable-by-index", "index-behind", 48, 50),
+    anomaly("linearizable-by-index", "stale-read", 2, 50),
 ]
 ONE_CAUSE = {"anomalies": STALE + LOST, "cause": cause("entries-are-kept", *range(7))}
 TWO_CAUSES = ONE_CAUSE | {

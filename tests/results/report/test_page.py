@@ -25,7 +25,7 @@ SECTIONS = [
 ]
 
 
-OTHER_LISTS = ("faults", "anomalies", "kinds", "titles", "outcomes", "nodes", "tracks", "phases")
+OTHER_LISTS = ("faults", "anomalies", "kinds", "titles", "outcomes", "nodes", "tracks", "phases", "stale")
 """In the data of the timeline, beside the columns."""
 
 
@@ -145,9 +145,9 @@ def test_level_counterexamples_link_to_the_timeline(page: Page) -> None:
 
 
 def test_stale_reads_have_a_histogram(stale: Path) -> None:
-    drawing = render(stale).read_text("utf-8").split('<svg class="histogram"')[1].split("</svg>")[0]
-    assert re.findall(r'height="([\d.]+)" rx', drawing) == ["0.0", "120.0", "26.7", "13.3"]
-    assert re.findall(r">(≤[^<]+|more)</text>", drawing) == ["≤1 ms", "≤2 ms", "≤1 s", "more"]
+    table = render(stale).read_text("utf-8").split('<table class="histogram"')[1].split("</table>")[0]
+    bars = re.findall(r'>([^<]+)</th><td><i style="width: ([\d.]+)%"', table)
+    assert bars == [("≤2 ms", "80.0"), ("≤1 s", "17.8"), ("more", "8.9")]
 
 
 def test_leaders_and_clocks_come_from_the_traces(page: Page) -> None:
