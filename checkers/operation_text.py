@@ -38,6 +38,13 @@ def value(any_value: Any) -> str:
     return text if len(text) <= MAX_VALUE_LENGTH else text[: MAX_VALUE_LENGTH - 3] + "..."
 
 
+def with_sorted_set(read: Operation) -> Operation:
+    """Sorts the numbers that a read of a set returned. A server may list them in any order."""
+    if read.f in READS and isinstance(read.value, list) and all(type(each) in (int, float) for each in read.value):
+        return msgspec.structs.replace(read, value=sorted(read.value))
+    return read
+
+
 def argument(any_value: Any) -> str:
     """Formats a JSON value as a shell argument."""
     return shlex.quote(msgspec.json.encode(any_value).decode())
@@ -139,7 +146,7 @@ def with_key(op: Operation, *, node: bool = False) -> str:
     else:
         preposition = "from" if op.f in READS else "in" if op.f == "cas" else "to"
         effect = verb_phrase(op) + ("" if op.key is None else f" {preposition} {op.key}")
-    if node and op.completion is not None and op.completion.node:
-        effect += f" on {op.completion.node}"
+    if node and op.node:
+        effect += f" on {op.node}"
     time = when(op) if op.outcome is EventType.OK else f"(sent {when(op)}, indeterminate)"
     return f"process {op.process} {effect} {time}"

@@ -78,7 +78,7 @@ class Availability:
             recovery_by_kind=by_kind(recovered),
             failovers=failovers,
             failover_ms=summarize_failovers(failovers),
-            **({"groups": group_rows} if group_rows else {}),
+            groups=group_rows,
         )
 
     def _check_recoveries(

@@ -61,7 +61,7 @@ def measure_failovers(
     writes = [operation for operation in operations if is_write(operation)]
     writes_of = {"": writes} | operations_by_group(writes, polls)
     supporting = _tiers(polls)[1:]
-    rows = []
+    rows: list[dict[str, Any]] = []
     for name, own in (polls_by_group(polls) or {"": polls}).items():
         if name in writes_of:
             group = ReplicationGroup(timelines_from_statuses(own), name, windows[0].begin_ns)

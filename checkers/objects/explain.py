@@ -73,6 +73,10 @@ class _Case(Case[Action]):
     model: Model
     has_initial: bool
 
+    def op(self, action: Action) -> Operation:
+        operation = super().op(action)
+        return fmt.with_sorted_set(operation) if self.model.name == "set" else operation
+
     def describe(self) -> Description:
         patterns = (
             self._shown_twice,

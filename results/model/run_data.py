@@ -7,12 +7,13 @@ describes the rest.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from raftstorm.checkers.history import History, HistoryError, decode
+from raftstorm.checkers.operation_text import with_sorted_set
 from raftstorm.results.model.logs.files import log_files
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.errors import StoreError
@@ -93,7 +94,7 @@ def load_run(path: Path) -> RunData:
     traces: Mapping[str, Sequence[Mapping[str, Any]]] = _or_note(folder.traces, {}, missing)
     data = RunData(
         name=folder.name,
-        model=RunModel.of(history, traces, run, _or_note(folder.statuses, [], missing)),
+        model=_with_sorted_sets(RunModel.of(history, traces, run, _or_note(folder.statuses, [], missing))),
         verdict=None if verdict is None else decode_verdict(verdict),
         logs=_or_note(partial(_logs, folder), [], missing),
         missing=missing,
@@ -111,13 +112,19 @@ def from_history(verdict: Mapping[str, Any], history: History) -> RunData:
         missing.append("The file has no timestamps, so its events are drawn one millisecond apart.")
     return RunData(
         name=plain(verdict.get("source") or "a history", 200),
-        model=RunModel.of(history),
+        model=_with_sorted_sets(RunModel.of(history)),
         verdict=decode_verdict(verdict),
         logs=[],
         missing=missing,
         standalone=True,
         timed=history.timed,
         line_of=history.line_of,
+    )
+
+
+def _with_sorted_sets(model: RunModel) -> RunModel:
+    return replace(
+        model, operations=[with_sorted_set(op) if op.key in model.set_keys else op for op in model.operations]
     )
 
 

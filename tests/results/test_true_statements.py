@@ -13,13 +13,14 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants import Availability
 from raftstorm.checkers.node_logs import NodeLogs
+from raftstorm.checkers.objects.checker import ObjectLinearizability
 from raftstorm.checkers.server_exits import ServerExit, check_exits
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_causes
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups
 from raftstorm.results.analysis.read_consistency import stale_reads
-from raftstorm.results.model.run_data import RunData
+from raftstorm.results.model.run_data import RunData, from_history
 from raftstorm.results.storage.recorded_cluster import system_name
 from raftstorm.results.storage.stored_verdict import CheckerResult, decode_verdict
 from raftstorm.results.views.formatting import guarantee
@@ -185,6 +186,13 @@ def test_a_cause_is_never_cut_off():
     text = summary(verdict, width=60)
     assert len(text.splitlines()) <= 24
     assert text.count("Cause") == " ".join(text.split()).count("and ends here") >= 1
+
+
+def test_numeric_sets_are_shown_in_numeric_order():
+    evidence = story([ADD, done(2000, 2010, "read", [1, 10, 2], index=None)])
+    verdict = checked(evidence, ObjectLinearizability("set"))
+    assert "[1,2,10]" in verdict["anomalies"][0]["text"]
+    assert "[1,10,2]" not in page(from_history(verdict, history_of(evidence)))
 
 
 def test_a_system_is_called_by_its_class():
