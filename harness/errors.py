@@ -2,6 +2,7 @@
 
 RaftstormError             reported to the user in one sentence, with exit code 3
   BadInput                 an option or input file is invalid
+    UntrustedCode          a result from elsewhere names code or hosts
   CannotRun                a prerequisite is missing: the engine, an image, a host
     PluginError            a plug-in raised an unexpected exception
     StartFailed            the system cannot be built or started; in a nightly run, a failure of that commit
@@ -22,6 +23,15 @@ from raftstorm.errors import RaftstormError as RaftstormError
 
 class BadInput(RaftstormError):
     pass
+
+
+class UntrustedCode(BadInput):
+    """A stored result names code or hosts that may be used only if the user passes these `options`."""
+
+    def __init__(self, options: Mapping[str, str]) -> None:
+        self.flags = [word for name, value in options.items() for word in (f"--{name}", value)]
+        names = " and ".join(f"--{name}" for name in options)
+        super().__init__(f"This result was not made here, so its {names} will only be used if you name the value.")
 
 
 class CannotRun(RaftstormError):

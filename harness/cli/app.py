@@ -9,6 +9,7 @@ from __future__ import annotations
 import errno
 import io
 import os
+import shlex
 import sys
 from difflib import get_close_matches
 from importlib import import_module
@@ -17,7 +18,7 @@ from typing import Any, Final, NamedTuple
 import click
 
 from raftstorm.checkers.errors import HistoryError
-from raftstorm.harness.errors import RaftstormError
+from raftstorm.harness.errors import RaftstormError, UntrustedCode
 from raftstorm.harness.run.runtime_tuning import tune_process
 from raftstorm.results.storage.errors import StoreError
 
@@ -142,6 +143,9 @@ def main(arguments: list[str] | None = None) -> None:
         code = _report_error(_describe_unknown_option(error), debug, EXIT_CANNOT_RUN)
     except click.ClickException as error:
         code = _report_error(error.format_message(), debug, EXIT_CANNOT_RUN)
+    except UntrustedCode as error:
+        named = shlex.join(["raftstorm", *arguments, *error.flags])
+        code = _report_error(f"{error} If you trust it, run: {named}", debug, EXIT_CANNOT_RUN)
     except (RaftstormError, StoreError, HistoryError) as error:
         code = _report_error(str(error), debug, EXIT_CANNOT_RUN)
     except _BrokenPipe:

@@ -37,7 +37,7 @@ _SHOWN_DEFAULTS: Final = {
 
 REDUNDANT_EVENTS: Final = ("status", "back")
 """Events that only repeat a response."""
-REOPEN_OPTIONS: Final = {"results", "name", "unattended", "node-command"}
+REOPEN_OPTIONS: Final = {"results", "name", "unattended", "node-command", "node-source", "system"}
 """The only options allowed with a stored run, which supplies all others."""
 
 
@@ -125,7 +125,7 @@ def reopen_options(run: str, options: Mapping[str, Any]) -> dict[str, Any]:
     folder = find(Path(options.get("results", DEFAULT_ROOT)), run)
     if others := sorted(options.keys() - REOPEN_OPTIONS - {"cluster"}):
         raise BadInput(f"{folder.name} is replayed with its recorded options: remove --{OPTIONS[others[0]].name}.")
-    seed = reopen_request(folder, folder, "", options.get("node-command")).experiment.seed
+    seed = reopen_request(folder, folder, "", options).experiment.seed
     return {**options, "cluster": "sim", "opens": str(folder.path), "seed": seed}
 
 

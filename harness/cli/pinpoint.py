@@ -45,7 +45,7 @@ def pinpoint(run: str, tries: int, jobs: int | None, results: Path, as_json: boo
     Replays the run up to about 20 points in time, continues from each with different random choices, and measures how
     often the same failure occurs.
 
-    As with `raftstorm replay`, pass --system and --plugin again if they name your own files.
+    As with `raftstorm replay`, a run from elsewhere needs its --system, --plugin and --node-source again.
 
     Exit codes: 0 finished (even if no moment was decisive), 2 inconclusive, 3 could not run, 130 interrupted.
     """

@@ -43,8 +43,8 @@ def replay(reference: str, verbose: bool, as_json: bool, debug: bool, **flags: A
     raftstorm replay RUN --bug none               remove a recorded option
     raftstorm replay RUN --cluster local          use another backend
 
-    Code, images and hosts are never taken from the recording: pass options such as --node-source again. The exit code
-    is that of the new verdict.
+    A run from elsewhere needs the options that name code, images or hosts again, such as --system. The exit code is
+    that of the new verdict.
     """
     overrides = given_options(flags)
     with TemporaryDirectory(prefix="raftstorm-replay-") as scratch:

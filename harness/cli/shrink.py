@@ -77,7 +77,7 @@ def shrink(
     result is stored as a new run, with the schedule that reproduces it. On real nodes, the schedule targets roles, and
     fresh runs measure how often it fails.
 
-    As with `raftstorm replay`, pass options that name code, images or hosts again, such as --system and --compose.
+    As with `raftstorm replay`, a run from elsewhere needs the options that name code again, such as --system.
 
     Exit codes: 0 shrunk, 2 the failure could not be reproduced from a schedule, 3 could not run.
     """

@@ -14,6 +14,7 @@ from raftstorm.harness.execution.replay.planning import SCHEDULE, plan_replay
 from raftstorm.harness.run.checking.stored_run import stored_experiment, with_node_command
 from raftstorm.harness.run.config.loading import read_schedule
 from raftstorm.harness.run.config.plan import Plan, create_plan
+from raftstorm.harness.run.stored_code import Origin, require_trusted
 from raftstorm.results.storage.replay_command import command_for, explicit_options
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import mapping
@@ -22,7 +23,7 @@ from raftstorm.results.storage.untrusted_values import mapping
 def load_plan(folder: RunFolder, overrides: Mapping[str, Any]) -> Plan:
     """Returns the plan that repeats a run, with the user's options in place of the recorded ones. Raises BadInput."""
     run = folder.run()
-    own_code = explicit_options(mapping(run.get("options"))).keys() & {"system", "plugin"}
+    own_code = explicit_options(mapping(run.get("options"))).keys() - {"node-command", "node-source"}
     if run.get("simulation") is not None and not own_code and overrides.keys() <= {"node-command"}:
         return load_simulation_plan(folder, overrides.get("node-command"))
     with TemporaryDirectory(prefix="raftstorm-plan-") as scratch:
@@ -45,6 +46,7 @@ def load_simulation_plan(folder: RunFolder, node_command: str | None = None) -> 
         raise _interactive(folder)
     if "asked" not in simulation:
         raise BadInput(f"{folder.name} cannot be repeated: its run.json does not contain the options.")
+    require_trusted(mapping(simulation["asked"]), {"node-command": node_command}, Origin.of_run(folder))
     experiment = with_node_command(stored_experiment(run | {"options": simulation["asked"]}), node_command)
     if experiment.schedule is not None:
         experiment = msgspec.structs.replace(experiment, schedule=str(folder.path / SCHEDULE))

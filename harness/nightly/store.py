@@ -9,10 +9,12 @@ runs/          the stored runs
 from __future__ import annotations
 
 import secrets
+import shlex
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from hashlib import sha256
 from importlib.metadata import version
 from itertools import pairwise
 from pathlib import Path
@@ -24,6 +26,8 @@ from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.journal import Journal, read_settings
 from raftstorm.harness.execution.dispatch import MAX_SEED
 from raftstorm.harness.nightly.plan import Shard
+from raftstorm.harness.run.stored_code import Origin, sign
+from raftstorm.harness.toml_file import read_toml
 from raftstorm.results.nightly.journal_entry import JournalEntry
 from raftstorm.results.nightly.reader import JOURNAL
 from raftstorm.results.storage.store import LATEST, point_latest, write_atomically
@@ -51,6 +55,8 @@ class Manifest(msgspec.Struct, kw_only=True, frozen=True):
     """The prefixes given with --cell."""
     merged: tuple[str, ...] = ()
     """The directory names of the shards from which this result was merged."""
+    signatures: dict[str, str] | None = None
+    """Shows that this user started the night with its configuration: see stored_code.py."""
     format: int = FORMAT
 
 
@@ -108,18 +114,40 @@ def create_store(
 
 @contextmanager
 def resume_store(root: Path, file: str, shard: Shard) -> Iterator[NightlyStore]:
-    """Opens the newest result directory of this configuration and shard. Raises BadInput and CannotRun."""
-    folders = [folder for folder in result_folders(root, file) if read_manifest(folder).shard == shard]
+    """Opens the newest result directory of this configuration and shard. Raises BadInput and CannotRun.
+
+    `file` may also be a result's own copy of its configuration, with which the user accepts what that names."""
+    own_copy = Path(file).name == CONFIG_FILE and Path(file).with_name(PLAN).is_file()
+    folders = [Path(file).parent] if own_copy else result_folders(root, file)
+    folders = [folder for folder in folders if own_copy or read_manifest(folder).shard == shard]
     if not folders:
         which = file if shard.of == 1 else f"{file} (shard {shard})"
         raise BadInput(f"There is no nightly run of {which} in {root} to resume.")
     check_free_space(root)
-    yield from _open_session(folders[-1], read_manifest(folders[-1]))
+    folder, manifest = folders[-1], read_manifest(folders[-1])
+    origin = Origin(folder / PLAN, manifest.signatures, manifest.began[-1] if manifest.began else None)
+    if not origin.vouches_for(CONFIG_FILE, _identity(folder, manifest)):
+        stored = folder / CONFIG_FILE
+        if len({read_toml("The nightly configuration", str(path)).text for path in (stored, file)}) > 1:
+            named = shlex.join(["raftstorm", "nightly", str(stored), "--resume", "--results", str(root)])
+            raise BadInput(
+                f"{folder} was not made here, and its configuration differs from {file}, so it will only be used if "
+                f"you name it. If you trust it, run: {named}"
+            )
+        manifest = msgspec.structs.replace(manifest, folder="." if own_copy else str(Path(file).parent))
+    yield from _open_session(folder, manifest)
+
+
+def _identity(folder: Path, manifest: Manifest) -> str:
+    """Identifies what a night runs: its configuration, and the directory to which the paths in that lead."""
+    text = read_toml("The nightly configuration", str(folder / CONFIG_FILE)).text
+    return str(Path(manifest.folder, sha256(text.encode()).hexdigest()).absolute())
 
 
 def _open_session(folder: Path, manifest: Manifest) -> Iterator[NightlyStore]:
     with Journal[JournalEntry](folder / JOURNAL, JournalEntry) as journal:
         manifest = msgspec.structs.replace(manifest, began=(*manifest.began, f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"))
+        manifest = msgspec.structs.replace(manifest, signatures=sign({CONFIG_FILE: _identity(folder, manifest)}))
         write_atomically(folder / PLAN, msgspec.json.format(msgspec.json.encode(manifest), indent=1) + b"\n")
         yield NightlyStore(folder, manifest, journal)
 

@@ -22,6 +22,7 @@ from raftstorm.harness.plugins import system_loader
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.stored_code import SIGNATURES, sign
 from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.nightly.versions import is_commit_id
 from raftstorm.results.storage.recorded_cluster import RecordedBackend
@@ -42,6 +43,7 @@ def describe_run(plan: Plan, name: str) -> dict[str, Any]:
         "seed": plan.experiment.seed,
         "command": shlex.join(["raftstorm", *sys.argv[1:]]),
         "options": plan.experiment.stored_options(),
+        SIGNATURES: sign(plan.experiment.stored_options()),
         "backend": msgspec.to_builtins(RecordedBackend(backend.name, backend.simulated, backend.shares_clock)),
         "topology": msgspec.to_builtins(list(plan.topology)),
         "python": platform.python_version(),

@@ -1,7 +1,7 @@
 """Builds the `raftstorm replay` command that reports, summaries and test failures print.
 
-A run directory may come from anywhere, so `replay` never takes code, commands or hosts from it. The printed command
-spells those options out, where the user sees them before running it.
+The command spells out the options that name code, commands or hosts. It then works on another machine, which does not
+trust what the run directory names (harness/run/stored_code.py), and the user sees them before running it.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ def _portable(path: Path) -> str:
 
 
 def explicit_options(options: Mapping[str, Any]) -> dict[str, str]:
-    """Returns the recorded options that the user must pass again to replay a run, with their values.
+    """Returns the recorded options that can name code, commands or hosts, with their values.
 
     For safety, this includes every string option that is not known to be plain data.
     """

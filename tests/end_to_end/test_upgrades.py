@@ -67,9 +67,8 @@ def test_a_session_stops_gracefully_upgrades_and_downgrades(tmp_path):
     assert {node: [row[2] for row in rows] for node, rows in shown.items()} == {"n1": ["v1", "v2", "v1"], "n2": ["v1"]}
 
     folder, named = RunFolder(tmp_path / RUN_NAME), {"system": "system.py", "server": "v1"}
-    with pytest.raises(BadInput, match="recorded with --upgrade-to v2"):
-        plan_replay(folder, named, tmp_path)
-    plan, _ = plan_replay(folder, {**named, "upgrade-to": "v2"}, tmp_path)
+    plan, _ = plan_replay(folder, named, tmp_path)
+    assert plan.experiment.upgrade_to == "v2"
     assert [(fault.kind, fault.exact["nodes"]) for fault in plan.script.faults] == [
         ("terminate", ["n2"]), ("upgrade", ["n1"]), ("downgrade", ["n1"]),
     ]  # fmt: skip

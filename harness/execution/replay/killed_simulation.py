@@ -8,12 +8,11 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from raftstorm.harness import node_loader
-from raftstorm.harness.errors import BadInput
+from raftstorm.harness.errors import BadInput, UntrustedCode
 from raftstorm.harness.execution.dispatch import record_simulation
 from raftstorm.harness.execution.replay.planning import plan_replay
-from raftstorm.results.storage.replay_command import explicit_options, replay_command
+from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.untrusted_values import mapping
 
 
 def recreate_simulation(folder: RunFolder, named_code: Mapping[str, Any]) -> None:
@@ -23,13 +22,14 @@ def recreate_simulation(folder: RunFolder, named_code: Mapping[str, Any]) -> Non
     if folder.is_in_progress():
         raise BadInput(f"{folder.name} is still running, and a simulation can be checked only after it has ended.")
     killed = folder.run()
-    if explicit_options(mapping(killed.get("options"))).keys() - named_code.keys():
+    try:
+        with TemporaryDirectory(prefix="raftstorm-replay-") as scratch:
+            plan, _ = plan_replay(folder, named_code, Path(scratch))
+    except UntrustedCode as error:  # `check` does not take every such option
         raise BadInput(
             f"{folder.name} was killed before it stored its history, and uses code that you must name to simulate it "
             f"again: {replay_command(folder.path, killed)}"
-        )
-    with TemporaryDirectory(prefix="raftstorm-replay-") as scratch:
-        plan, _ = plan_replay(folder, named_code, Path(scratch))
+        ) from error
     with folder.mark_in_progress(), node_loader.use_node_source(plan.experiment):
         record_simulation(plan, folder)
     folder.save_run(folder.run() | {name: killed[name] for name in ("created", "command") if name in killed})

@@ -6,7 +6,6 @@ in its history become a schedule. So do those of a simulated run that is replaye
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping
 from dataclasses import replace
 from math import ceil
@@ -31,6 +30,7 @@ from raftstorm.harness.run.config.plan import Plan, RecordedCommand, node_names
 from raftstorm.harness.run.config.plugin_selection import NONE
 from raftstorm.harness.run.config.validation import BACKEND_OPTIONS, SIMULATOR_OPTIONS
 from raftstorm.harness.run.driver import final_restart
+from raftstorm.harness.run.stored_code import Origin, require_trusted
 from raftstorm.harness.schedules import Bounds, Script, read_script, script_from_history, write_script
 from raftstorm.results.nightly.versions import checkout_command, is_commit_id
 from raftstorm.results.storage.replay_command import NOT_REPLAYED, explicit_options
@@ -61,18 +61,19 @@ def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
         raise BadInput(f"{folder.name} cannot be replayed: its run.json does not contain the options.")
     commands = None
     _check_files(run, overrides)
-    _select_plugins(experiment, overrides)
+    origin = Origin.of_run(folder)
+    _select_plugins(experiment, overrides, origin)
     if experiment.simulated and _same_backend(experiment, overrides):
         simulation = _simulation_record(folder, run)
         experiment = parse_options(run | {"options": simulation.options})  # before the swarm's random choices
-        options = _inherited_options(experiment, overrides)
+        options = _inherited_options(experiment, overrides, origin)
         script = None if experiment.schedule is None else _stored_schedule(folder, experiment, metadata)
         options["steered"] = _is_interactive(run)
         commands = _commands(simulation, metadata, options["steered"])
         if "time-limit" in overrides:
             commands = tuple(command for command in commands if command.words != _STOP)
     else:
-        inherited = _inherited_options(experiment, overrides)
+        inherited = _inherited_options(experiment, overrides, origin)
         options = {name: value for name, value in inherited.items() if name not in _SIMULATOR_OPTIONS}
         script, options["time-limit"] = _recorded_timeline(folder, run, experiment, metadata)
         if not experiment.simulated and metadata.phase(final_restart.PHASE) is not None:
@@ -119,9 +120,9 @@ def _prepare(
     return replace(plan, experiment=experiment, commands=commands, same_seed="seed" not in overrides), notice
 
 
-def _select_plugins(experiment: Experiment, overrides: Mapping[str, Any]) -> None:
+def _select_plugins(experiment: Experiment, overrides: Mapping[str, Any], origin: Origin) -> None:
     """Makes the faults in the user's own files available, since the recording refers to them by name."""
-    options = normalize({**_inherited_options(experiment, overrides), **overrides})
+    options = normalize({**_inherited_options(experiment, overrides, origin), **overrides})
     select_plugins({key: options[key] for key in ("system", "plugin") if options[key] not in (NONE, [NONE])})
 
 
@@ -129,17 +130,11 @@ def _same_backend(experiment: Experiment, overrides: Mapping[str, Any]) -> bool:
     return bool(overrides.get("cluster", experiment.cluster) == experiment.cluster)
 
 
-def _inherited_options(experiment: Experiment, overrides: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns the recorded options. Raises BadInput if one names code or hosts and the user has not overridden it."""
+def _inherited_options(experiment: Experiment, overrides: Mapping[str, Any], origin: Origin) -> dict[str, Any]:
+    """Returns the recorded options. Raises UntrustedCode."""
     dropped = NOT_REPLAYED if _same_backend(experiment, overrides) else NOT_REPLAYED | set(BACKEND_OPTIONS)
     options = {name: value for name, value in msgspec.to_builtins(experiment).items() if name not in dropped}
-    missing = {name: value for name, value in explicit_options(options).items() if name not in overrides}
-    if missing:
-        flags = " ".join(f"--{name} {shlex.quote(value)}" for name, value in missing.items())
-        raise BadInput(
-            f"This run was recorded with {flags}, and raftstorm only uses code and hosts that you name: add that "
-            "to the command, with your own paths if they differ."
-        )
+    require_trusted(options, overrides, origin)
     return options
 
 

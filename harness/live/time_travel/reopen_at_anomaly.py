@@ -14,6 +14,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.live.time_travel.checkpoints import NEVER, LoggedCommand, SeekTarget
 from raftstorm.harness.live.time_travel.simulator_connection import StartRequest
 from raftstorm.harness.run.checking.stored_run import parse_options, violation_text, with_node_command
+from raftstorm.harness.run.stored_code import Origin, require_trusted
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.format_versions import written_by
 from raftstorm.results.storage.store import RunFolder
@@ -29,8 +30,9 @@ class _StoredSimulation(msgspec.Struct):
     """Where the run was last paused, if it was killed."""
 
 
-def reopen_request(folder: RunFolder, into: RunFolder, command: str, node_command: str | None) -> StartRequest:
-    """Builds the request that replays `folder` as the new run `into`. Raises BadInput."""
+def reopen_request(folder: RunFolder, into: RunFolder, command: str, named: Mapping[str, Any]) -> StartRequest:
+    """Builds the request that replays `folder` as the new run `into`, with the code that the user has `named` in place
+    of its own. Raises BadInput."""
     run = folder.run()
     if "simulation" not in run:
         raise BadInput(f"{folder.name} was not simulated: only runs with --cluster sim can be reopened.")
@@ -40,7 +42,9 @@ def reopen_request(folder: RunFolder, into: RunFolder, command: str, node_comman
         raise BadInput(
             f"{folder.name} cannot be replayed by this version: {describe_validation_error(error)}."
         ) from error
-    experiment = with_node_command(parse_options(run | {"options": stored.asked}), node_command)
+    require_trusted(stored.asked, named, Origin.of_run(folder))
+    own = {name: named[name] for name in ("system", "node-source") if name in named}
+    experiment = with_node_command(parse_options(run | {"options": stored.asked | own}), named.get("node-command"))
     target = _seek_target(folder, run, stored)
     if run.get("version") != version("raftstorm"):
         target.response["text"] += f"; {written_by(run.get('version'))} recorded this run, so the replay may differ"

@@ -27,6 +27,7 @@ from raftstorm.harness.run.progress import Display, Progress
 from raftstorm.harness.run.provenance import identify_system
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.world.real import start_background
+from raftstorm.results.storage.replay_command import explicit_options
 from raftstorm.results.storage.store import RunFolder
 
 MAX_MESSAGE_BYTES: Final = 64 * 1024 * 1024
@@ -93,7 +94,7 @@ class VirtualSession:
         request = StartRequest(experiment, str(self._folder.path.resolve()), command)
         if experiment.opens is not None:
             stored = RunFolder(Path(experiment.opens))
-            request = reopen_request(stored, self._folder, command, experiment.node_command)
+            request = reopen_request(stored, self._folder, command, explicit_options(experiment.stored_options()))
             experiment = request.experiment
             if experiment.schedule is not None:
                 self._folder.save_schedule(stored.schedule())

@@ -8,7 +8,6 @@ availability.
 from __future__ import annotations
 
 import math
-import shlex
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -188,7 +187,7 @@ def parse_options(run: Mapping[str, Any]) -> Experiment:
 
 
 def with_node_command(experiment: Experiment, node_command: str | None) -> Experiment:
-    """Replaces a stored run's adapter command with the user's, since a run directory may come from anywhere."""
+    """Replaces a stored run's adapter command with the user's, if there is one. See also stored_code.py."""
     if experiment.plugin:
         raise BadInput(
             "This run has plug-ins in its own files, which only `raftstorm replay`, `shrink`, `pinpoint` and `check` "
@@ -196,10 +195,7 @@ def with_node_command(experiment: Experiment, node_command: str | None) -> Exper
         )
     if experiment.node_command is None and node_command is not None:
         raise BadInput("--node-command does not apply: this run simulated the bundled node.")
-    if experiment.node_command is not None and node_command is None:
-        recorded = shlex.quote(plain(experiment.node_command, 500))
-        raise BadInput(f"A command stored in a run is only executed if you name it: add --node-command {recorded}.")
-    return msgspec.structs.replace(experiment, node_command=node_command)
+    return msgspec.structs.replace(experiment, node_command=node_command or experiment.node_command)
 
 
 def run_checkers(

@@ -39,12 +39,12 @@ class ClientErrors:
     """Classifies and logs the exceptions of one client class during one run."""
 
     client: type[Any]
-    nodes: Mapping[str, Node] = field(default_factory=dict)
-    """The run's nodes, which every instance of the class can address."""
     logged: set[tuple[str, type]] = field(default_factory=set)
     closing: set[Future[Outcome]] = field(default_factory=set)
     close_bug: BaseException | None = None
     """A programming error in `close`. That method runs in the background, so this is raised when the run ends."""
+    nodes: Mapping[str, Node] = field(default_factory=dict)
+    """The run's nodes, which every instance of the class can address."""
 
     def describe(self, error: BaseException) -> str:
         return describe_exception(error, self._packages() - {"raftstorm"})

@@ -139,4 +139,4 @@ class ClientSystem(BaseSystem):
         """Resets the state of the previous run, since one system object serves a whole series of runs."""
         if world is not self._world:
             self._world, self._pollers = world, {}
-            self._errors = ClientErrors(self._errors.client, self._errors.nodes)
+            self._errors = ClientErrors(self._errors.client, nodes=self._errors.nodes)

@@ -220,7 +220,7 @@ def test_recorded_code_is_not_run(option: str, failing: RunFolder, capsys: pytes
     )
     failing.save_run(run)
     assert command("replay", str(failing.path)) == 3
-    assert f"was recorded with --{option} " in capsys.readouterr().err
+    assert f"replay {failing.path} --{option} " in capsys.readouterr().err
     assert not Path("executed").exists()
 
 

@@ -162,9 +162,10 @@ def test_nothing_is_stored_unless_the_failure_recurs(cluster, capsys, monkeypatc
     assert stored() == ["it"]
 
 
-def test_refusals(cluster, capsys):
+def test_refusals(cluster, capsys, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", "another-user")
     assert command("shrink", "it") == 3
-    assert "recorded with --system system.py" in capsys.readouterr().err
+    assert "shrink it --system system.py" in capsys.readouterr().err
     assert command(*SHRINK, "--name=it") == 3
     assert "already exists" in capsys.readouterr().err
     RunFolder(RUNS / "it").save_verdict({"verdict": "valid"})
@@ -189,7 +190,7 @@ def test_only_the_same_failure_counts(symptom, same):
     assert is_same_failure(symptom, Failure("s", "set", "set-full", "lost")) is same
 
 
-def test_a_simulated_run_with_a_plug_in(capsys):
+def test_a_simulated_run_with_a_plug_in(capsys, monkeypatch):
     Path("mine.py").write_text(
         CHECKER.replace("Verdict.VALID", 'Verdict.INVALID, anomalies=[Anomaly(kind="k", text="t")]')
     )
@@ -203,8 +204,9 @@ def test_a_simulated_run_with_a_plug_in(capsys):
         "--seed=1",
     ]
     assert command("run", *flags, "--checker=mine.py:MINE", "--name=it") == 1
+    monkeypatch.setenv("XDG_STATE_HOME", "another-user")
     assert command("shrink", "it") == 3
-    assert "recorded with --plugin mine.py:MINE" in capsys.readouterr().err
+    assert "shrink it --plugin mine.py:MINE" in capsys.readouterr().err
     assert command("shrink", "it", "--plugin=mine.py:MINE", "--jobs=1") == 0
 
 

@@ -75,8 +75,9 @@ def test_errors_are_not_findings(
     assert message in capsys.readouterr().err
 
 
-def test_a_stored_command_is_not_executed(capsys: pytest.CaptureFixture[str]) -> None:
+def test_another_users_command_is_not_executed(capsys: pytest.CaptureFixture[str], monkeypatch) -> None:
     assert run("ack-before-sync") == 1
+    monkeypatch.setenv("XDG_STATE_HOME", "another-user")
     for subcommand in ("replay", "shrink", "pinpoint", "live"):
         capsys.readouterr()
         assert command(subcommand, "r") == 3
@@ -85,12 +86,13 @@ def test_a_stored_command_is_not_executed(capsys: pytest.CaptureFixture[str]) ->
     assert "does not fail" in capsys.readouterr().err
 
 
-def test_a_resumed_search_needs_its_command_again_and_prints_it(capsys: pytest.CaptureFixture[str]) -> None:
+def test_another_users_search_needs_its_command_again(capsys: pytest.CaptureFixture[str], monkeypatch) -> None:
     options = ("--runs", "1", "--jobs", "1")
     assert command("explore", "--node-command", adapter("ack-before-sync"), *SMALL, *options, "--name", "s") == 1
     printed = capsys.readouterr().out.splitlines()[-1].removeprefix("resume: raftstorm ")
+    monkeypatch.setenv("XDG_STATE_HOME", "another-user")
     assert command("explore", "--resume", "results/explore/s", *options) == 3
-    assert "only executed if you name it" in capsys.readouterr().err
+    assert "only be used if you name" in capsys.readouterr().err
     assert command(*shlex.split(printed), *options) == 1
 
 

@@ -51,7 +51,7 @@ def test_a_run_continues_past_a_hazard_and_its_replay_does_too(capsys):
     assert 'Anomaly "Entries synced before acknowledgement" violated: at' in output
     assert 'Reproduced: "Vote synced before response" violated (expected)' in output
     stored = RunFolder(Path(finding["run"]))
-    assert "acknowledges entry" in reopen_request(stored, stored, "", None).opening.response["text"]
+    assert "acknowledges entry" in reopen_request(stored, stored, "", {}).opening.response["text"]
 
 
 def test_a_known_crash_does_not_pass_for_the_one_that_was_fixed():
