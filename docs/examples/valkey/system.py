@@ -45,16 +45,16 @@ class Valkey(Client):
     def set_read(self, key):
         return [int(element) for element in self.call("SMEMBERS", key)]
 
-    def shards(self):  # each is named after its slots, which are the same in every run
-        slots = self.own.execute_command("CLUSTER", "SLOTS")
-        return [(f"{low}-{high}", range(low, high + 1), [node[2] for node in nodes]) for low, high, *nodes in slots]
-
     def status(self):
         if self.own.cluster("INFO")["cluster_state"] != "ok":
             return None
-        me, role = self.own.execute_command("CLUSTER", "MYID"), self.own.info("replication")["role"]
-        return {name: role for name, _, members in self.shards() if me in members}
+        nodes = {node["node_id"]: node for node in self.own.cluster("NODES").values()}
+        me = next(node for node in nodes.values() if "myself" in node["flags"])
+        primary = nodes.get(me["master_id"], me)
+        # A shard is named after its slots, which are the same in every run.
+        return {"-".join(slots): "primary" if primary is me else "replica" for slots in primary["slots"]}
 
     def group_of(self, key):
         slot = self.own.execute_command("CLUSTER", "KEYSLOT", key)
-        return next((name for name, slots, _ in self.shards() if slot in slots), None)
+        shards = [slots for node in self.own.cluster("NODES").values() for slots in node["slots"]]
+        return next(("-".join(slots) for slots in shards if int(slots[0]) <= slot <= int(slots[-1])), None)

@@ -13,10 +13,11 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.diagnosis import Check
-from raftstorm.harness.execution.diagnosis.failover import check_failover
+from raftstorm.harness.execution.diagnosis.failover import check_failover, check_leadership
 from raftstorm.harness.execution.diagnosis.operations import check_operations
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.execution.log_collection import collect_logs, logs_notice
+from raftstorm.harness.nemesis.targets import choose_leader
 from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, FaultKind, NoTarget, has_single_target
@@ -89,6 +90,8 @@ class _Diagnosis:
     nodes: dict[str, Node]
     capabilities: Capabilities
     monitor: Monitor
+    unhealthy: str = ""
+    """Why the latest wait for a healthy cluster failed."""
 
     async def run(self, healthy: bool) -> AsyncIterator[Check]:
         for node in self.nodes.values():
@@ -97,24 +100,30 @@ class _Diagnosis:
             hint = 'status() must return "leader" for one node; without status(), a read must succeed'
             yield Check("cluster", False, "no node leads or serves requests", hint)
             return
-        if self.monitor.leader() is None:
-            yield Check("status", None, "not implemented; faults choose their targets at random")
+        if not healthy:
+            yield Check(
+                "cluster", False, f"is unhealthy: {self.unhealthy}", "see the servers' logs, and check status()"
+            )
+        async for check in check_leadership(self.system, self.monitor.leadership):
+            yield check
         clients = self.plan.topology.client_nodes
         async for check in check_operations(
             self.world, self.system, self.nodes[target if target in clients else clients[0]]
         ):
             yield check
         if healthy and self.plan.kinds and self.monitor.leader() is not None:
-            yield await check_failover(self.world, self._view(), self.capabilities, self.monitor)
-            healthy = await self._wait_recovered()
+            capabilities = self.capabilities.without(self.plan.limitations)
+            yield await check_failover(self.world, self._view(), capabilities, self.monitor)
+            if not (healthy := await self._wait_recovered()):
+                yield Check("recovery", False, f"after the failover, {self.unhealthy}", "see the servers' logs")
         for kind, role, variant in _trials(self.plan.kinds.values()):
             item = f"{kind.name} fault" + (f" on {role}" if role else "")
             if not healthy:
-                yield Check(item, None, "not tried, because the cluster is unhealthy")
+                yield Check(item, None, f"not tried, because {self.unhealthy}")
                 continue
             ok, found = await self._try_fault(kind, variant)
             healthy = await self._wait_recovered()
-            found += "" if healthy else f"; the cluster did not recover: {describe_nodes(self.monitor)}"
+            found += "" if healthy else f"; the cluster did not recover: {self.unhealthy}"
             hint = "see the servers' logs, or leave this fault out"
             yield Check(item, ok and healthy, found, hint)
         for name in plugins.names("fault"):
@@ -126,8 +135,10 @@ class _Diagnosis:
         deadline = started + max(traits(self.system).startup_timeout_s, LEADER_DEADLINE_S) * 1e9
         while self.world.now() < deadline:
             self.monitor.raise_error()
-            if self.monitor.caught_up(started) and self.monitor.is_ready():
+            reason = self.monitor.why_not_caught_up(started)
+            if reason is None and self.monitor.is_ready():
                 return True
+            self.unhealthy = reason or f"a leader is missing: {describe_nodes(self.monitor)}"
             await self.world.sleep(POLL_S)
         return False
 
@@ -142,7 +153,8 @@ class _Diagnosis:
 
     def _view(self) -> ClusterView:
         topology, versions = self.plan.topology, self.capabilities.versions
-        return ClusterView(tuple(self.nodes), self._serving_node(), topology=topology, versions=versions)
+        view = ClusterView(tuple(self.nodes), self._serving_node(), topology=topology, versions=versions)
+        return choose_leader(self.monitor.leadership.refine(view), self.world.random("leader"))
 
     def _serving_node(self) -> str | None:
         statuses = self.monitor.view().items()

@@ -17,6 +17,7 @@ import pytest
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.live.control_server import ControlServer
+from raftstorm.harness.live.screen import panels
 from raftstorm.harness.live.screen.app import LiveScreen
 
 CHARACTER = 12.2
@@ -336,3 +337,12 @@ def test_other_terminal_sizes(tmp_path, size):
         await screen.until("leads")
 
     run_screen(tmp_path, body, size)
+
+
+def test_the_node_table_omits_what_a_system_does_not_report() -> None:
+    nodes = [{"name": name, "role": "leader", "term": 0, "commit": 0} for name in ("one", "two")]
+    status = {"nodes": nodes, "faults": []}
+    assert not {"term", "commit", "0"} & set(panels.nodes(status, 80).plain.split())
+    groups = {"a": {"members": ["one", "two"], "leaders": ["one"]}, "b": {"members": ["two"], "leaders": ["two"]}}
+    _, one, two = panels.nodes(status | {"groups": groups}, 80).plain.splitlines()
+    assert (" a " in one, " leads 1 of 2 " in two) == (True, True)

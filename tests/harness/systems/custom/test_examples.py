@@ -8,6 +8,7 @@ import re
 import shutil
 from itertools import pairwise
 from pathlib import Path
+from textwrap import dedent
 from types import SimpleNamespace
 from typing import Any
 
@@ -80,6 +81,26 @@ def test_the_mongodb_example_is_one_short_file_that_the_guide_shows() -> None:
     pytest.importorskip("pymongo")
     own = plugins.contributions(plugins.load("system", str(path)))
     assert {(kind, plugin.name) for kind, plugin in own} == {("workload", "custom"), ("fault", "step-down")}
+
+
+def test_the_valkey_example_is_short_and_the_guide_shows_its_groups() -> None:
+    path = EXAMPLES / "valkey/system.py"
+    assert len(path.read_text().splitlines()) <= 60
+    assert plugins.load("system", str(path)).workloads == ["register", "set"]
+    methods = dedent(path.read_text()[path.read_text().index("    def status") :])
+    assert methods.replace("\n\ndef", "\n\n\ndef") in manual_page("topologies.md").read_text()
+
+
+@pytest.mark.docker
+@pytest.mark.slow
+def test_valkey_loses_the_writes_of_a_shard_whose_primary_is_isolated(tmp_path: Path, node_image: str) -> None:
+    Path("cut.toml").write_text('[[fault]]\nat = 2\nfor = 10\nkind = "partition"\ngroups = [["leader@key:set0"]]\n')
+    verdict = run_example("valkey", tmp_path, node_image, "--schedule=cut.toml", "--time-limit=15", "--workload=set")
+    assert "lost" in {anomaly["kind"] for anomaly in verdict["anomalies"]}
+    (availability,) = [result["details"] for result in verdict["checkers"] if result["checker"] == "availability"]
+    (failover,) = availability["failovers"]
+    assert f"Faults caused a change of leader in group {failover['group']}." in verdict["tested"]
+    assert failover["failover_ms"] > 2000  # the node timeout
 
 
 def test_the_stubs_of_init_work_once_uncommented() -> None:

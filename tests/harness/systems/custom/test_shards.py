@@ -87,7 +87,10 @@ def test_a_system_without_a_leader_never_mentions_one(tmp_path):
 
 @pytest.mark.parametrize(
     ("reports", "item", "found"),
-    [("groups", "groups", "a: n1 leads, n2 and n3 follow"), ("one-role", "leaders", "n1, n2 lead without any fault")],
+    [
+        ("groups", "groups", "a on n1, n2, n3, led by n1; b on"),
+        ("one-role", "leaders", "n1, n2 lead without any fault"),
+    ],
 )
 def test_doctor_tries_faults_with_several_leaders(tmp_path, reports, item, found):
     code, out, _ = run(tmp_path, "doctor", *OPTIONS, "--nemesis=pause", f"--param=reports={reports}")
