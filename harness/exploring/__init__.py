@@ -2,6 +2,7 @@
 
 trial.py                      one run, simulated and checked in memory
 explorer.py, search_store.py  `explore`: try seeds until one fails
+real_search/                  its runs on real nodes
 bug_detection_benchmark.py    `bugs hunt`: measure how quickly each deliberate bug is found
 shrink.py                     `shrink`: minimize a failing run (uses scenario.py and chunk_removal.py)
 candidate*.py, checkpoint.py  its trials, which resume from a checkpoint and end early

@@ -27,12 +27,14 @@ class ExpectedCount(NamedTuple):
     failures: list[CoveredFailure]
 
 
-def count_expected(patterns: Sequence[str], outcomes: Sequence[Outcome]) -> Iterator[ExpectedCount]:
+def count_expected(
+    patterns: Sequence[str], outcomes: Sequence[Outcome], system: str = "raft"
+) -> Iterator[ExpectedCount]:
     for pattern in dict.fromkeys(patterns):
         covered = [(outcome, groups) for outcome in outcomes if (groups := _main_symptoms(outcome, pattern))]
         texts: dict[tuple[str, bool], list[str]] = {}
         for _, findings in covered:
-            keyed = {(failure_title(each.failure), _is_matched(each, pattern)): each.text for each in findings}
+            keyed = {(failure_title(each.failure), _is_matched(each, pattern, system)): each.text for each in findings}
             for key, text in keyed.items():
                 texts.setdefault(key, []).append(text)
         failures = [CoveredFailure(*key, len(each), each[0]) for key, each in texts.items()]
@@ -44,6 +46,5 @@ def _main_symptoms(outcome: Outcome, pattern: str) -> list[Finding]:
     return [each for each in first_of_group.values() if each.expected == pattern]
 
 
-def _is_matched(finding: Finding, pattern: str) -> bool:
-    # Findings do not store their system, which is always the simulated Raft cluster.
-    return bool(matching_pattern(replace(finding.failure, system="raft"), finding.text, [pattern]))
+def _is_matched(finding: Finding, pattern: str, system: str) -> bool:
+    return bool(matching_pattern(replace(finding.failure, system=system), finding.text, [pattern]))

@@ -1,20 +1,21 @@
-"""Simulates one seed after another until a run fails or a limit is reached."""
+"""Tries one seed after another until a run fails or a limit is reached."""
 
 from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import count, islice
-from typing import Final
+from typing import Any, Final, Protocol
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution.batch.progress import BatchProgress
+from raftstorm.harness.execution.batch.runner import BatchRunner, T
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.strategy import Strategy
-from raftstorm.harness.exploring.trial import Outcome, Trial, TrialRunner
+from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.nightly.journal_entry import is_conclusive
 from raftstorm.results.storage.plural import plural
@@ -42,6 +43,8 @@ class SearchTotals:
     """The sum of the outcomes' `counts`."""
     undecided: list[Outcome] = field(default_factory=list)
     """The unknown outcomes, except those that only lack operations or faults of which the search has had enough."""
+    real: list[Outcome] = field(default_factory=list)
+    """The outcomes of the runs that took place on real nodes."""
 
     def add(self, outcome: Outcome) -> None:
         self.runs += 1
@@ -53,6 +56,8 @@ class SearchTotals:
         self.counts.update(outcome.counts)
         if outcome.verdict is Verdict.INVALID:
             self.failures.append(outcome)
+        if outcome.reach is not None:
+            self.real.append(outcome)
         if outcome.expected:
             self.expected.append(outcome)
         if outcome.verdict is Verdict.UNKNOWN:
@@ -96,6 +101,17 @@ class SearchTotals:
         return f"{self.unknown} of {plural(self.runs, 'run')} could not be fully checked{example}"
 
 
+class SearchStrategy(Protocol):
+    def run(
+        self,
+        runner: BatchRunner[Any, Outcome],
+        runs: Iterable[tuple[int, int]],
+        should_stop: Callable[[], bool],
+        tick: Callable[[], object],
+    ) -> Iterator[tuple[Any, Outcome]]:
+        """Runs a trial for each pair of a run number and a seed, until `should_stop` returns True."""
+
+
 class Explorer:
     """Continues a stored search with the seeds that its journal does not contain yet."""
 
@@ -103,21 +119,25 @@ class Explorer:
         self.totals = SearchTotals()
         self.session_runs = 0
         self.journal_error = ""
-        """Why an outcome could not be journaled. No further trials start once this is set."""
+        """Why an outcome could not be journaled, or runs cannot start. No further trials start once this is set."""
         self._experiment = experiment
         self._store = store
         self._keep_going = keep_going
         self._found = False
 
     def explore(
-        self, runner: TrialRunner, progress: BatchProgress, max_runs: int | None
-    ) -> Iterator[tuple[Trial, Outcome]]:
-        """Runs trials and yields those that fail."""
+        self,
+        runner: BatchRunner[T, Outcome],
+        progress: BatchProgress,
+        max_runs: int | None,
+        create_strategy: Callable[[list[Outcome]], SearchStrategy] | None = None,
+    ) -> Iterator[tuple[T, Outcome]]:
+        """Runs trials and yields those that fail. The strategy is created from the journal; the default simulates."""
         with self._store.journal as journal:
             finished = [*journal.read()]
             for outcome in finished:
                 self.totals.add(outcome)
-            strategy = Strategy(self._experiment, self._store.settings.varied, finished, coverage=True)
+            strategy = (create_strategy or self._simulator_strategy)(finished)
             runs = islice(self._remaining_runs(finished), max_runs)
             for trial, outcome in strategy.run(runner, runs, lambda: self._should_stop(progress), progress.refresh):
                 self.totals.add(outcome)
@@ -129,6 +149,9 @@ class Explorer:
                 if outcome.verdict is Verdict.INVALID:
                     self._found = True
                     yield trial, outcome
+
+    def _simulator_strategy(self, finished: list[Outcome]) -> SearchStrategy:
+        return Strategy(self._experiment, self._store.settings.varied, finished, coverage=True)
 
     def _should_stop(self, progress: BatchProgress) -> bool:
         return bool(self.journal_error) or progress.should_stop() or (self._found and not self._keep_going)

@@ -2,7 +2,7 @@
 
 explore.json   the experiment options and the first seed
 trials.jsonl   the outcome of every finished trial
-runs/          the failing runs
+runs/          the failing runs, and on real nodes the inconclusive ones
 """
 
 from __future__ import annotations
@@ -21,6 +21,8 @@ ROOT: Final = Path("results/explore")
 SETTINGS_FILE: Final = "explore.json"
 FORMAT: Final = 2
 """The format version of searches and hunts. Since 2, the options differ between runs."""
+REAL_FORMAT: Final = 3
+"""That of a search of real nodes, which an earlier release would take for a simulated one."""
 
 
 class SearchSettings(msgspec.Struct, kw_only=True, frozen=True):
@@ -28,6 +30,8 @@ class SearchSettings(msgspec.Struct, kw_only=True, frozen=True):
     first_seed: int
     varied: tuple[str, ...] = ()
     """The options that the search chooses for each run."""
+    real: bool = False
+    """True for a search of real nodes."""
     learns: bool = False
     """Only true in searches stored by the first release, whose trials could be forks of other trials."""
     version: str
@@ -53,7 +57,7 @@ def create_search(folder: Path, settings: SearchSettings) -> SearchStore:
         ) from error
     except OSError as error:
         raise CannotRun(f"{folder} cannot be created: {error.strerror}.") from error
-    settings = msgspec.structs.replace(settings, format=FORMAT)
+    settings = msgspec.structs.replace(settings, format=REAL_FORMAT if settings.real else FORMAT)
     write_atomically(folder / SETTINGS_FILE, msgspec.json.format(msgspec.json.encode(settings), indent=1) + b"\n")
     return SearchStore(folder, settings)
 
@@ -61,4 +65,4 @@ def create_search(folder: Path, settings: SearchSettings) -> SearchStore:
 def open_search(folder: Path) -> SearchStore:
     if not (folder / SETTINGS_FILE).exists():
         raise BadInput(f"{folder} is not a search directory: it has no {SETTINGS_FILE}.")
-    return SearchStore(folder, read_settings(folder / SETTINGS_FILE, SearchSettings, FORMAT))
+    return SearchStore(folder, read_settings(folder / SETTINGS_FILE, SearchSettings, REAL_FORMAT))

@@ -19,6 +19,7 @@ from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.execution.batch.runner import BatchRunner, Executor, WorkerDied
 from raftstorm.harness.execution.in_memory_check import check_simulated, explained
 from raftstorm.harness.exploring.coverage_counts import coverage_counts, shortfalls
+from raftstorm.harness.exploring.real_search.reach import Reach
 from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.run.checking.verdict_json import serialize_anomalies
 from raftstorm.harness.run.config.experiment import Experiment, run_command
@@ -106,6 +107,8 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     """The fingerprint of each cluster state, with the time in seconds at which it was first reached."""
     windows: dict[str, int] = {}
     """How often each protocol window was entered (WINDOW) and interrupted (WINDOW:INTERRUPTION)."""
+    reach: Reach | None = None
+    """The figures of a run on real nodes."""
 
     @property
     def groups(self) -> list[FailureGroup]:

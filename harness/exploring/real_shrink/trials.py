@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final, NamedTuple, Self
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -15,7 +15,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.local_executors import InlineExecutor
-from raftstorm.harness.execution.batch.progress import BatchProgress
+from raftstorm.harness.execution.batch.progress import BatchProgress, TrialDisplay
 from raftstorm.harness.execution.batch.runner import BatchRunner
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.real_shrink.candidate import Schedule
@@ -25,7 +25,6 @@ from raftstorm.harness.run.config.experiment import Experiment, run_command
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import NONE
 from raftstorm.harness.run.interrupts import abort_on_signal
-from raftstorm.harness.run.progress import Progress
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups
 from raftstorm.results.nightly.artifacts import portable_path
@@ -91,7 +90,7 @@ class RealTrials:
     def _execute(self, trial: Trial) -> Outcome:
         plan = self._plan(trial)
         folder = create(self.result.path / TRIALS / str(trial.number), self.result.name)
-        display = _TrialDisplay(trial, self.progress, self._notices)
+        display = TrialDisplay(str(trial), self.progress, self._notices)
         # A run installs its own signal handlers, and this puts those of the search back afterwards.
         with abort_on_signal(), display:
             verdict, interrupted = dispatch.execute(plan, folder, display.progress, display)
@@ -154,29 +153,3 @@ class RealTrials:
         shutil.rmtree(self.result.path / TRIALS, ignore_errors=True)
         self.result.save_run(self.result.run() | {"command": command})
         return check_run(self.result)  # the verdict and the report contain the run's path
-
-
-class _TrialDisplay:
-    """Shows a trial as one more fact in the progress of the search, and prints each of its notices only once."""
-
-    def __init__(self, trial: Trial, search: BatchProgress, notices: set[str]) -> None:
-        self.progress = Progress(now_s=search.now_s)
-        self._trial = trial
-        self._search = search
-        self._status = search.status
-        self._notices = notices
-
-    def __enter__(self) -> Self:
-        self._search.status = lambda: [f"{self._trial}: {self.progress.phase}", *self._status()]
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._search.status = self._status
-
-    def refresh(self) -> None:
-        self._search.refresh()
-
-    def echo(self, text: str) -> None:
-        if text not in self._notices:
-            self._notices.add(text)
-            self._search.echo(text)

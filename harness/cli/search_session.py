@@ -1,0 +1,282 @@
+"""Runs one invocation of `raftstorm explore`, in the simulator or on real nodes, and reports its results."""
+
+from __future__ import annotations
+
+import shlex
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness import node_loader
+from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.execution.batch.progress import BatchProgress, show_progress
+from raftstorm.harness.execution.batch.runner import Executor
+from raftstorm.harness.exploring.expected_counts import ExpectedCount, count_expected
+from raftstorm.harness.exploring.explorer import Explorer
+from raftstorm.harness.exploring.real_search.space import SearchSpace
+from raftstorm.harness.exploring.real_search.strategy import RealStrategy
+from raftstorm.harness.exploring.real_search.summary import add_up, warnings
+from raftstorm.harness.exploring.real_search.trials import Interrupted, RealTrials
+from raftstorm.harness.exploring.search_store import SearchStore
+from raftstorm.harness.exploring.strategy import with_choices
+from raftstorm.harness.exploring.trial import Outcome, Trial, store_simulation, trial_runner
+from raftstorm.harness.plugins.node.trigger_steps import FOCUSES, PROTOCOLS
+from raftstorm.harness.run.config.experiment import Experiment, run_command
+from raftstorm.harness.run.config.plan import create_plan
+from raftstorm.results.analysis.failure_signature import merge_groups
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.plural import plural
+from raftstorm.results.storage.replay_command import explicit_options, replay_command
+
+
+@dataclass
+class Session(ABC):
+    """One invocation of `raftstorm explore`.
+
+    Its reports include the results of earlier invocations of the same search."""
+
+    experiment: Experiment
+    store: SearchStore
+    explorer: Explorer
+    seconds: float = field(default=0.0, init=False)
+    interrupted: dict[str, float | None] | None = field(default=None, init=False)
+    """How far the session got, if the user stopped it early."""
+
+    @property
+    def verdict(self) -> Verdict:
+        return self.explorer.totals.verdict
+
+    @abstractmethod
+    def _explore(self, progress: BatchProgress, max_runs: int | None) -> None: ...
+
+    @abstractmethod
+    def _reached(self) -> list[str]: ...
+
+    @abstractmethod
+    def _hints(self) -> Iterator[str]: ...
+
+    @abstractmethod
+    def _run_command(self, outcome: Outcome) -> str | None: ...
+
+    def run(self, budget_s: float | None, max_runs: int | None) -> None:
+        explorer = self.explorer
+        with show_progress("exploring", budget_s) as progress:
+            progress.echo(f"search with first seed {self.store.settings.first_seed}, in {self.store.folder}")
+            self._explore(progress, max_runs)
+            self.seconds = round(progress.now_s(), 3)
+            if progress.interrupted() and progress.time_left_s() > 0 and explorer.session_runs != max_runs:
+                self.interrupted = {
+                    "seconds": self.seconds,
+                    "of_seconds": budget_s,
+                    "runs": explorer.session_runs,
+                    "of_runs": max_runs,
+                }
+
+    def _stored_path(self, outcome: Outcome) -> Path | None:
+        path = self.store.run_path(outcome)
+        return path if (path / "verdict.json").exists() else None
+
+    def _first_stored(self, outcomes: Iterable[Outcome]) -> Path | None:
+        return next(filter(None, map(self._stored_path, outcomes)), None)
+
+    def _statistics(self) -> list[str]:
+        totals = self.explorer.totals
+        kinds = ", ".join(f"{kind} {count}" for kind, count in sorted(totals.faults.items()))
+        return [
+            f"{plural(totals.runs, 'run')} ({len(totals.failures)} invalid, {totals.unknown} unknown)",
+            *self._reached(),
+            plural(totals.faults.total(), "fault") + (f" ({kinds})" if kinds else ""),
+        ]
+
+    def summary(self) -> Iterator[str]:
+        totals = self.explorer.totals
+        conclusive = plural(totals.runs - totals.unknown, "conclusive run")
+        if self.verdict is Verdict.VALID:
+            yield f"VALID: no {'unexpected ' if totals.expected else ''}failures in {conclusive}"
+            if totals.unknown:
+                yield totals.describe_unknown()
+        elif self.verdict is Verdict.UNKNOWN:
+            yield f"UNKNOWN: {totals.inconclusive_reason}"
+        else:
+            groups = merge_groups(group for outcome in totals.failures for group in outcome.groups)
+            yield f"INVALID: {plural(len(groups), 'failure')}"
+            for group in groups:
+                outcomes = [outcome for outcome in totals.failures if any(map(group.matches, outcome.groups))]
+                path = self._first_stored(outcomes)
+                yield f"  {group.title}, in {len(outcomes)} of {conclusive}: {group.text}"
+                yield f"    {replay_command(path) if path else self._run_command(outcomes[0]) or 'its run is gone'}"
+            if totals.errors:
+                yield f"warning: {totals.inconclusive_reason}"
+        yield from self._hints()
+        yield from self._expected_summary()
+        yield f"{', '.join(self._statistics())}, {self.seconds:.0f} s"
+        if self.explorer.journal_error:
+            yield f"stopped early: {self.explorer.journal_error}"
+        if done := self.interrupted:
+            units = [unit for unit in ("seconds", "runs") if done[f"of_{unit}"] is not None]
+            yield "interrupted: " + " and ".join(f"{done[unit]:.0f} of {done[f'of_{unit}']:g} {unit}" for unit in units)
+        named = [word for name, value in self._named_code().items() for word in (f"--{name}", value)]
+        if first := self._first_stored(filter(self._can_shrink, totals.failures)):
+            yield f"shrink: {shlex.join(['raftstorm', 'shrink', str(first), *named])}"
+        yield f"resume: {shlex.join(['raftstorm', 'explore', '--resume', str(self.store.folder), *named])}"
+
+    def _named_code(self) -> Mapping[str, str]:
+        """The options that name code or hosts, which no command takes from a stored file."""
+        return explicit_options(self.store.settings.options)
+
+    def _can_shrink(self, outcome: Outcome) -> bool:
+        return bool(outcome.faults)  # the others may have no operations
+
+    def _expected(self) -> Iterator[ExpectedCount]:
+        return count_expected(self.experiment.expected, self.explorer.totals.expected, self.experiment.system)
+
+    def _expected_summary(self) -> Iterator[str]:
+        for count in self._expected():
+            if not count.outcomes:
+                yield f"expected {count.pattern!r}: matched nothing"
+                continue
+            yield f"expected {count.pattern!r}: in {len(count.outcomes)} of {plural(self.explorer.totals.runs, 'run')}"
+            for failure in count.failures:
+                role = "" if failure.matched else " (possibly a consequence)"
+                yield f"  {failure.title}{role}, in {plural(failure.runs, 'run')}: {failure.text}"
+
+    def to_json(self) -> dict[str, Any]:
+        totals = self.explorer.totals
+        return {
+            "verdict": self.verdict.value,
+            "reason": totals.inconclusive_reason if self.verdict is Verdict.UNKNOWN else None,
+            "search": str(self.store.folder),
+            "seed": self.store.settings.first_seed,
+            "runs": totals.runs,
+            "unknown": totals.unknown,
+            "seconds": self.seconds,
+            "interrupted": self.interrupted,
+            "faults": dict(sorted(totals.faults.items())),
+            "findings": [
+                {
+                    "seed": outcome.seed,
+                    "fork": outcome.fork,
+                    "digest": outcome.digest,
+                    "anomalies": msgspec.to_builtins(outcome.findings),
+                    "run": str(path) if (path := self._stored_path(outcome)) else None,
+                    "command": self._run_command(outcome),
+                }
+                for outcome in totals.failures
+            ],
+            "expected": [
+                {
+                    "pattern": count.pattern,
+                    "runs": len(count.outcomes),
+                    "seeds": [outcome.seed for outcome in count.outcomes],
+                    "run": str(path) if (path := self._first_stored(count.outcomes)) else None,
+                    "command": self._run_command(count.outcomes[0]) if count.outcomes else None,
+                    "failures": [failure._asdict() for failure in count.failures],
+                }
+                for count in self._expected()
+            ],
+            "troubles": [{"seed": outcome.seed, "trouble": outcome.error} for outcome in totals.errors],
+        }
+
+
+@dataclass
+class SimulatedSession(Session):
+    executor: Executor
+
+    def _explore(self, progress: BatchProgress, max_runs: int | None) -> None:
+        explorer = self.explorer
+        progress.status = lambda: [
+            f"{explorer.session_runs / max(progress.now_s(), 1):.2f} runs/s",
+            *self._statistics(),
+        ]
+        with node_loader.use_node_source(self.experiment), self.executor:
+            for trial, outcome in explorer.explore(trial_runner(self.executor), progress, max_runs):
+                self._store_failure(trial, outcome, progress)
+
+    def _store_failure(self, trial: Trial, outcome: Outcome, progress: BatchProgress) -> None:
+        progress.echo(f"seed {outcome.seed} failed: {'; '.join(group.title for group in outcome.groups)}")
+        try:
+            if store_simulation(create_plan(trial.experiment), self.store.run_path(outcome)) != outcome.digest:
+                progress.echo(
+                    f"warning: seed {outcome.seed} behaved differently when repeated; it is not deterministic"
+                )
+        except StoreError as error:
+            progress.echo(f"  not stored: {error}")
+
+    def _reached(self) -> list[str]:
+        totals = self.explorer.totals
+        return [
+            f"{totals.virtual_s / 3600:.2f} virtual hours",
+            plural(len(totals.states), "distinct state"),
+            f"{len(FOCUSES.keys() & totals.windows)} of {len(FOCUSES)} window interruptions",
+        ]
+
+    def _hints(self) -> Iterator[str]:
+        workloads = len(self.experiment.workload)
+        if (
+            self.verdict is Verdict.UNKNOWN
+            and self.explorer.totals.reasons
+            and not self.experiment.swarm
+            and workloads > 1
+        ):
+            yield f"hint: {workloads} workloads share each run; select fewer with --workload, or raise --rate"
+
+    def _run_command(self, outcome: Outcome) -> str:
+        experiment = with_choices(self.experiment, outcome.seed, outcome.choices)
+        return run_command(msgspec.structs.replace(experiment, fork=outcome.fork))
+
+    def to_json(self) -> dict[str, Any]:
+        totals = self.explorer.totals
+        return super().to_json() | {
+            "virtual_s": round(totals.virtual_s, 3),
+            "cpu_s": round(totals.cpu_s, 3),
+            "states": len(totals.states),
+            "windows": {name: totals.windows[name] for name in (*PROTOCOLS, *FOCUSES)},
+        }
+
+
+@dataclass
+class RealSession(Session):
+    space: SearchSpace
+
+    def _explore(self, progress: BatchProgress, max_runs: int | None) -> None:
+        progress.status = lambda: self._statistics()[:1]
+        progress.line_every_s *= 3  # each run prints its own lines
+        runner = RealTrials(self.store, self.space.options, progress).runner()
+        try:
+            with suppress(Interrupted):
+                for _, outcome in self.explorer.explore(runner, progress, max_runs, partial(RealStrategy, self.space)):
+                    progress.echo(
+                        f"  {'; '.join(group.title for group in outcome.groups)}: {self.store.run_path(outcome)}"
+                    )
+        except (CannotRun, StoreError) as error:
+            if not self.explorer.totals.runs:
+                raise
+            self.explorer.journal_error = str(error)
+
+    def _reached(self) -> list[str]:
+        return add_up(self.explorer.totals.real).facts()
+
+    def _hints(self) -> Iterator[str]:
+        totals = self.explorer.totals
+        yield from (f"unknown: {path}" for path in filter(None, map(self._stored_path, totals.undecided)))
+        yield from (f"warning: {text}" for text in self._warnings())
+
+    def _warnings(self) -> list[str]:
+        return [] if self.verdict is Verdict.INVALID else [*warnings(self.explorer.totals.real, self.space)]
+
+    def _can_shrink(self, outcome: Outcome) -> bool:
+        return True
+
+    def _run_command(self, outcome: Outcome) -> str | None:
+        return replay_command(path) if (path := self._stored_path(outcome)) else None
+
+    def to_json(self) -> dict[str, Any]:
+        reached = msgspec.to_builtins(add_up(self.explorer.totals.real))
+        return super().to_json() | {"reached": reached, "warnings": self._warnings()}

@@ -1,0 +1,203 @@
+"""Measures what a run on real nodes reached: its elections, stalls and logged events, and what its faults cost."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
+from statistics import median
+from typing import Final
+
+import msgspec
+
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.fault_effects import Effect, Effects
+from raftstorm.checkers.invariants.outages import NS, Gap, is_served
+from raftstorm.harness.exploring.real_search.log_events import OTHER, STATUS_EVENTS, log_event, topic_of
+from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.plugins.client import is_read_only
+from raftstorm.harness.run.driver.status_monitor import INTERVAL_S as POLL_INTERVAL_S
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.model.run_model import RunModel
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.untrusted_values import mapping, mappings
+
+MIN_STALL_NS: Final = NS // 4
+STALL_IN_GAPS: Final = 20
+"""Under a light load, a stall is also this many times as long as the usual time between two writes."""
+AFTERMATH_NS: Final = 2 * NS
+"""What happens this soon after a fault is healed is attributed to it."""
+MAX_LINES: Final = 20_000
+MAX_EVENTS: Final = 300
+LEADER_OUTAGES: Final = ("leader", "isolate-leader")
+"""The variants that take only the leader away, and so show how long a failover takes."""
+CRASH: Final = "crash"
+ABSENCE: Final = "absence"
+MEMBERSHIP: Final = "membership"
+ANY_TIME: Final = ""
+"""The cause of an event that needs no fault, or whose line has no timestamp."""
+
+
+class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The figures of a run's main phase."""
+
+    seconds: float
+    stalled_s: float = 0.0
+    """The time in which no write was served."""
+    elections: int = 0
+    """The changes of leader that status polls saw."""
+    writes: int = 0
+    writes_during_faults: int = 0
+    latency_s: float | None = None
+    """The 95th percentile, of the writes outside faults."""
+    failovers_s: tuple[float, ...] = ()
+    """How long writes took to resume in each outage of the leader."""
+    unanswered_s: tuple[float, ...] = ()
+    """The length of each outage of the leader that ended before a failover."""
+    costs_s: dict[str, tuple[float, float]] = {}
+    """By kind of fault, the median time that injecting and healing took."""
+    caused: dict[str, int] = {}
+    """By kind of fault, the elections and the topics of log lines that followed its faults."""
+    causes: dict[str, int] = {}
+    """The number of faults of each class (see `cause_of`)."""
+    events: dict[str, dict[str, int]] = {}
+    """For each event, the number of faults of each class that it followed."""
+    armed: tuple[tuple[str, str], ...] = ()
+    """The event and action of every trigger."""
+    interrupted: tuple[tuple[str, str], ...] = ()
+    """Those of the triggers that fired."""
+
+
+def cause_of(effects: Effects) -> str | None:
+    """Returns the class of a fault that takes nodes away. Faults of one class lead to the same events."""
+    if effects & {Effect.STOPS_PROCESS, Effect.RESTARTS_PROCESS}:
+        return CRASH
+    if effects & {Effect.PAUSES_PROCESS, Effect.CUTS_LINKS}:
+        return ABSENCE
+    return MEMBERSHIP if Effect.CHANGES_MEMBERSHIP in effects else None
+
+
+def measure(folder: RunFolder) -> Reach | None:
+    """Returns the figures of a stored run, or None if it has no main phase."""
+    run = RunModel.of(folder.history(), None, folder.run(), folder.statuses(), folder.logs())
+    phase = next((each for each in run.phases if each.name == "main"), None)
+    if phase is None or phase.begin is None:
+        return None
+    main, paired = Gap(phase.begin, phase.end or run.end_ns), run.faults
+    triggers = {fault.id: steps[0] for fault in paired if (steps := mappings(_request(fault).get(STEPS)))}
+    faults = [fault for fault in paired if fault.effective and fault.id not in triggers]
+    active = [Gap(*fault.surely_ns(main.end)) for fault in faults]
+    updates = [op for op in run.operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)]
+    served = [op for op in updates if is_served(op) and main.begin <= op.done_ns <= main.end]
+    writes = [op for op in served if op.outcome is EventType.OK]
+    calm = sorted(op.done_ns - op.invoke.time for op in writes if not _within(op.done_ns, active))
+    gaps = [Gap(*each) for each in pairwise([main.begin, *sorted(op.done_ns for op in served), main.end])]
+    stall_ns = (
+        max(MIN_STALL_NS, STALL_IN_GAPS * median(gap.length for gap in gaps)) if len(gaps) > STALL_IN_GAPS else NS
+    )
+    changes = (each.begin for group in run.groups.values() for each in group.elections)
+    elections = sorted(time_ns for time_ns in changes if main.begin < time_ns <= main.end)
+    has_leaders = any(group.leaderships for group in run.groups.values())
+    outages = [
+        _failover(fault, gaps, elections if has_leaders else None, main) for fault in faults if _is_outage(fault)
+    ]
+    moments = [*((time_ns, event) for time_ns in elections for event in STATUS_EVENTS), *_logged(run, main)]
+    events, caused = _attribute(moments, faults, main)
+    steps = {name: (str(step.get("on")), str(step.get("do"))) for name, step in triggers.items()}
+    return Reach(
+        seconds=_seconds(main.length),
+        stalled_s=_seconds(sum(gap.length for gap in gaps if gap.length > stall_ns)),
+        elections=len(elections),
+        writes=len(writes),
+        writes_during_faults=len(writes) - len(calm),
+        latency_s=_seconds(calm[len(calm) * 95 // 100]) if calm else None,
+        failovers_s=tuple(_seconds(length) for length, completed in outages if completed),
+        unanswered_s=tuple(_seconds(length) for length, completed in outages if not completed),
+        costs_s=_costs(faults),
+        caused=caused,
+        causes=dict(Counter(filter(None, (cause_of(fault.effects) for fault in faults)))),
+        events=events,
+        armed=tuple(steps.values()),
+        interrupted=tuple(steps[fault.id] for fault in paired if fault.id in steps and fault.effective),
+    )
+
+
+def _request(fault: Fault) -> Mapping[str, object]:
+    return mapping(fault.begin and fault.begin.value)
+
+
+def _seconds(time_ns: float) -> float:
+    return round(time_ns / NS, 3)
+
+
+def _within(time_ns: int, periods: Iterable[Gap]) -> bool:
+    return any(period.begin <= time_ns <= period.end for period in periods)
+
+
+def _is_outage(fault: Fault) -> bool:
+    return fault.variant in LEADER_OUTAGES and cause_of(fault.effects) in (CRASH, ABSENCE)
+
+
+def _failover(fault: Fault, gaps: Sequence[Gap], elections: Sequence[int] | None, main: Gap) -> tuple[int, bool]:
+    """Returns how long a failover took and True, or else the length of the fault and False.
+
+    With several shards, writes never stop, and only the new leader shows the failover. Without leaders, only writes do.
+    """
+    begin_ns, end_ns = fault.surely_ns(main.end)
+    stall = max(
+        (gap for gap in gaps if gap.end > begin_ns and gap.begin < end_ns), key=lambda gap: gap.length, default=None
+    )
+    poll_ns = int(POLL_INTERVAL_S * NS)
+    elected = (time_ns - poll_ns for time_ns in elections or () if fault.from_ns < time_ns <= end_ns + poll_ns)
+    elected_ns = next(elected, begin_ns if elections is None else None)
+    if stall is None or stall.end > end_ns or elected_ns is None:
+        return end_ns - begin_ns, False
+    return max(stall.length, elected_ns - begin_ns), True
+
+
+def _costs(faults: Iterable[Fault]) -> dict[str, tuple[float, float]]:
+    costs = defaultdict(list)
+    for fault in faults:
+        if fault.begun and fault.end and fault.ended:
+            costs[fault.kind].append((fault.begun.time - fault.from_ns, fault.ended.time - fault.end.time))
+    return {
+        kind: (_seconds(median(inject for inject, _ in each)), _seconds(median(heal for _, heal in each)))
+        for kind, each in costs.items()
+    }
+
+
+def _logged(run: RunModel, main: Gap) -> Iterator[tuple[int | None, str]]:
+    """Yields the time and event of the servers' log lines, except those from before or after the main phase."""
+    for node in run.nodes:
+        for line in run.log_lines(node)[:MAX_LINES]:
+            if (line.time is None or _within(line.time, [main])) and (event := log_event(line.text, run.nodes)):
+                yield line.time, event
+
+
+def _attribute(
+    moments: Iterable[tuple[int | None, str]], faults: Sequence[Fault], main: Gap
+) -> tuple[dict[str, dict[str, int]], dict[str, int]]:
+    """Attributes each event to the latest fault, and returns the `events` and `caused` of a `Reach`."""
+    outages = sorted((fault for fault in faults if cause_of(fault.effects)), key=lambda fault: fault.from_ns)
+    begins = [fault.from_ns for fault in outages]
+    followed: defaultdict[str, dict[str, Fault | None]] = defaultdict(dict)
+    for time_ns, event in moments:
+        candidates = [] if time_ns is None else [*outages[: bisect_right(begins, time_ns)][-1:], *faults]
+        recent = (each for each in candidates if each.from_ns <= (time_ns or 0) <= each.to_ns(main.end) + AFTERMATH_NS)
+        fault = next(recent, None)
+        followed[event][fault.id if fault else ""] = fault
+    topics = {event: topic_of(event) for event in followed}
+    kept = sorted(followed, key=lambda event: (topics[event] == OTHER, -len(followed[event])))[:MAX_EVENTS]
+    events = {
+        event: dict(Counter((each and cause_of(each.effects)) or ANY_TIME for each in followed[event].values()))
+        for event in kept
+    }
+    caused = {
+        (fault.kind, fault.id, event if event == STATUS_EVENTS[0] else topics[event])
+        for event in kept
+        if topics[event] != OTHER and "" not in followed[event]
+        for fault in followed[event].values()
+        if fault is not None
+    }
+    return events, dict(Counter(kind for kind, *_ in caused))

@@ -1,0 +1,197 @@
+"""Writes the faults of one run as a schedule, with triggers for the events that those faults should cause.
+
+Faults that take nodes away follow one another, so that a quorum works most of the time. Most last long enough for a new
+leader to commit writes that the absent nodes must fetch. The other kinds have tracks of their own, as in a random run.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from random import Random
+from typing import Any, Final
+
+from raftstorm.harness.exploring.real_search.log_events import OTHER, topic_of
+from raftstorm.harness.exploring.real_search.reach import ANY_TIME, LEADER_OUTAGES, cause_of
+from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind
+from raftstorm.harness.exploring.real_search.timing import Observed, Timing
+from raftstorm.harness.nemesis.commands import Begin, End
+from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.schedule import generate_schedule
+from raftstorm.harness.nemesis.trigger import FAULT as TRIGGER
+from raftstorm.harness.plugins.fault import FaultKind, stage_of
+from raftstorm.harness.plugins.system import traits
+from raftstorm.harness.schedules import Script, ScriptedFault
+
+QUIET_S: Final = 1.0
+"""The time without faults at each end of a run."""
+SHORT_PROBABILITY: Final = 0.25
+LONG_PROBABILITY: Final = 0.15
+OVERLAP_PROBABILITY: Final = 0.15
+QUORUM_LOSS_WEIGHT: Final = 0.4
+"""Scales the weights of the variants that stop the whole cluster."""
+BACKGROUND_INTERVAL_S: Final = 4.0
+TRIGGERS_PER_FAULT: Final = 2
+ARMING_S: Final = 0.3
+MAX_DELAY_S: Final = 0.02
+"""A line is often logged just before the step that it describes, so half of the triggers wait for up to this long."""
+ACTION_WEIGHTS: Final = {"power": 6.0, "kill": 2.0, "pause": 1.0, "isolate": 1.0}
+"""A power failure is a kill that also loses unsynced data."""
+OWN_EVENT_WEIGHT: Final = 2.0
+OTHER_TOPIC_WEIGHT: Final = 0.3
+ROUTINE_WEIGHT: Final = 0.5
+
+
+def is_outage(kind: FaultKind) -> bool:
+    return cause_of(effects_of_kind(kind)) is not None and not stage_of(kind)
+
+
+def calibration_script(kinds: Mapping[str, FaultKind], outage_s: float) -> tuple[Script, float]:
+    """Returns a schedule that takes the leader away once, if some kind of fault can, and the length of its run."""
+    outages = [
+        (name, each)
+        for name, kind in kinds.items()
+        for each in LEADER_OUTAGES
+        if is_outage(kind) and each in kind.variants
+    ]
+    begin_s = 2 * QUIET_S
+    if not outages:
+        return Script(), begin_s
+    kind, variant = min(outages, key=lambda outage: kinds[outage[0]].exclusive)  # a partition needs no restart
+    return Script((ScriptedFault(begin_s, begin_s + outage_s, kind, variant),)), begin_s + outage_s + QUIET_S
+
+
+class TriggerChooser:
+    """Works through the pairs of an event and an action, the least tried first.
+
+    An event is a candidate if it has followed the same class of fault, under settings that this run has too."""
+
+    def __init__(self, space: SearchSpace, runs: Sequence[Observed], changed: frozenset[str]) -> None:
+        self._actions = space.actions
+        self._own = [f"log {pattern}" for pattern in traits(space.plan.system).log_events.values()]
+        self._tries = Counter(pair for run in runs for pair in run.reach.armed)
+        self._odds: dict[str, dict[str, float]] = {}
+        """For each event and class of fault, the share of those faults that it followed."""
+        for event in dict.fromkeys(event for run in runs for event in run.reach.events):
+            seen = [run for run in runs if event in run.reach.events]
+            if frozenset.intersection(*(run.changed for run in seen)) <= changed:
+                followed = sum((Counter(run.reach.events[event]) for run in seen), Counter[str]())
+                faults = sum((Counter(run.reach.causes) for run in seen), Counter({ANY_TIME: len(seen)}))
+                self._odds[event] = {
+                    cause: min(1.0, count / max(1, faults[cause])) for cause, count in followed.items()
+                }
+
+    def choose(self, cause: str | None, rng: Random) -> tuple[str, str] | None:
+        """Returns an event that a fault of this class may cause, and an action."""
+        events = self._event_weights(cause)
+        pairs = [(event, action) for event in events for action in self._actions]
+        if not pairs:
+            return None
+        weights = [
+            events[event] * ACTION_WEIGHTS[action] / (1 + self._tries[event, action]) ** 2 for event, action in pairs
+        ]
+        [chosen] = rng.choices(pairs, weights)
+        self._tries[chosen] += 1
+        return chosen
+
+    def _event_weights(self, cause: str | None) -> dict[str, float]:
+        odds = {
+            event: ROUTINE_WEIGHT * each[ANY_TIME] if ANY_TIME in each else each.get(cause or ANY_TIME, 0.0)
+            for event, each in self._odds.items()
+        }
+        topics = {event: topic_of(event) for event, share in odds.items() if share}
+        sizes = Counter(topics.values())
+        # A topic with many messages gets more tries, but not in proportion: most of them mark the same few moments.
+        weights = {
+            event: odds[event] * (OTHER_TOPIC_WEIGHT if topic == OTHER else 1.0) / sizes[topic] ** 0.5
+            for event, topic in topics.items()
+        }
+        return weights | dict.fromkeys(self._own, OWN_EVENT_WEIGHT)
+
+
+class ScheduleWriter:
+    """Writes the schedule of one run. `interval_s` is the user's mean time between two faults."""
+
+    def __init__(self, space: SearchSpace, timing: Timing, rng: Random, triggers: TriggerChooser | None) -> None:
+        self._space, self._timing, self._rng, self._triggers = space, timing, rng, triggers
+        self._interval_s = space.plan.experiment.nemesis_interval
+
+    def write(self, names: Sequence[str], length_s: float, nodes: int) -> Script:
+        kinds = {name: self._space.kinds[name] for name in names}
+        outages = {name: kind for name, kind in kinds.items() if is_outage(kind)}
+        others = {name: kind for name, kind in kinds.items() if name not in outages}
+        end_s = max(length_s - QUIET_S, 0.9 * length_s)
+        faults = [*self._outages(outages, end_s), *self._background(others, length_s, nodes)]
+        return Script(tuple(sorted(faults, key=lambda fault: fault.at_s)))
+
+    def _outages(self, kinds: Mapping[str, FaultKind], end_s: float) -> Iterator[ScriptedFault]:
+        rng, timing, order = self._rng, self._timing, list[str]()
+        at_s = min(QUIET_S, end_s / 4)
+        while kinds and at_s < end_s - min(timing.failover_s, end_s / 2):
+            order = order or rng.sample(sorted(kinds), len(kinds))
+            name = order.pop()
+            variants = kinds[name].variants
+            weights = [each.weight * (QUORUM_LOSS_WEIGHT if each.brief else 1) for each in variants.values()]
+            [variant] = rng.choices(list(variants), weights)
+            brief = variants[variant].brief
+            duration_s = max(
+                self._duration_s(brief=brief, long=variants[variant].long), variants[variant].min_duration_s
+            )
+            until_s = min(at_s + 1.5 * timing.inject_s(name) + duration_s, end_s)
+            yield _fault(at_s, until_s, name, variant=variant)
+            healed_s = until_s + timing.heal_s(name) + timing.failover_s * brief
+            rest_s = timing.rest * rng.uniform(0.5, 1.5) * (0.3 + timing.failover_s / 2)
+            for trigger, takes_s in self._armed(kinds[name], at_s, healed_s, end_s):
+                yield trigger
+                rest_s += takes_s / TRIGGERS_PER_FAULT
+            if self._interval_s is not None:
+                at_s += self._interval_s * rng.uniform(0.5, 1.5)
+            elif not brief and rng.random() < OVERLAP_PROBABILITY:
+                at_s = rng.uniform((at_s + until_s) / 2, healed_s)
+            else:
+                at_s = healed_s + rest_s
+
+    def _duration_s(self, *, brief: bool, long: bool) -> float:
+        failover_s, draw = self._timing.failover_s, self._rng.random()
+        if brief or (draw < SHORT_PROBABILITY and not long):
+            return 0.05 + failover_s * self._rng.uniform(0.0, 0.5)
+        if long or draw > 1 - LONG_PROBABILITY:
+            return 2.0 + failover_s * self._rng.uniform(2.0, 3.0)
+        return 0.3 + 4 * self._timing.latency_s + failover_s * self._rng.uniform(1.5, 2.2)
+
+    def _armed(
+        self, kind: FaultKind, at_s: float, healed_s: float, end_s: float
+    ) -> Iterator[tuple[ScriptedFault, float]]:
+        """Yields triggers for the time of a fault and its recovery, each with the time that its action takes."""
+        rng, timing = self._rng, self._timing
+        for _ in range(TRIGGERS_PER_FAULT):
+            if self._triggers is None or (pair := self._triggers.choose(cause_of(effects_of_kind(kind)), rng)) is None:
+                return
+            event, action = pair
+            like = self._space.actions[action]
+            # A crash has done its harm at once. A pause or an isolation needs an election behind the node's back.
+            duration_s = self._duration_s(brief=action in ("power", "kill"), long=False)
+            step = {
+                "on": event,
+                "do": action,
+                "after": round(rng.choice((0, rng.uniform(0, MAX_DELAY_S))), 4),
+                "for": round(duration_s, 3),
+            }
+            takes_s = timing.inject_s(like) + duration_s + timing.heal_s(like)
+            until_s = min(healed_s + 1.0 + timing.failover_s + takes_s, end_s)
+            yield (
+                _fault(max(0.0, at_s - ARMING_S), until_s, TRIGGER.name, exact={STEPS: [step], "optional": True}),
+                takes_s,
+            )
+
+    def _background(self, kinds: Mapping[str, FaultKind], length_s: float, nodes: int) -> Iterator[ScriptedFault]:
+        interval_s = self._interval_s or BACKGROUND_INTERVAL_S + self._timing.failover_s
+        commands = generate_schedule(self._rng, kinds, time_limit_s=length_s, interval_s=interval_s, nodes=nodes)
+        ends_s = {each.command.fault: each.at_s for each in commands if isinstance(each.command, End)}
+        for each in commands:
+            if isinstance(begin := each.command, Begin) and ends_s[begin.fault] > each.at_s + 0.01:
+                yield _fault(each.at_s, ends_s[begin.fault], begin.kind, variant=begin.variant)
+
+
+def _fault(at_s: float, until_s: float, kind: str, **details: Any) -> ScriptedFault:
+    return ScriptedFault(round(at_s, 3), round(until_s, 3), kind, **details)

@@ -1,0 +1,124 @@
+"""What a search of real nodes may vary. An option that the user gives is fixed, or is the pool to choose from."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final
+
+from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects
+from raftstorm.harness import plugins
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.execution.dispatch import prepare_plan
+from raftstorm.harness.nemesis.trigger import is_triggered
+from raftstorm.harness.plugins import session
+from raftstorm.harness.plugins.declarations import setting_text
+from raftstorm.harness.plugins.fault import FaultKind, declared_by, is_opt_in
+from raftstorm.harness.plugins.system import System, traits
+from raftstorm.harness.plugins.topology import AssignsRoles
+from raftstorm.harness.run.config.experiment import OPTIONS
+from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.config.plugin_selection import ALL, NONE, resolve_workloads
+from raftstorm.results.analysis.expected_patterns import split_pattern
+
+UNSUPPORTED: Final = {
+    **dict.fromkeys(("schedule", "schedule-shape"), "it writes a schedule for each run"),
+    **dict.fromkeys(("steered", "unattended", "opens"), "its runs are not interactive"),
+    "keep": "it removes each run's cluster",
+}
+DATA_LOSS: Final = frozenset({Effect.DAMAGES_FILES, Effect.REPLACES_NODE})
+ACTIONS: Final = {
+    "power": ("power", Effect.LOSES_UNSYNCED_DATA),
+    "kill": ("processes", Effect.STOPS_PROCESS),
+    "pause": ("processes", Effect.PAUSES_PROCESS),
+    "isolate": ("network", Effect.CUTS_LINKS),
+}
+"""The actions of triggers. Each is used if some kind of fault in the pool has this capability and effect."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class SearchSpace:
+    options: Mapping[str, Any]
+    """The options that the user gave."""
+    plan: Plan
+    """A run with those options and every kind of fault."""
+    workloads: Sequence[str]
+    kinds: Mapping[str, FaultKind]
+    actions: Mapping[str, str]
+    """The available actions of triggers, each with the kind of fault that it resembles."""
+    settings: Mapping[str, Sequence[str]]
+    """The safe NAME=VALUE settings of each parameter that the user has not set, without its default."""
+    resizable: bool
+
+
+def effects_of_kind(kind: FaultKind) -> Effects:
+    return declared_by(kind) or frozenset()
+
+
+def read_space(options: Mapping[str, Any]) -> tuple[SearchSpace, str]:
+    """Validates normalized options. Returns the space and a possibly empty notice. Raises BadInput or CannotRun."""
+    for key in UNSUPPORTED.keys() & options.keys():
+        raise BadInput(f"A search cannot use the option {OPTIONS[key].name!r}, because {UNSUPPORTED[key]}.")
+    for pattern in options.get("expected", ()):
+        if split_pattern(pattern)[1] == "":
+            raise BadInput(f"{pattern!r} lacks the text after 'containing'.")
+    plan, notice = prepare_plan({"nemesis": [ALL], **options})
+    options = {**options, "cluster": plan.experiment.cluster}
+    if list(options.get("nemesis", [ALL])) == [ALL]:
+        plan, _ = prepare_plan({**options, "nemesis": _claimed_faults(plan) or [NONE]})
+    kinds = {name: kind for name, kind in plan.kinds.items() if not is_triggered(kind)}
+    actions = {
+        action: name
+        for action, (needs, effect) in ACTIONS.items()
+        for name, kind in reversed(kinds.items())
+        if kind.needs == needs and effect in effects_of_kind(kind)
+    }
+    fixed_size = plan.backend.provides_servers or plan.experiment.inventory or isinstance(plan.system, AssignsRoles)
+    space = SearchSpace(
+        options=options,
+        plan=plan,
+        workloads=plan.experiment.workload if "workload" in options else _claimed_workloads(plan),
+        kinds=kinds,
+        actions=actions if "triggers" in plan.backend.capabilities and "triggers" not in plan.limitations else {},
+        settings=_safe_settings(plan.system, options.get("param", ())),
+        resizable=not fixed_size,
+    )
+    return space, notice
+
+
+def _claimed_workloads(plan: Plan) -> list[str]:
+    """Returns the workloads that the system lists, or else all that it can serve with the read modes that it has."""
+    names = []
+    for name in traits(plan.system).workloads or resolve_workloads([ALL], plan.system):
+        with suppress(BadInput):
+            session.check([plugins.load("workload", name)], plan.system, plan.experiment.read_mode)
+            names.append(name)
+    return names
+
+
+def _claimed_faults(plan: Plan) -> list[str]:
+    """Adds the system's own opt-in faults to all others, and leaves out those that it does not promise to survive."""
+    own = {
+        kind.name: kind
+        for kind in plugins.contributed(plan.system, "fault")
+        if is_opt_in(kind) and kind.needs in plan.backend.capabilities and kind.needs not in plan.limitations
+    }
+    harmless = {
+        name: kind
+        for name, kind in own.items()
+        if DATA_LOSS.isdisjoint(declared_by(kind) or ()) and declared_by(kind) is not None
+    }
+    durable = traits(plan.system).durable
+    return [name for name, kind in {**plan.kinds, **harmless}.items() if durable or not effects_of_kind(kind) & CRASHES]
+
+
+def _safe_settings(system: System, given: Sequence[str]) -> dict[str, list[str]]:
+    fixed = {setting.partition("=")[0] for setting in given}
+    declared = system.parameters() if hasattr(system, "with_parameters") and hasattr(system, "parameters") else {}
+    settings = {
+        name: [f"{name}={setting_text(value)}" for value in parameter.safe if value != parameter.default]
+        for name, parameter in declared.items()
+        if name not in fixed
+    }
+    return {name: each for name, each in settings.items() if each}

@@ -1,0 +1,155 @@
+"""Chooses the options of each run on real nodes (swarm testing: Groce and others, 2012).
+
+A run has few workloads and few kinds of fault, so that each gets enough of its time. A search has time for only some
+dozens of runs, so choices are not independent: what has been tried least is the most likely.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import takewhile
+from random import Random
+from typing import Any, Final
+
+from raftstorm.checkers.fault_effects import CRASHES
+from raftstorm.harness.execution.batch.runner import BatchRunner
+from raftstorm.harness.exploring.real_search.schedule import (
+    ScheduleWriter,
+    TriggerChooser,
+    calibration_script,
+    is_outage,
+)
+from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind
+from raftstorm.harness.exploring.real_search.timing import Observed, Timing, calibration_s, estimate_timing
+from raftstorm.harness.exploring.real_search.trials import RealTrial
+from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.harness.plugins.fault import stage_of
+from raftstorm.harness.world.random_streams import stream
+
+LOAD: Final[Mapping[str, Sequence[Any]]] = {
+    "concurrency": ("2n", "4n", "6n", "6n"),
+    "rate": (60.0, 300.0, 600.0, 600.0, 1000.0),
+    "keys": (1, 2, 5, 5, 10),
+    "ops-per-key": (100, 300, 300),
+}
+NODES: Final = (3, 3, 3, 5)
+LOWERED_SHARES: Final = (1.0, 1.0, 0.5, 1.0, 0.0, 0.7)
+"""In turn, the share of parameters that a run changes. A small threshold can hide a bug too: a snapshot from the leader
+repairs a replica that has diverged."""
+TRIGGERS_EVERY: Final = (True, True, False)
+TWO_WORKLOADS_PROBABILITY: Final = 0.8
+MIN_LENGTH_S: Final = 15.0
+MAX_LENGTH_S: Final = 240.0
+FAILOVERS_PER_RUN: Final = 12
+MIN_TIMEOUT_S: Final = 0.3
+CHECK_TIMEOUT_S: Final = 10.0
+PRIOR_FAULTS: Final = 3
+"""An untried kind of fault is treated as if it had this many faults, with the following numbers of events each."""
+PRIOR_EVENTS: Final = {True: 2.0, False: 0.3}
+
+
+class RealStrategy:
+    """Plans each run from the outcomes of all earlier ones."""
+
+    def __init__(self, space: SearchSpace, finished: Iterable[Outcome]) -> None:
+        self._space = space
+        self._outcomes = [*finished]
+
+    def run(
+        self,
+        runner: BatchRunner[RealTrial, Outcome],
+        runs: Iterable[tuple[int, int]],
+        should_stop: Callable[[], bool],
+        tick: Callable[[], object],
+    ) -> Iterator[tuple[RealTrial, Outcome]]:
+        """Runs a trial for each pair of a run number and a seed, until `should_stop` returns True."""
+        trials = (self.trial(*run) for run in takewhile(lambda _: not should_stop(), runs))
+        for trial, outcome in runner.run(trials, tick):
+            self._outcomes.append(outcome)
+            yield trial, outcome
+
+    def trial(self, number: int, seed: int) -> RealTrial:
+        space, rng, runs = self._space, stream(seed, "search"), observed(self._outcomes)
+        outage_s = calibration_s(runs)
+        settings = [] if outage_s else self._settings(number, rng)
+        changed = _names(settings)
+        timing = estimate_timing(runs, changed)
+        if outage_s:
+            script, length_s = calibration_script(space.kinds, outage_s)
+            choices = {"workload": self._calibration_workload(), "call-timeout": 1.0, "concurrency": "4n"}
+            choices |= self._unless_given({"nodes": NODES[0]} if space.resizable else {})
+            choices = self._unless_given(choices) | {"workload": choices["workload"], "time-limit": length_s}
+        else:
+            workloads = self._workloads(rng)
+            kinds = self._kinds(workloads, rng)
+            choices = self._unless_given(self._load(timing, kinds, rng)) | {"workload": workloads}
+            options = {**space.options, **choices}
+            has_triggers = TRIGGERS_EVERY[number % len(TRIGGERS_EVERY)]
+            writer = ScheduleWriter(space, timing, rng, TriggerChooser(space, runs, changed) if has_triggers else None)
+            script = writer.write(kinds, options["time-limit"], options.get("nodes", space.plan.experiment.nodes))
+        choices |= {"nemesis": list(script.kinds), "param": settings}
+        return RealTrial(space.plan.experiment, number, seed, choices, script)
+
+    def _unless_given(self, choices: Mapping[str, Any]) -> dict[str, Any]:
+        return {name: value for name, value in choices.items() if name not in self._space.options}
+
+    def _calibration_workload(self) -> list[str]:
+        """Prefers the first of the system's default workloads, whose writes do not wait for each other."""
+        usual = [name for name in self._space.plan.experiment.workload if name in self._space.workloads]
+        return [*usual, *self._space.workloads][:1]
+
+    def _settings(self, number: int, rng: Random) -> list[str]:
+        share = LOWERED_SHARES[(number - 1) % len(LOWERED_SHARES)]
+        return [rng.choice(safe) for safe in self._space.settings.values() if rng.random() < share]
+
+    def _workloads(self, rng: Random) -> list[str]:
+        tried = Counter(name for outcome in self._outcomes[1:] for name in outcome.choices.get("workload", ()))
+        order = sorted(self._space.workloads, key=lambda name: (tried[name], rng.random()))
+        return order[: 2 if rng.random() < TWO_WORKLOADS_PROBABILITY else 1]
+
+    def _kinds(self, workloads: Sequence[str], rng: Random) -> list[str]:
+        """Chooses up to three kinds by the events that they cause. The first takes nodes away, if any kind does."""
+        kinds = self._space.kinds
+        tried = Counter[str]()
+        for outcome in self._outcomes[1:]:
+            shared = len({*workloads} & {*outcome.choices.get("workload", ())})
+            tried.update(dict.fromkeys(outcome.choices.get("nemesis", ()), 1 + 4 * shared))
+        weights = {
+            name: self._events_per_fault(name) / (2 + tried[name]) for name in kinds if not stage_of(kinds[name])
+        }
+        chosen: list[str] = []
+        for _ in range(min(rng.choice((1, 2, 2, 3, 3)), len(weights))):
+            pool = [name for name in weights if name not in chosen]
+            pool = [name for name in pool if chosen or is_outage(kinds[name])] or pool
+            chosen += rng.choices(pool, [weights[name] for name in pool])
+        return [*chosen, *(name for name in kinds if name not in weights)]  # an upgrade is the purpose of every run
+
+    def _events_per_fault(self, kind: str) -> float:
+        faults = sum(outcome.faults.get(kind, 0) for outcome in self._outcomes)
+        events = sum(outcome.reach.caused.get(kind, 0) for outcome in self._outcomes if outcome.reach)
+        return (events + PRIOR_FAULTS * PRIOR_EVENTS[is_outage(self._space.kinds[kind])]) / (faults + PRIOR_FAULTS)
+
+    def _load(self, timing: Timing, kinds: Sequence[str], rng: Random) -> dict[str, Any]:
+        choices = {name: rng.choice(values) for name, values in LOAD.items()}
+        if self._space.resizable:
+            choices["nodes"] = rng.choice(NODES)
+        # A short timeout frees the clients of an absent node. A long one lets them see what it answers on its return.
+        timeout_s = max(MIN_TIMEOUT_S, 5 * timing.latency_s, min(timing.failover_s, 2.0) * 0.4) * rng.choice(
+            (1, 1, 2, 6)
+        )
+        crashes = any(effects_of_kind(self._space.kinds[name]) & CRASHES for name in kinds)
+        return choices | {
+            "call-timeout": round(timeout_s, 2),
+            "time-limit": round(min(max(MIN_LENGTH_S, FAILOVERS_PER_RUN * timing.failover_s), MAX_LENGTH_S), 1),
+            "final-restart": crashes and rng.random() < 0.4,
+            "judge-time-limit": CHECK_TIMEOUT_S,
+        }
+
+
+def observed(outcomes: Iterable[Outcome]) -> list[Observed]:
+    return [Observed(_names(each.choices.get("param", ())), each.reach) for each in outcomes if each.reach]
+
+
+def _names(settings: Iterable[str]) -> frozenset[str]:
+    return frozenset(setting.partition("=")[0] for setting in settings)

@@ -1,0 +1,98 @@
+"""Says what a search of real nodes, or one of its runs, has reached, and warns of what it has not."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from raftstorm.harness.exploring.real_search.log_events import LOG, SNAPSHOT, topic_of
+from raftstorm.harness.exploring.real_search.space import SearchSpace
+from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.results.storage.plural import plural
+
+MOSTLY_STALLED: Final = 0.5
+
+
+@dataclass(frozen=True)
+class Reached:
+    """The sum of some runs' figures."""
+
+    seconds: float
+    stalled_share: float
+    elections: int
+    writes: int
+    writes_during_faults: int
+    events_seen: dict[str, int]
+    """The number of different events, by topic."""
+    events_interrupted: dict[str, dict[str, int]]
+    """For each event, how often each action hit it."""
+
+    def facts(self) -> list[str]:
+        return [
+            plural(self.elections, "election"),
+            f"{self.writes_during_faults} of {plural(self.writes, 'write')} acknowledged during faults",
+            f"{self.stalled_share:.0%} of the time stalled",
+            f"{plural(sum(self.events_seen.values()), 'event')} seen, {len(self.events_interrupted)} interrupted",
+        ]
+
+
+def add_up(outcomes: Sequence[Outcome]) -> Reached:
+    runs = [outcome.reach for outcome in outcomes if outcome.reach]
+    seconds = sum(run.seconds for run in runs)
+    interrupted: dict[str, dict[str, int]] = {}
+    for (event, action), count in sorted(Counter(pair for run in runs for pair in run.interrupted).items()):
+        interrupted.setdefault(event, {})[action] = count
+    seen = {event for run in runs for event in run.events}
+    return Reached(
+        seconds=round(seconds, 3),
+        stalled_share=round(sum(run.stalled_s for run in runs) / seconds, 3) if seconds else 0.0,
+        elections=sum(run.elections for run in runs),
+        writes=sum(run.writes for run in runs),
+        writes_during_faults=sum(run.writes_during_faults for run in runs),
+        events_seen=dict(Counter(sorted(map(topic_of, seen)))),
+        events_interrupted=interrupted,
+    )
+
+
+def describe_run(outcome: Outcome) -> str:
+    """Returns two lines: what the run tried, and what came of it."""
+    choices = outcome.choices
+    tried = ["+".join(choices["workload"]), "+".join(choices["nemesis"]) or "no faults", *choices["param"]]
+    verdict = "expected failure" if outcome.expected and not outcome.findings else outcome.verdict.value
+    if outcome.shortfalls:
+        verdict = f"no anomaly, but too few of: {', '.join(outcome.shortfalls)}"
+    elif outcome.reasons and not outcome.findings:
+        verdict += f" ({outcome.reasons[0]})"
+    facts = f"; {', '.join(add_up([outcome]).facts())}" if outcome.reach else ""
+    return f"run {outcome.number}: {', '.join(tried)}\n  {verdict}{facts}"
+
+
+def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
+    """Yields what a search without a failure has not tested, each with its remedy."""
+    reached = add_up(outcomes)
+    if not reached.seconds:
+        return
+    if SNAPSHOT not in reached.events_seen:
+        varied = f", beside {', '.join(space.settings)}" if space.settings else ""
+        yield (
+            "no snapshot was seen in the servers' logs. If they take snapshots, lower the threshold: declare it in the "
+            f'client class{varied}, as in `threshold = parameter(10000, safe=(20,), env="THRESHOLD")`, or set it '
+            "with --param or in the servers' configuration."
+        )
+    if reached.stalled_share > MOSTLY_STALLED:
+        yield (
+            f"no write was served for {reached.stalled_share:.0%} of the time. Lower the servers' election timeout, "
+            "raise --nemesis-interval, or use a less busy machine."
+        )
+    if space.actions and not any(
+        event.startswith(LOG) for each in outcomes if each.reach for event in each.reach.events
+    ):
+        yield "the servers logged nothing during the faults, so triggers had no line to wait for. Raise the log level."
+    elif space.kinds and not space.actions:
+        yield "no trigger was used: they need kill, power, pause or partition faults on local or container nodes."
+    for what, pool, key in (("workloads", space.workloads, "workload"), ("faults", space.kinds, "nemesis")):
+        tried = {name for outcome in outcomes for name in outcome.choices[key]}
+        if untried := [name for name in pool if name not in tried]:
+            yield f"these {what} were not tried: {', '.join(untried)}. Resume the search, or name them with --{key}."

@@ -1,0 +1,91 @@
+"""`raftstorm explore` on real nodes."""
+
+import json
+import shlex
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.execution import dispatch
+from tests.command import RUN_NAME, command
+from tests.harness.exploring.real_search import compacting
+
+pytestmark = [
+    pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux"),
+    pytest.mark.usefixtures("in_tmp_path"),
+]
+OPTIONS = """
+system = "system.py"
+cluster = "local"
+nodes = 1
+nemesis = "none"
+time-limit = 1
+rate = 100
+keys = 1
+concurrency = "2"
+call-timeout = 10
+"""
+
+
+@pytest.fixture(autouse=True)
+def _files(in_tmp_path):
+    shutil.copy(compacting.__file__, "system.py")
+    Path("raftstorm.toml").write_text(OPTIONS)
+
+
+def invoke(capsys, *arguments):
+    return command(*arguments), *capsys.readouterr()
+
+
+def printed(output, verb):
+    [line] = [line for line in output.splitlines() if f"raftstorm {verb} " in line]
+    return shlex.split(line[line.index("raftstorm ") :])[1:]
+
+
+def test_a_bug_behind_a_threshold_is_found_after_resuming_and_replays(capsys):
+    code, out, err = invoke(capsys, "explore", "raftstorm.toml", "--runs=1", f"--name={RUN_NAME}", "--json")
+    first = json.loads(out)
+    assert code != 1, err
+    assert first["reached"]["writes"] > 0
+    assert "no snapshot was seen" in first["warnings"][0]
+
+    code, _, refusal = invoke(capsys, "explore", f"--resume=results/explore/{RUN_NAME}")
+    assert code == 3
+    assert "add --system system.py" in refusal
+
+    code, out, err = invoke(capsys, *printed(err, "explore"), "--runs=1")
+    assert code == 1, out + err
+    assert "run 1: set, no faults, threshold=2\n" in err
+    assert "2 runs (1 invalid" in out
+    assert printed(out, "shrink")[1:] == printed(out, "replay")[1:]
+    assert invoke(capsys, *printed(out, "replay"))[0] == 1
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (["--jobs=2"], "--jobs cannot be combined with real nodes"),
+        (["--schedule-shape=swizzled"], "cannot use the option 'schedule-shape'"),
+        (["--param=nothing=1"], "nothing"),
+        (["--workload=register"], "needs registers"),
+        (["--expected=crash containing"], "lacks the text"),
+    ],
+)
+def test_bad_input_creates_no_search(capsys, arguments, message):
+    code, _, err = invoke(capsys, "explore", "raftstorm.toml", *arguments)
+    assert code == 3
+    assert message in err
+    assert not Path("results/explore").exists()
+
+
+def test_a_cluster_that_does_not_start_is_no_finding(capsys, monkeypatch):
+    def execute(*arguments):
+        raise CannotRun("No leader was elected.")
+
+    monkeypatch.setattr(dispatch, "execute", execute)
+    code, _, err = invoke(capsys, "explore", "raftstorm.toml")
+    assert code == 3
+    assert "No leader was elected." in err
