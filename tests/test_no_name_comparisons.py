@@ -47,6 +47,7 @@ RULES = {
             "harness/simulation/external/": {"membership"},
             # The actions of a trigger's steps:
             "harness/simulation/triggers/": {"kill", "pause", "power", "replace"},
+            "harness/exploring/real_search/": {"kill", "pause", "power", "membership"},  # and a topic of log lines
             # Keys in compose files, in evidence and in message traces:
             "harness/backends/compose/service_definition.py": {"memory", "restart"},
             "harness/shell/nfqueue_rules.py": {"packets"},
@@ -58,6 +59,7 @@ RULES = {
         owners=("harness/backends/", "raftstorm/old_names/", "results/storage/recorded_cluster.py"),
         homonyms={
             # The option --compose:
+            "harness/cli/explore.py": {"compose"},
             "harness/execution/dispatch.py": {"compose"},
             "harness/run/config/validation.py": {"compose"},
             # Not a homonym: the pytest fixture may import nothing of the harness into the user's process.

@@ -145,9 +145,7 @@ def _resumed_options(store: SearchStore, given: Mapping[str, Any], *, from_file:
     if not from_file:  # a file may repeat the other options, since it usually is the one that started the search
         _reject({key: given[key] for key in given if key not in explicit}, "--resume, which keeps the original options")
     if missing := [f"--{key} {shlex.quote(plain(value, 500))}" for key, value in explicit.items() if key not in given]:
-        raise BadInput(
-            f"Code and hosts that a stored search names are only used if you name them: add {' '.join(missing)}."
-        )
+        raise BadInput(f"Code in a stored search is only executed if you name it: add {' '.join(missing)}.")
     return stored | {key: given[key] for key in explicit}
 
 

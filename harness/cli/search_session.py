@@ -164,7 +164,7 @@ class Session(ABC):
                     "seed": outcome.seed,
                     "fork": outcome.fork,
                     "digest": outcome.digest,
-                    "anomalies": msgspec.to_builtins(outcome.findings),
+                    "anomalies": [{**msgspec.to_builtins(each), "id": each.failure.id} for each in outcome.findings],
                     "run": str(path) if (path := self._stored_path(outcome)) else None,
                     "command": self._run_command(outcome),
                 }
@@ -244,14 +244,18 @@ class SimulatedSession(Session):
 @dataclass
 class RealSession(Session):
     space: SearchSpace
+    tested: Mapping[str, Any] | None = field(default=None, init=False)
+    """The version that the latest run recorded."""
 
     def _explore(self, progress: BatchProgress, max_runs: int | None) -> None:
         progress.status = lambda: self._statistics()[:1]
         progress.line_every_s *= 3  # each run prints its own lines
-        runner = RealTrials(self.store, self.space.options, progress).runner()
+        trials = RealTrials(self.store, self.space.options, progress)
         try:
             with suppress(Interrupted):
-                for _, outcome in self.explorer.explore(runner, progress, max_runs, partial(RealStrategy, self.space)):
+                for _, outcome in self.explorer.explore(
+                    trials.runner(), progress, max_runs, partial(RealStrategy, self.space)
+                ):
                     progress.echo(
                         f"  {'; '.join(group.title for group in outcome.groups)}: {self.store.run_path(outcome)}"
                     )
@@ -259,6 +263,7 @@ class RealSession(Session):
             if not self.explorer.totals.runs:
                 raise
             self.explorer.journal_error = str(error)
+        self.tested = trials.tested
 
     def _reached(self) -> list[str]:
         return add_up(self.explorer.totals.real).facts()
@@ -279,4 +284,4 @@ class RealSession(Session):
 
     def to_json(self) -> dict[str, Any]:
         reached = msgspec.to_builtins(add_up(self.explorer.totals.real))
-        return super().to_json() | {"reached": reached, "warnings": self._warnings()}
+        return super().to_json() | {"tested": self.tested, "reached": reached, "warnings": self._warnings()}

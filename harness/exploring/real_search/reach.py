@@ -49,8 +49,10 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The changes of leader that status polls saw."""
     writes: int = 0
     writes_during_faults: int = 0
+    served_per_s: float = 0.0
+    """The rate of served operations, including reads."""
     latency_s: float | None = None
-    """The 95th percentile, of the writes outside faults."""
+    """The upper quartile, of the writes outside faults."""
     failovers_s: tuple[float, ...] = ()
     """How long writes took to resume in each outage of the leader."""
     unanswered_s: tuple[float, ...] = ()
@@ -111,7 +113,10 @@ def measure(folder: RunFolder) -> Reach | None:
         elections=len(elections),
         writes=len(writes),
         writes_during_faults=len(writes) - len(calm),
-        latency_s=_seconds(calm[len(calm) * 95 // 100]) if calm else None,
+        served_per_s=round(
+            sum(is_served(op) and _within(op.done_ns, [main]) for op in run.operations) * NS / max(main.length, NS), 1
+        ),
+        latency_s=_seconds(calm[len(calm) * 3 // 4]) if calm else None,
         failovers_s=tuple(_seconds(length) for length, completed in outages if completed),
         unanswered_s=tuple(_seconds(length) for length, completed in outages if not completed),
         costs_s=_costs(faults),

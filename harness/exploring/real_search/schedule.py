@@ -12,7 +12,7 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.exploring.real_search.log_events import OTHER, topic_of
-from raftstorm.harness.exploring.real_search.reach import ANY_TIME, LEADER_OUTAGES, cause_of
+from raftstorm.harness.exploring.real_search.reach import ABSENCE, ANY_TIME, CRASH, LEADER_OUTAGES, cause_of
 from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind
 from raftstorm.harness.exploring.real_search.timing import Observed, Timing
 from raftstorm.harness.nemesis.commands import Begin, End
@@ -32,13 +32,15 @@ QUORUM_LOSS_WEIGHT: Final = 0.4
 """Scales the weights of the variants that stop the whole cluster."""
 BACKGROUND_INTERVAL_S: Final = 4.0
 TRIGGERS_PER_FAULT: Final = 2
+FIRING_ALLOWANCE: Final = 0.3
+"""The share of a trigger's action that the next fault waits for. Many never fire, or fire during their own fault."""
 ARMING_S: Final = 0.3
 MAX_DELAY_S: Final = 0.02
 """A line is often logged just before the step that it describes, so half of the triggers wait for up to this long."""
 ACTION_WEIGHTS: Final = {"power": 6.0, "kill": 2.0, "pause": 1.0, "isolate": 1.0}
 """A power failure is a kill that also loses unsynced data."""
 OWN_EVENT_WEIGHT: Final = 2.0
-OTHER_TOPIC_WEIGHT: Final = 0.3
+OTHER_TOPIC_WEIGHT: Final = 0.15
 ROUTINE_WEIGHT: Final = 0.5
 
 
@@ -52,7 +54,7 @@ def calibration_script(kinds: Mapping[str, FaultKind], outage_s: float) -> tuple
         (name, each)
         for name, kind in kinds.items()
         for each in LEADER_OUTAGES
-        if is_outage(kind) and each in kind.variants
+        if cause_of(effects_of_kind(kind)) in (CRASH, ABSENCE) and is_outage(kind) and each in kind.variants
     ]
     begin_s = 2 * QUIET_S
     if not outages:
@@ -137,13 +139,13 @@ class ScheduleWriter:
             duration_s = max(
                 self._duration_s(brief=brief, long=variants[variant].long), variants[variant].min_duration_s
             )
-            until_s = min(at_s + 1.5 * timing.inject_s(name) + duration_s, end_s)
+            until_s = min(at_s + 1.2 * timing.inject_s(name) + duration_s, end_s)
             yield _fault(at_s, until_s, name, variant=variant)
             healed_s = until_s + timing.heal_s(name) + timing.failover_s * brief
             rest_s = timing.rest * rng.uniform(0.5, 1.5) * (0.3 + timing.failover_s / 2)
             for trigger, takes_s in self._armed(kinds[name], at_s, healed_s, end_s):
                 yield trigger
-                rest_s += takes_s / TRIGGERS_PER_FAULT
+                rest_s += timing.rest * takes_s * FIRING_ALLOWANCE
             if self._interval_s is not None:
                 at_s += self._interval_s * rng.uniform(0.5, 1.5)
             elif not brief and rng.random() < OVERLAP_PROBABILITY:

@@ -9,7 +9,8 @@ from typing import Any, Final
 
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects
 from raftstorm.harness import plugins
-from raftstorm.harness.errors import BadInput
+from raftstorm.harness.backends.selection import AUTO, load_backend
+from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.plugins import session
@@ -20,6 +21,7 @@ from raftstorm.harness.plugins.topology import AssignsRoles
 from raftstorm.harness.run.config.experiment import OPTIONS
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import ALL, NONE, resolve_workloads
+from raftstorm.harness.run.config.validation import BACKEND_OPTIONS
 from raftstorm.results.analysis.expected_patterns import split_pattern
 
 UNSUPPORTED: Final = {
@@ -27,6 +29,10 @@ UNSUPPORTED: Final = {
     **dict.fromkeys(("steered", "unattended", "opens"), "its runs are not interactive"),
     "keep": "it removes each run's cluster",
 }
+LOCAL: Final = "local"
+LOCAL_NOTICE: Final = (
+    "using local processes, which start faster: --cluster docker adds packet loss, CPU and memory faults"
+)
 DATA_LOSS: Final = frozenset({Effect.DAMAGES_FILES, Effect.REPLACES_NODE})
 ACTIONS: Final = {
     "power": ("power", Effect.LOSES_UNSYNCED_DATA),
@@ -63,7 +69,9 @@ def read_space(options: Mapping[str, Any]) -> tuple[SearchSpace, str]:
     for pattern in options.get("expected", ()):
         if split_pattern(pattern)[1] == "":
             raise BadInput(f"{pattern!r} lacks the text after 'containing'.")
-    plan, notice = prepare_plan({"nemesis": [ALL], **options})
+    backend = {"cluster": LOCAL} if (is_local := _prefers_local(options)) else {}
+    plan, notice = prepare_plan({"nemesis": [ALL], **options, **backend})
+    notice = "\n".join(filter(None, [LOCAL_NOTICE if is_local else "", notice]))
     options = {**options, "cluster": plan.experiment.cluster}
     if list(options.get("nemesis", [ALL])) == [ALL]:
         plan, _ = prepare_plan({**options, "nemesis": _claimed_faults(plan) or [NONE]})
@@ -85,6 +93,22 @@ def read_space(options: Mapping[str, Any]) -> tuple[SearchSpace, str]:
         resizable=not fixed_size,
     )
     return space, notice
+
+
+def _prefers_local(options: Mapping[str, Any]) -> bool:
+    """Returns whether to run a `--server` executable as local processes, where runs and faults take much less time."""
+    if (
+        options.get("cluster", AUTO) != AUTO
+        or "server" not in options
+        or not BACKEND_OPTIONS.keys().isdisjoint(options)
+    ):
+        return False
+    local = load_backend(LOCAL)
+    try:
+        prepare_plan({**options, "cluster": LOCAL})
+    except RaftstormError:  # the options need containers
+        return False
+    return not local.unavailable() and next(iter(local.diagnose())).ok
 
 
 def _claimed_workloads(plan: Plan) -> list[str]:

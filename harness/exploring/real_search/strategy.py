@@ -34,14 +34,16 @@ LOAD: Final[Mapping[str, Sequence[Any]]] = {
     "ops-per-key": (100, 300, 300),
 }
 NODES: Final = (3, 3, 3, 5)
-LOWERED_SHARES: Final = (1.0, 1.0, 0.5, 1.0, 0.0, 0.7)
-"""In turn, the share of parameters that a run changes. A small threshold can hide a bug too: a snapshot from the leader
-repairs a replica that has diverged."""
-TRIGGERS_EVERY: Final = (True, True, False)
+STYLES: Final = ((1.0, False), (1.0, True), (1.0, True), (0.5, False), (1.0, True), (0.0, True), (1.0, True), (0.5, True))
+"""In turn, the share of parameters that a run changes, and whether it has triggers. Some runs keep the defaults, because
+a small threshold can hide a bug too: a snapshot from the leader repairs a replica that has diverged."""
 TWO_WORKLOADS_PROBABILITY: Final = 0.8
 MIN_LENGTH_S: Final = 15.0
 MAX_LENGTH_S: Final = 240.0
-FAILOVERS_PER_RUN: Final = 12
+FAULTS_PER_RUN: Final = 6
+CALIBRATION_RATE: Final = 400.0
+BUSY_LATENCY_S: Final = 0.1
+"""With slower writes than this, the machine may be too busy for more nodes and clients."""
 MIN_TIMEOUT_S: Final = 0.3
 CHECK_TIMEOUT_S: Final = 10.0
 PRIOR_FAULTS: Final = 3
@@ -72,12 +74,13 @@ class RealStrategy:
     def trial(self, number: int, seed: int) -> RealTrial:
         space, rng, runs = self._space, stream(seed, "search"), observed(self._outcomes)
         outage_s = calibration_s(runs)
-        settings = [] if outage_s else self._settings(number, rng)
+        share, has_triggers = STYLES[(number - 1) % len(STYLES)]
+        settings = [] if outage_s else [rng.choice(safe) for safe in space.settings.values() if rng.random() < share]
         changed = _names(settings)
         timing = estimate_timing(runs, changed)
         if outage_s:
             script, length_s = calibration_script(space.kinds, outage_s)
-            choices = {"workload": self._calibration_workload(), "call-timeout": 1.0, "concurrency": "4n"}
+            choices = {"workload": self._calibration_workload(), "call-timeout": 1.0, "concurrency": "4n", "rate": CALIBRATION_RATE}
             choices |= self._unless_given({"nodes": NODES[0]} if space.resizable else {})
             choices = self._unless_given(choices) | {"workload": choices["workload"], "time-limit": length_s}
         else:
@@ -85,7 +88,6 @@ class RealStrategy:
             kinds = self._kinds(workloads, rng)
             choices = self._unless_given(self._load(timing, kinds, rng)) | {"workload": workloads}
             options = {**space.options, **choices}
-            has_triggers = TRIGGERS_EVERY[number % len(TRIGGERS_EVERY)]
             writer = ScheduleWriter(space, timing, rng, TriggerChooser(space, runs, changed) if has_triggers else None)
             script = writer.write(kinds, options["time-limit"], options.get("nodes", space.plan.experiment.nodes))
         choices |= {"nemesis": list(script.kinds), "param": settings}
@@ -98,10 +100,6 @@ class RealStrategy:
         """Prefers the first of the system's default workloads, whose writes do not wait for each other."""
         usual = [name for name in self._space.plan.experiment.workload if name in self._space.workloads]
         return [*usual, *self._space.workloads][:1]
-
-    def _settings(self, number: int, rng: Random) -> list[str]:
-        share = LOWERED_SHARES[(number - 1) % len(LOWERED_SHARES)]
-        return [rng.choice(safe) for safe in self._space.settings.values() if rng.random() < share]
 
     def _workloads(self, rng: Random) -> list[str]:
         tried = Counter(name for outcome in self._outcomes[1:] for name in outcome.choices.get("workload", ()))
@@ -132,16 +130,20 @@ class RealStrategy:
 
     def _load(self, timing: Timing, kinds: Sequence[str], rng: Random) -> dict[str, Any]:
         choices = {name: rng.choice(values) for name, values in LOAD.items()}
+        # Requests beyond what the cluster serves only keep the harness from injecting its faults on time.
+        choices["rate"] = min(choices["rate"], max(min(LOAD["rate"]), round(2 * timing.served_per_s, -1)))
+        is_busy = timing.latency_s > BUSY_LATENCY_S
+        if is_busy:
+            choices["concurrency"] = rng.choice(LOAD["concurrency"][:2])
         if self._space.resizable:
-            choices["nodes"] = rng.choice(NODES)
+            choices["nodes"] = NODES[0] if is_busy else rng.choice(NODES)
+        fault_s = 2.5 * timing.failover_s + timing.inject_s(kinds[0]) + timing.heal_s(kinds[0]) if kinds else 0.0
         # A short timeout frees the clients of an absent node. A long one lets them see what it answers on its return.
-        timeout_s = max(MIN_TIMEOUT_S, 5 * timing.latency_s, min(timing.failover_s, 2.0) * 0.4) * rng.choice(
-            (1, 1, 2, 6)
-        )
+XX
         crashes = any(effects_of_kind(self._space.kinds[name]) & CRASHES for name in kinds)
         return choices | {
             "call-timeout": round(timeout_s, 2),
-            "time-limit": round(min(max(MIN_LENGTH_S, FAILOVERS_PER_RUN * timing.failover_s), MAX_LENGTH_S), 1),
+            "time-limit": round(min(max(MIN_LENGTH_S, FAULTS_PER_RUN * fault_s), MAX_LENGTH_S), 1),
             "final-restart": crashes and rng.random() < 0.4,
             "judge-time-limit": CHECK_TIMEOUT_S,
         }

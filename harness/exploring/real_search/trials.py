@@ -53,6 +53,7 @@ class RealTrials:
     store: SearchStore
     options: Mapping[str, Any]
     progress: BatchProgress
+    tested: Mapping[str, Any] | None = field(default=None, init=False)
     _notices: set[str] = field(default_factory=set, init=False)
     _expected: set[str] = field(default_factory=set, init=False)
     """The patterns for which a run has been kept."""
@@ -90,7 +91,7 @@ class RealTrials:
             if outcome.verdict is not Verdict.INVALID:
                 folder.discard()
                 raise Interrupted
-        self._failed_starts = 0
+        self._failed_starts, self.tested = 0, folder.run().get("tested")
         self.progress.echo(describe_run(outcome))
         patterns = {finding.expected for finding in outcome.expected}
         if (outcome.verdict is Verdict.VALID or outcome.shortfalls) and patterns <= self._expected:

@@ -47,7 +47,7 @@ class EtcdSystem(TunableSystem):
 
     snapshot_count = parameter(100_000, safe=(20, 100))
     snapshot_catchup_entries = parameter(5000, safe=(5, 50))
-    election_timeout = parameter(1000, safe=(200, 300))
+    election_timeout = parameter(1000, safe=(250, 500))
     backend_batch_limit = parameter(10_000, safe=(1, 10))
 
     @property

@@ -133,7 +133,8 @@ def test_help_lists_documented_names_under_headings(capsys):
 
 
 @pytest.mark.parametrize(
-    ("name", "nemesis", "time_limit"), [("run", "partition", "30s"), ("live", "none", "1d"), ("explore", "all", "8s")]
+    ("name", "nemesis", "time_limit"),
+    [("run", "partition", "30s"), ("live", "none", "1d"), ("explore", "all", "varies")],
 )
 def test_help_shows_the_commands_own_defaults(name, nemesis, time_limit, capsys):
     text = " ".join(help_of(capsys, name, "--help").split())
