@@ -164,7 +164,7 @@ class Session(ABC):
                     "seed": outcome.seed,
                     "fork": outcome.fork,
                     "digest": outcome.digest,
-                    "anomalies": [{**msgspec.to_builtins(each), "id": each.failure.id} for each in outcome.findings],
+                    "anomalies": msgspec.to_builtins(outcome.findings),
                     "run": str(path) if (path := self._stored_path(outcome)) else None,
                     "command": self._run_command(outcome),
                 }

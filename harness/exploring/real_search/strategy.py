@@ -34,9 +34,9 @@ LOAD: Final[Mapping[str, Sequence[Any]]] = {
     "ops-per-key": (100, 300, 300),
 }
 NODES: Final = (3, 3, 3, 5)
-STYLES: Final = ((1.0, False), (1.0, True), (1.0, True), (0.5, False), (1.0, True), (0.0, True), (1.0, True), (0.5, True))
-"""In turn, the share of parameters that a run changes, and whether it has triggers. Some runs keep the defaults, because
-a small threshold can hide a bug too: a snapshot from the leader repairs a replica that has diverged."""
+STYLES: Final = ((1, False), (1, True), (1, True), (0.5, False), (1, True), (0, True), (1, True), (0.5, True))
+"""In turn, the share of parameters that a run changes, and whether it has triggers. Some runs keep the defaults,
+because a small threshold can hide a bug too: a snapshot from the leader repairs a replica that has diverged."""
 TWO_WORKLOADS_PROBABILITY: Final = 0.8
 MIN_LENGTH_S: Final = 15.0
 MAX_LENGTH_S: Final = 240.0
@@ -45,6 +45,7 @@ CALIBRATION_RATE: Final = 400.0
 BUSY_LATENCY_S: Final = 0.1
 """With slower writes than this, the machine may be too busy for more nodes and clients."""
 MIN_TIMEOUT_S: Final = 0.3
+TIMEOUT_FACTORS: Final = (1, 1, 2, 6)
 CHECK_TIMEOUT_S: Final = 10.0
 PRIOR_FAULTS: Final = 3
 """An untried kind of fault is treated as if it had this many faults, with the following numbers of events each."""
@@ -80,7 +81,12 @@ class RealStrategy:
         timing = estimate_timing(runs, changed)
         if outage_s:
             script, length_s = calibration_script(space.kinds, outage_s)
-            choices = {"workload": self._calibration_workload(), "call-timeout": 1.0, "concurrency": "4n", "rate": CALIBRATION_RATE}
+            choices = {
+                "workload": self._calibration_workload(),
+                "call-timeout": 1.0,
+                "concurrency": "4n",
+                "rate": CALIBRATION_RATE,
+            }
             choices |= self._unless_given({"nodes": NODES[0]} if space.resizable else {})
             choices = self._unless_given(choices) | {"workload": choices["workload"], "time-limit": length_s}
         else:
@@ -139,7 +145,8 @@ class RealStrategy:
             choices["nodes"] = NODES[0] if is_busy else rng.choice(NODES)
         fault_s = 2.5 * timing.failover_s + timing.inject_s(kinds[0]) + timing.heal_s(kinds[0]) if kinds else 0.0
         # A short timeout frees the clients of an absent node. A long one lets them see what it answers on its return.
-XX
+        timeout_s = max(MIN_TIMEOUT_S, 5 * timing.latency_s, min(timing.failover_s, 2.0) * 0.4)
+        timeout_s *= rng.choice(TIMEOUT_FACTORS)
         crashes = any(effects_of_kind(self._space.kinds[name]) & CRASHES for name in kinds)
         return choices | {
             "call-timeout": round(timeout_s, 2),
