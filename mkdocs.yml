@@ -65,6 +65,7 @@ nav:
       - reference/client.md
       - reference/compose.md
       - reference/running.md
+      - reference/real-search.md
       - reference/replay.md
       - reference/shrinking-real-runs.md
       - reference/nightly-reference.md
