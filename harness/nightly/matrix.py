@@ -90,6 +90,8 @@ def search_cell(name: str, table: Mapping[str, Any], folder: Path, seconds: floa
     if "schedule" in table:
         raise BadInput("a cell with 'explore' chooses its own faults, so it cannot have a 'schedule'")
     cell = _create_cell(name, {"runs": 1, **table}, folder, canary=False)
+    if cell.experiment.simulated:
+        raise BadInput("'explore' searches real nodes; to search in the simulator, give the cell more 'runs'")
     return replace(cell, search=Search(seconds, frozenset(table) - {"runs"}))
 
 

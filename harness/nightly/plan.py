@@ -59,8 +59,7 @@ class PlannedRun:
 
     @property
     def is_simulated(self) -> bool:
-        """True if a worker process simulates it. Everything else, searches included, is a child process."""
-        return self.experiment.simulated and self.search is None
+        return self.experiment.simulated
 
     @property
     def folder(self) -> Path:

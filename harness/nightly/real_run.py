@@ -1,8 +1,9 @@
-"""Executes one run on real nodes, as a `raftstorm run` child process with a timeout."""
+"""Executes one run or search on real nodes, as a child process with a timeout."""
 
 from __future__ import annotations
 
 import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -11,6 +12,8 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import chain
+from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Any, Final, NamedTuple
 
@@ -28,9 +31,10 @@ from raftstorm.harness.nightly.journal_entries import (
 )
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.plugins.system_loader import is_location
-from raftstorm.harness.run.config.experiment import to_flags
+from raftstorm.harness.run.config.experiment import OPTIONS, option_flags, to_flags
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import mapping, plain
 
@@ -60,20 +64,56 @@ class ChildResult(NamedTuple):
 
 def execute_real_run(run: PlannedRun) -> RunResult:
     started_s = time.monotonic()
-    timeout_s = TIMEOUT_MARGIN_S + 2 * run.experiment.time_limit
+    timeout_s = TIMEOUT_MARGIN_S + 2 * run.experiment.time_limit + (run.search.seconds if run.search else 0.0)
     is_cancelled = IS_CANCELLED.get()
-    child = run_child(
-        ["run", *to_flags(run.experiment)], lambda: is_cancelled() or time.monotonic() - started_s > timeout_s
-    )
-    entry = (
-        error_entry(run, f"timed out after {timeout_s:.0f} s") if child.exit_code is None else _read_entry(run, child)
-    )
+    child = run_child(_arguments(run), lambda: is_cancelled() or time.monotonic() - started_s > timeout_s)
+    if child.exit_code is None:
+        entry = error_entry(run, f"timed out after {timeout_s:.0f} s")
+    else:
+        entry = _read_search(run, child) if run.search else _read_entry(run, child)
     if not (run.keep_valid if entry.outcome is Outcome.VALID else run.keep_failing):
         shutil.rmtree(run.folder, ignore_errors=True)
     stored = run.relative_folder if run.folder.exists() else None
     return RunResult(
         msgspec.structs.replace(entry, run=stored, seconds=round(time.monotonic() - started_s, 3)), child.lag_ms
     )
+
+
+def _arguments(run: PlannedRun) -> list[str]:
+    if run.search is None:
+        return ["run", *to_flags(run.experiment)]
+    options = msgspec.to_builtins(run.experiment) | {"name": _search_folder(run).name}
+    given = {*run.search.given, "cluster", "server", "seed", "results", "name"}
+    flags = (
+        option_flags(OPTIONS[name], value) for name, value in options.items() if name in given and value is not None
+    )
+    return ["explore", *chain.from_iterable(flags), "--minutes", f"{run.search.seconds / 60:.3f}"]
+
+
+def _search_folder(run: PlannedRun) -> Path:
+    return run.folder.with_name(f"{run.folder.name}-search")
+
+
+def _read_search(run: PlannedRun, child: ChildResult) -> JournalEntry:
+    """A search that found something counts as the run that it found, which moves to the planned directory."""
+    try:
+        if child.exit_code not in VERDICT_EXIT_CODES:  # its only run may show why the servers do not start
+            for file in sorted(_search_folder(run).glob("**/run.json"))[:1]:
+                file.parent.rename(run.folder)
+            return _read_entry(run, child)
+        search = msgspec.json.decode(child.last_output, type=dict[str, Any])
+        if found := next((each["run"] for each in (*search["findings"], *search["expected"]) if each["run"]), None):
+            folder = RunFolder(Path(found).rename(run.folder))
+            entry = stored_entry(run, folder.verdict() or {}, child.lag_ms)
+            return msgspec.structs.replace(entry, command=replay_command(run.folder))
+        reasons = [{"checker": "search", "reason": search["reason"]}]
+        verdict = {"verdict": search["verdict"], "checkers": reasons, "anomalies": []}
+        entry = verdict_entry(_with_recorded_version(run, search), verdict)
+        return msgspec.structs.replace(entry, command=shlex.join(["raftstorm", *_arguments(run)]))
+    except (OSError, msgspec.MsgspecError, StoreError) as error:
+        return error_entry(run, f"the search cannot be read: {error}")
+    finally:
+        shutil.rmtree(_search_folder(run), ignore_errors=True)
 
 
 def run_child(arguments: Sequence[str], should_abort: Callable[[], bool]) -> ChildResult:

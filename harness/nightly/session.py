@@ -81,7 +81,7 @@ def _build_cells(planned: Sequence[PlannedRun], progress: BatchProgress) -> list
     """Runs each distinct build command once, and marks the runs of those that fail."""
     errors = {}
     for key, run in {(run.tested.build, run.source): run for run in planned if run.tested.build}.items():
-        progress.echo(f"building: {run.tested.build}")
+        progress.echo(f"building the current commit: {run.tested.build}")
         errors[key] = build(run, progress).source_error
     return [replace(run, source_error=errors.get((run.tested.build, run.source), run.source_error)) for run in planned]
 

@@ -51,6 +51,23 @@ def write_config(text: str) -> str:
     return "night.toml"
 
 
+@pytest.mark.parametrize(
+    ("prefix", "selected"),
+    [
+        ("kv/kill", ["kv/kill"]),
+        ("kv/kill+pause", ["kv/kill+pause"]),
+        ("kv/k", ["kv/kill", "kv/kill+pause"]),
+        ("kv", ["kv/kill", "kv/kill+pause", "kv/pause", "kv2"]),
+    ],
+)
+def test_every_printed_name_selects_its_cell(folder: Path, prefix: str, selected: list[str]) -> None:
+    cell = '[[cell]]\nname = "{}"\ncluster = "sim"\n'
+    path = write_config(cell.format("kv") + 'nemesis = ["kill", ["kill", "pause"], "pause"]\n' + cell.format("kv2"))
+    assert [cell.name for cell in read_config(path, prefixes=[prefix]).cells] == selected
+    with pytest.raises(BadInput, match="did you mean 'kv/kill'"):
+        read_config(path, prefixes=["kv/kil1"])
+
+
 def test_lists_expand_to_a_matrix(folder: Path) -> None:
     cells = read_config(write_config(GOOD)).cells
     assert [(cell.name, cell.runs) for cell in cells] == [

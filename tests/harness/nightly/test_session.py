@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+import re
+from collections import Counter
 from contextlib import nullcontext
 from pathlib import Path
 
 import msgspec
 import pytest
 
+from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.nightly import session
 from raftstorm.harness.nightly.config import Settings
 from raftstorm.harness.nightly.journal_entries import build_failure_entry, error_entry
@@ -95,6 +98,33 @@ def test_failures_of_one_commit_are_bisected_once_and_merged(project: Project) -
     assert f"first bad commit: {commits[2][:7]}" in project.summary
     project.commit({})
     assert project.night() == ["GONE 3 of 4"]
+
+
+def test_a_bisection_that_runs_out_of_time_continues_on_later_nights(project: Project, monkeypatch) -> None:
+    """Time passes only while older commits are tested, and a night has enough for three of their runs."""
+
+    def show_progress(*_, **__):
+        began = len(project.probed)
+        return nullcontext(BatchProgress(budget_s=3, now_s=lambda: len(project.probed) - began))
+
+    monkeypatch.setattr(session, "show_progress", show_progress)
+    commits = [project.commit({"logs-match": (1, 0)} if number >= 5 else {}) for number in range(8)]
+    assert project.night() == ["NEW 4 of 4"]
+    assert re.search(rf"8 candidate commits in \w+\.\.{commits[-1][:7]}; the next night continues", project.summary)
+    for _ in range(4):
+        assert "first bad commit" not in project.summary
+        project.commit({"logs-match": (1, 0)})
+        assert project.night() == ["KNOWN 4 of 4"]
+    assert f"first bad commit: {commits[5][:7]}" in project.summary
+    assert max(Counter(project.probed).values()) == 4, "no run is repeated"
+
+
+def test_a_range_with_a_broken_commit_says_why_it_remains(project: Project) -> None:
+    broken = project.commit(SYNTAX_ERROR)
+    project.commit({"logs-match": (1, 0)})
+    assert project.night() == ["NEW 4 of 4"]
+    assert "2 candidate commits" in project.summary
+    assert f"{broken[:7]} cannot be tested: invalid syntax" in project.summary
 
 
 def test_failures_of_different_commits_stay_separate(project: Project) -> None:

@@ -14,7 +14,7 @@ import pytest
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.nightly import artifacts
 from raftstorm.results.nightly.comparison import AbsentFailure, CurrentFailure
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import JOURNAL, read_entries
 from raftstorm.results.nightly.regressions import Regression
@@ -246,3 +246,39 @@ def test_last_attempt_counts(tmp_path: Path) -> None:
             encode_entry(msgspec.structs.replace(again, outcome=Outcome.VALID, failures=(), tries=2)) + b'{"cut off'
         )
     assert '"Vote persistence" violated, 2 cells   2 of 2' in write_outputs(folder, [], [])
+
+
+def write_entries(folder: Path, *changes) -> Path:
+    """Writes a result with one invalid run for each set of changed fields."""
+    write_nightly(folder.parent, int(folder.name[-2:]), {STALE: 1}, cells=["a"], runs=len(changes))
+    for index, fields in enumerate(changes):
+        change(folder, index, **fields)
+    return folder
+
+
+def test_junit_gives_each_cell_its_own_cause(tmp_path: Path) -> None:
+    causes = {"partition": "n1 was cut off", "pause": "n1 was paused"}
+    runs = [{"cell": cell, "failures": (ObservedFailure(STALE, "stale", cause=text),)} for cell, text in causes.items()]
+    write_outputs(folder := write_entries(tmp_path / "night-01", *runs), [], [])
+    for cell, cause in causes.items():
+        failure = ElementTree.parse(folder / "junit.xml").find(f".//*[@classname='raftstorm.{cell}']/failure")
+        assert re.findall("Cause: (.*)", failure.text) == [cause]
+
+
+def test_expected_failures_get_no_cross_and_no_issue(tmp_path: Path) -> None:
+    known = (ObservedFailure(msgspec.structs.replace(LOST, pattern="lost write"), "lost"),)
+    runs = [{"cell": "own", "failures": (), "expected": known}, {"cell": "known", "failures": known}, {"cell": "bad"}]
+    write_outputs(folder := write_entries(tmp_path / "night-01", *runs), [], ["lost write"])
+    assert re.findall(r'class="mark (\w+)"', (folder / "index.html").read_text()) == ["expected", "expected", "invalid"]
+    assert [path.read_text().split(" [")[0] for path in folder.glob("issues/*/*")] == ["# stale read"]
+
+
+def test_a_changed_image_with_the_same_commit_is_a_new_version(tmp_path: Path) -> None:
+    def tested(digest: str, built: str) -> Revision:
+        return Revision(commit="a" * 40, sources="b" * 40, clean=True, digest=f"sha256:{digest * 64}", built=built)
+
+    first = write_entries(tmp_path / "night-01", {"tested": tested("1", "x"), "failures": (), "outcome": Outcome.VALID})
+    rebuilt = write_entries(tmp_path / "night-02", {"tested": tested("1", "y")})
+    pulled = write_entries(tmp_path / "night-03", {"tested": tested("2", "x")})
+    assert re.search("RARE .* aaaaaaa passed before", write_outputs(rebuilt, [first], []))
+    assert re.search(f"NEW .* {'1' * 12}..{'2' * 12}", write_outputs(pulled, [first], []))
