@@ -19,6 +19,7 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.invariants import FencedLocks, LeaseExpiry, LeaseTimes
 from raftstorm.checkers.invariants.lease_expiry import GRACE_S
 from raftstorm.checkers.stats import Statistics
+from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import ClientFactory, Invocation
 from raftstorm.harness.plugins.generator import Context, Generator, Rng, Source
 from raftstorm.harness.plugins.generator.base import NS
@@ -29,6 +30,7 @@ from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.workloads.client import client_factory
 from raftstorm.workloads.lock import LockGenerator
 from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload
+from raftstorm.workloads.register_generator import key_name
 
 TTL_S: Final = WorkloadOptions().lease_ttl_s
 KEPT: Final = 0.4
@@ -96,6 +98,18 @@ def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
 class LeaseWorkload(KeyedWorkload):
     def client(self, system: System, nodes: Sequence[Node], options: WorkloadOptions) -> ClientFactory:
         return client_factory(system, nodes, partial(call, ttl_s=options.lease_ttl_s), timeout_s=options.call_timeout_s)
+
+    def generator(self, options: WorkloadOptions, processes: int) -> Generator:
+        if not options.renews_leases:
+            return super().generator(options, processes)
+        # Each process has only one key. It would miss its renewals while it waits for another lock.
+        per_key = max(2, -(-processes // options.keys))
+        return gen.independent(
+            partial(key_name, self.prefix),
+            lambda key: self.operations(options, per_key),
+            processes_per_key=per_key,
+            ops_per_key=options.ops_per_key,
+        )
 
     def checkers(self, options: WorkloadOptions) -> Sequence[Checker]:
         minimum = MINIMUM_WITH_RENEWALS if options.renews_leases else self.minimum

@@ -27,6 +27,7 @@ class LeaseServer:
     async def acquire_for(self, key, seconds):
         await self.world.sleep(0.01)
         if self.world.now() < self.expires_ns[key]:
+            await self.world.sleep(0.3)  # as etcd's client waits for the lock
             raise Refused("held")
         self.tokens[key] += 1
         self.expires_ns[key] = self.world.now() + seconds * 1e9
@@ -51,4 +52,6 @@ def test_a_renewed_lease_must_survive(tmp_path, monkeypatch, bug):
     found = {anomaly.kind for result in run.results.values() for anomaly in result.anomalies}
     assert found == ({"renewed-lease-ended-early"} if bug else set())
     renewals = Counter((op.key, op.invoke.value) for op in run.history.operations if op.f == "renew")
+    refused = [op for op in run.history.operations if op.f == "renew" and op.outcome == "fail"]
+    assert bool(refused) == bool(bug), "renewals must come in time"
     assert bug or (max(renewals.values()) > 6 and set(run.verdicts().values()) == {"valid"})
