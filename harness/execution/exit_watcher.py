@@ -2,11 +2,15 @@
 
 The node keeps a record of every exit, so none is missed, however soon a fault starts the server again. Reading it costs
 a command on the node, so a server that responds to status polls is inspected only now and then.
+
+A fault may excuse an exit whose panic still fails the run through its log. That counts as a crash here, so that the run
+ends instead of going on for minutes.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from typing import Any, Final, TypeVar
@@ -14,6 +18,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event
+from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.server_exits import Downtime, ServerExit, downtimes, is_crash
 from raftstorm.harness.errors import CannotRun, PluginError, StartFailed
 from raftstorm.harness.execution.watchdog import Watchdog
@@ -31,12 +36,27 @@ SILENT_INTERVAL_NS: Final = 500_000_000
 RESPONSIVE_INTERVAL_NS: Final = 5_000_000_000
 RECORD_DELAY_NS: Final = 5_000_000_000
 """How long the record of an exit may take to appear. After that, the exit counts without an exit code."""
+ORDERLY_CODES: Final = (None, 0, 137, 143)
+"""A server that was killed or that shut down has not panicked."""
+
+CountFailures = Callable[[Node, Sequence[Event]], Awaitable[int]]
+"""Returns the number of anomalies in a node's log, given the nemesis's events so far."""
 
 
 class ExitWatcher:
     """Collects the exits of a cluster's servers. It must `observe` the history to know which of them faults caused."""
 
-    def __init__(self, world: RealWorld, system: System, nodes: Sequence[Node], monitor: Monitor) -> None:
+    def __init__(
+        self,
+        world: RealWorld,
+        system: System,
+        nodes: Sequence[Node],
+        monitor: Monitor,
+        count_failures: CountFailures | None = None,
+    ) -> None:
+        self._count_failures = count_failures
+        self._logged_failures: Counter[str] = Counter()
+        self._scanned: list[ServerExit] = []
         self._world = world
         self._monitor = monitor
         self._servers = [_Server(world, system, node) for node in nodes]
@@ -97,7 +117,7 @@ class ExitWatcher:
     async def _watch(self, on_crash: Callable[[ServerExit], Awaitable[None]]) -> None:
         while True:
             for exited in self.exits:
-                if exited not in self._reported and is_crash(exited, self._downtimes):
+                if exited not in self._reported and (is_crash(exited, self._downtimes) or await self._panicked(exited)):
                     self._reported.append(exited)
                     await on_crash(exited)
             for server in self._servers:
@@ -107,6 +127,18 @@ class ExitWatcher:
                 self._world.raise_unretrieved()
             await self._world.sleep(TICK_S)
             await self._inspect([server for server in self._servers if self._is_due(server)])
+
+    async def _panicked(self, exited: ServerExit) -> bool:
+        """Returns whether the log has a new anomaly. Each exit is examined once."""
+        if self._count_failures is None or exited in self._scanned or exited.expected or exited.code in ORDERLY_CODES:
+            return False
+        self._scanned.append(exited)
+        if any(Effect.IMPAIRS_DISK in period.effects and period.covers(exited) for period in self._downtimes):
+            return False  # the fault may yet record that refusing to start was right
+        node = next(server.node for server in self._servers if server.node.name == exited.node)
+        before = self._logged_failures[node.name]
+        self._logged_failures[node.name] = max(before, await self._count_failures(node, list(self._nemesis)))
+        return self._logged_failures[node.name] > before
 
     async def _inspect(self, servers: Sequence[_Server]) -> None:
         await gather(self._world, {server.node.name: server.inspect() for server in servers}, name="exits")

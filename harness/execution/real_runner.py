@@ -10,13 +10,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from typing import Any, BinaryIO
 
 import msgspec
 
+from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.events import Event
+from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.history import History
+from raftstorm.checkers.node_logs import NodeLogs
 from raftstorm.checkers.run_outline import SchedulingDelay
 from raftstorm.checkers.server_exits import ServerExit
 from raftstorm.harness import plugins
@@ -36,6 +41,7 @@ from raftstorm.harness.live.online_checker_process import run_online_checker
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.plugins.backend import Cluster
+from raftstorm.harness.plugins.fault import any_declares
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import ReportsVersion, traits
 from raftstorm.harness.run.checking.missing_files import HISTORY, file_sizes
@@ -50,7 +56,7 @@ from raftstorm.harness.run.provenance import describe_run, with_images
 from raftstorm.harness.run.scheduling_delay import measure_delay
 from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.schedules import write_script
-from raftstorm.harness.shell.server import start_node
+from raftstorm.harness.shell.server import LOG, start_node
 from raftstorm.harness.world.real import RealWorld, start_background
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
@@ -199,7 +205,7 @@ class Runner:
             topology=self._plan.topology,
         )
         self._progress.leader = lambda: _describe_leader(monitor)
-        watcher = ExitWatcher(world, self._system, cluster.nodes, monitor)
+        watcher = ExitWatcher(world, self._system, cluster.nodes, monitor, partial(self._count_failures, cluster))
         monitor.start()
         try:
             deadline_s = max(traits(self._system).startup_timeout_s, LEADER_DEADLINE_S)
@@ -285,6 +291,21 @@ class Runner:
         if self._plan.clock_rates:
             with self._phase("reading clocks"):
                 self._save_run(clock_rates=await verify_drift(world, self._system, cluster.nodes))
+
+    async def _count_failures(self, cluster: Cluster, node: Node, nemesis: Sequence[Event]) -> int:
+        """Returns how many anomalies the system's log checker finds on a node, and will still find after the run."""
+        checker = next((each for each in self._system.checkers() if each.name == NodeLogs.name), None)
+        lenient = isinstance(checker, NodeLogs) and not checker.strict
+        if checker is None or (lenient and any_declares(self._plan.kinds.values(), Effect.LOSES_UNSYNCED_DATA)):
+            return 0  # a later power failure would excuse them
+        try:
+            output = (await cluster.container_logs()).get(node.name)
+            if output is None:
+                output = await node.control.read_file(self._system.log_files(node)[LOG])
+        except (CannotRun, KeyError):
+            return 0
+        recording = Recording(History(nemesis), logs={node.name: output.decode(errors="replace")})
+        return len((await asyncio.to_thread(checker.check, recording, Budget())).anomalies)
 
     async def _on_crash(self, cluster: Cluster, watcher: ExitWatcher, crash: ServerExit) -> None:
         """Reports a crash, and restarts the server once, so that the final reads can show what it has lost."""

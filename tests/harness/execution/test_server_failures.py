@@ -79,6 +79,14 @@ def test_a_server_that_cannot_recover_from_a_kill_has_crashed(tmp_path):
     assert "signal 6 (SIGABRT)" in checker(verdict, "server-exits")["anomalies"][0]["text"]
 
 
+def test_a_panic_ends_the_run_although_a_fault_excuses_the_exit(tmp_path):
+    """The first attempt to restart the server fails, which is no crash in itself. The second succeeds."""
+    panic = "print('panic: out of range', flush=True); os.remove('once'); os._exit(2)"
+    write_system(tmp_path, server=f"if os.path.exists('once'): {panic}\nopen('once', 'w').close()")
+    code, verdict, _ = outcome(tmp_path, *RUN, *kill_schedule(tmp_path), "--time-limit=1000")
+    assert (code, checker(verdict, "node-logs")["verdict"]) == (1, "invalid")
+
+
 def test_an_exit_without_a_record_is_noticed(tmp_path):
     lose_record = "os.kill(os.getppid(), 9); os._exit(1)"
     client = "from raftstorm.harness.execution import exit_watcher; exit_watcher.RECORD_DELAY_NS = 0"
