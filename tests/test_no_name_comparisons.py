@@ -60,7 +60,12 @@ RULES = {
         homonyms={
             # The option --compose:
             "harness/cli/explore.py": {"compose"},
+            "harness/cli/init.py": {"compose"},
+            "harness/run/stored_code.py": {"compose"},
+            "harness/execution/batch/dask/": {"compose"},
             "harness/execution/dispatch.py": {"compose"},
+            "harness/nightly/git_checkout.py": {"compose"},
+            "results/storage/replay_command.py": {"compose"},
             "harness/run/config/validation.py": {"compose"},
             # Not a homonym: the pytest fixture may import nothing of the harness into the user's process.
             "raftstorm/testing.py": {"sim"},

@@ -1,8 +1,9 @@
-"""`raftstorm init`: write a client template and an experiment file for a compose file."""
+"""`raftstorm init`: write a client template, an experiment file and a nightly configuration for a compose file."""
 
 from __future__ import annotations
 
 import json
+import shlex
 from pathlib import Path
 from typing import Final
 
@@ -10,6 +11,7 @@ import click
 
 from raftstorm.harness.backends.compose import read_project
 from raftstorm.harness.backends.compose.topology import infer_topology
+from raftstorm.harness.cli.manual import examples_directory
 from raftstorm.harness.cli.options import debug_option
 from raftstorm.harness.cli.output import echo
 from raftstorm.harness.cli.topology_table import format_topology
@@ -105,6 +107,27 @@ system = "system.py"
 # nemesis = ["partition", "kill", "pause", "packets", "power"]
 # time-limit = 120
 """
+NIGHT: Final = """\
+# The tests of `raftstorm nightly night.toml`. A cell takes the options of `raftstorm run`.
+budget = "2h"
+
+[[cell]]
+name = "faults"
+{system}
+nemesis = ["partition", "kill", "pause"]  # one cell for each, such as faults/kill
+
+[[cell]]
+name = "search"
+{system}
+explore = "30m"
+"""
+NEXT_STEPS: Final = """
+Fill in system.py, then run:
+  raftstorm doctor raftstorm.toml
+  raftstorm run raftstorm.toml
+
+To test every night on GitHub, copy the recipe. `raftstorm docs nightly` has its settings, and other CI systems:
+  mkdir -p .github/workflows && cp {recipe} .github/workflows/nightly.yml"""
 NO_SERVICES: Final = "# services = []  # the nodes; `raftstorm doctor` prints this line if they must be stated"
 
 
@@ -117,27 +140,31 @@ NO_SERVICES: Final = "# services = []  # the nodes; `raftstorm doctor` prints th
 )
 @debug_option
 def init(compose: str, services: str, debug: bool) -> None:
-    """Write system.py and raftstorm.toml, to test your own system. Existing files are never overwritten."""
+    """Write system.py, raftstorm.toml and night.toml, to test your own system. Existing files are never overwritten."""
     entries = services.replace(",", " ").split()
     project = read_project(compose, entries)
     topology = infer_topology(project, DeclaredPorts())
     ports = tuple(dict.fromkeys(port for node in topology for port in node.client_ports))
+    system = {"compose": compose, **({"services": entries} if entries else {}), "system": "system.py"}
     files = {
         "system.py": CLIENT.format(ports=_ports_line(ports, topology)),
         "raftstorm.toml": EXPERIMENT.format(
             compose=json.dumps(compose, ensure_ascii=False),
             services=f"services = {json.dumps(entries)}" if entries else NO_SERVICES,
         ),
+        "night.toml": NIGHT.format(
+            system="\n".join(f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in system.items())
+        ),
     }
     missing = [name for name in files if not Path(name).exists()]
     if not missing:
-        raise BadInput("system.py and raftstorm.toml already exist: remove them to start again.")
+        raise BadInput("system.py, raftstorm.toml and night.toml already exist: remove them to start again.")
     echo(format_topology(topology, project.others) + "\n")
     for name, text in files.items():
         if name in missing:
             _create(name, text)
         echo(f"Wrote {name}." if name in missing else f"Kept the existing {name}.")
-    echo("\nFill in system.py, then run:\n  raftstorm doctor raftstorm.toml\n  raftstorm run raftstorm.toml")
+    echo(NEXT_STEPS.format(recipe=shlex.quote(str(examples_directory() / "ci" / "github-actions.yml"))))
 
 
 def _ports_line(ports: tuple[int, ...], topology: Topology) -> str:

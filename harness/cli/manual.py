@@ -33,7 +33,7 @@ API_DIRECTIVE: Final = re.compile(r"^::: (\S+)(?:\n    .*)*", re.MULTILINE)
 def docs(page: str | None, debug: bool) -> None:
     """Read a page of the manual; without a name, list the pages and say where the examples are."""
     pages = _pages()
-    examples = pages["index"].resolve().with_name("examples")
+    examples = examples_directory()
     if page is None:
         width = max(map(len, pages))
         click.echo("".join(f"{name:{width}}  {_title(path)}\n" for name, path in pages.items()), nl=False)
@@ -51,6 +51,10 @@ def docs(page: str | None, debug: bool) -> None:
     elif name == "cli":
         text = with_help(text, click.get_current_context().find_root().command)
     _show(text.replace("](../examples/", f"]({examples}/"))
+
+
+def examples_directory() -> Path:
+    return _pages()["index"].resolve().with_name("examples")
 
 
 def _pages() -> dict[str, Path]:

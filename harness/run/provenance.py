@@ -54,13 +54,14 @@ def identify_system(experiment: Experiment, system: System | None = None, inputs
     """Describes the system under test. `inputs` are those of the backend.
 
     A run adds its images, and the version that the server reports."""
-    declared = traits(system or plugins.load("system", experiment.system))
-    executable = executable_of(experiment)
+    system = system or plugins.load("system", experiment.system)
+    declared, executable = traits(system), executable_of(experiment)
     tested = Revision(
         system=experiment.system,
         version=None if declared.system_version is None else str(declared.system_version),
         digest=executable and _file_digest(executable),
         raftstorm=version("raftstorm"),
+        name=system.name if system_loader.is_location(experiment.system) else None,
     )
     if (source := source_directory(experiment, system, inputs)) is None:
         return tested

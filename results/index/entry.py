@@ -21,6 +21,7 @@ from raftstorm.results.analysis.failure_signature import (
 )
 from raftstorm.results.analysis.metrics import extract_metrics
 from raftstorm.results.nightly.journal_entry import Revision
+from raftstorm.results.nightly.versions import version_label
 from raftstorm.results.storage.comments import read_comments
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.recorded_cluster import system_name
@@ -66,6 +67,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     bug: str | None = None
     seed: int | None = None
     commit: str | None = None
+    """The tested commit, or else the version or digest."""
     branch: str | None = None
     operations: int | None = None
     interrupted: Any = None
@@ -153,7 +155,7 @@ def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Fail
         place=metadata.options.cluster,
         bug=metadata.options.bug,
         seed=metadata.seed,
-        commit=metadata.tested.commit,
+        commit=metadata.tested.commit or version_label(metadata.tested),
         branch=metadata.tested.branch,
     )
     if verdict is None or result is None:

@@ -68,7 +68,11 @@ def render_html(
         inconclusive=[run for run in result.runs if not run.has_verdict],
         max_reasons=MAX_REASONS,
         versions=sorted(
-            {f"{run.tested.system} {label}" for run in result.runs if (label := version_label(run.tested))}
+            {
+                f"{run.tested.name or run.tested.system} {label}"
+                for run in result.runs
+                if (label := version_label(run.tested))
+            }
         ),
         text=text_summary,
         format_counts=format_counts,

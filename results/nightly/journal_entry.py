@@ -49,6 +49,8 @@ class Revision(msgspec.Struct, frozen=True, kw_only=True):
     """Identifies the images that the run built. Two builds of one commit rarely have the same id."""
     build: str | None = None
     """The shell command with which the cell built the system from the commit."""
+    name: str | None = None
+    """What to call the system, if `system` is the location of a file."""
 
 
 class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):

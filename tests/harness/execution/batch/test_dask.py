@@ -24,6 +24,9 @@ from raftstorm.harness.plugins.node.bundle import shipped_source
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
 from raftstorm.results.nightly.reader import read_entries
 from tests.command import command
+from tests.harness.backends.compose.conftest import compose_installed  # noqa: F401 (a fixture)
+from tests.harness.nightly.repository import LATEST
+from tests.harness.nightly.small_server import change, create_compose
 
 needs_dask = pytest.mark.skipif(
     find_spec("distributed") is None, reason="Dask is not installed: pip install distributed"
@@ -189,11 +192,27 @@ def test_workers_with_a_different_build_are_refused(
 
 
 @needs_dask
+@pytest.mark.docker
+@pytest.mark.usefixtures("in_tmp_path", "compose_installed")
+def test_a_compose_project_travels_to_the_worker(cluster: Cluster, node_image: str) -> None:
+    """The workers have another working directory, so the relative paths of the cell mean nothing to them."""
+    create_compose(node_image)
+    commit = change("Break reads", "# READ", "return -1")
+    Path("night.toml").write_text("expected = ['never written']\n" + Path("night.toml").read_text())  # no shrinking
+    assert command("nightly", "night.toml", "--workers", cluster.address) == 0
+    [entry] = read_entries(LATEST / "journal.jsonl", JournalEntry)
+    assert (entry.outcome, entry.tested.commit) == (Outcome.INVALID, commit)
+    run = json.loads((LATEST / entry.run / "run.json").read_text())
+    assert (run["options"]["compose"], run["options"]["system"]) == ("compose.yml", "system.py")
+    assert (run["tested"]["commit"], run["tested"]["built"]) == (commit, run["images"]["db"]["id"])
+
+
+@needs_dask
 @pytest.mark.parametrize(
     ("backend", "message"),
     [
         ("docker", "Cell a uses the docker backend, which no worker at tcp://HOST:8786 can run."),
-        ("compose", "Cell a uses the compose backend, which cannot be combined with --workers."),
+        ("compose", "Cell a uses the compose backend, which no worker at tcp://HOST:8786 can run."),
         ("ssh", "Cell a uses the ssh backend, which cannot be combined with --workers."),
     ],
 )

@@ -17,6 +17,7 @@ import pytest
 from raftstorm.harness import plugins
 from raftstorm.harness.cli.init import CLIENT
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.run.config.loading import load_file, read_plan
 from tests.end_to_end.processes import run
 from tests.paths import ROOT, manual_page
@@ -115,7 +116,12 @@ def test_the_stubs_of_init_work_once_uncommented() -> None:
 @pytest.mark.docker
 def test_init_writes_a_usable_experiment_and_never_overwrites(tmp_path: Path) -> None:
     compose = str(EXAMPLES / "zookeeper/docker-compose.yml")
-    assert run(tmp_path, "init", "--compose", compose)[0] == 0
+    code, out, _ = run(tmp_path, "init", "--compose", compose)
+    assert code == 0
+    assert os.system(out.splitlines()[-1]) == 0
+    assert "night.toml" in Path(".github/workflows/nightly.yml").read_text()
+    cells = {cell.name: cell.search is not None for cell in read_config("night.toml").cells}
+    assert cells == {"faults/partition": False, "faults/kill": False, "faults/pause": False, "search": True}
     options = load_file("raftstorm.toml")
     assert read_plan(options).node_names == ["zk1", "zk2", "zk3"]
     assert plugins.load("system", "system.py").client_ports == (2181,)
