@@ -21,6 +21,7 @@ from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_page import finished_run, requested_run
 from raftstorm.harness.world.real import start_background
 from raftstorm.results.index.entry import read_entry
+from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.socket_address import SOCKET_NAME
 
@@ -94,4 +95,6 @@ async def _stream_events(connection: Connection) -> AsyncIterator[bytes]:
 
 
 def _encode_event(event: dict[str, Any]) -> bytes:
+    if event.get("event") == "phase":
+        event = event | {"text": phase_label(event["text"])}
     return b"data: " + msgspec.json.encode(event) + b"\n\n"

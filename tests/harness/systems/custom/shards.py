@@ -6,7 +6,6 @@ is then down for ELECTION_S.
 
 from pathlib import Path
 from xmlrpc.client import ServerProxy
-from zlib import crc32
 
 from raftstorm.client import Client, ClientSystem, Definite, parameter, start_server
 
@@ -64,7 +63,7 @@ class ShardClient(Client):
         self.server("close")()
 
     def group_of(self, key):
-        return "ab"[crc32(key.encode()) // 7 % 2]
+        return "ab"[sum(key.encode()) % 2]
 
     def shard(self, key):
         if not self.server.has_leader(self.group_of(key)):

@@ -24,7 +24,8 @@ def system_file(tmp_path):
 def start(tmp_path, request):
     def start_cluster(reports):
         options = {"system": "system.py", "cluster": "local", "nodes": 3, "concurrency": 6, "final_restart": False}
-        cluster = Cluster(tmp_path / RUN_NAME, options | {"rate": 300, "param": {"reports": reports}}, tmp_path, print)
+        options |= {"rate": 300, "keys": 2, "ops_per_key": 10**6, "param": {"reports": reports}}
+        cluster = Cluster(tmp_path / RUN_NAME, options, tmp_path, print)
         request.addfinalizer(cluster.close)
         cluster.wait_until_up()
         return cluster
