@@ -116,7 +116,7 @@ class Runner:
             message = plugins.describe(error) if plugins.raised_by_plugin(error) else str(error)
             self._save_run(trouble=mask(message, foreign=True) or type(error).__name__)
             if isinstance(error, StartFailed | ServerEnded) and not self.recording:
-                self._record_start_failure(error if isinstance(error, StartFailed) else StartFailed(message))
+                self._record_start_failure(error if isinstance(error, StartFailed) else StartFailed(str(error)))
             if notice := logs_notice(self._folder):
                 self._display.echo(notice)
                 error.add_note(notice)
@@ -126,7 +126,7 @@ class Runner:
             self._display.refresh()
 
     def _record_start_failure(self, error: StartFailed) -> None:
-        self._save_run(start_failure=error.stage)
+        self._save_run(start_failure=error.stage, trouble=str(error))
         if error.images:
             self._save_images(error.images)
         for service, text in error.logs.items():
