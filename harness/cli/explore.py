@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import secrets
-import shlex
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from importlib.metadata import version
@@ -34,8 +33,8 @@ from raftstorm.harness.run.config.experiment import OPTIONS, STORED_DEFAULTS, Ex
 from raftstorm.harness.run.config.loading import build_experiment, load_file, normalize, override
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.run.config.validation import check_expected
+from raftstorm.harness.run.stored_code import require_trusted
 from raftstorm.results.storage.replay_command import explicit_options
-from raftstorm.results.storage.untrusted_values import plain
 
 DEFAULT_MINUTES: Final = 10.0
 REAL_NODE_OPTIONS: Final = frozenset({"system", "compose", "cluster", "server", "inventory", "image"})
@@ -139,14 +138,13 @@ def _selects_real_nodes(options: Mapping[str, Any], *, from_file: bool) -> bool:
 
 
 def _resumed_options(store: SearchStore, given: Mapping[str, Any], *, from_file: bool) -> dict[str, Any]:
-    """Returns a stored search's options. A search may come from anywhere, so the user must name its code again."""
+    """Returns a stored search's options. The user may name its code again, and must if it is from elsewhere."""
     stored = normalize(store.settings.options)
     explicit = explicit_options(stored)
     if not from_file:  # a file may repeat the other options, since it usually is the one that started the search
         _reject({key: given[key] for key in given if key not in explicit}, "--resume, which keeps the original options")
-    if missing := [f"--{key} {shlex.quote(plain(value, 500))}" for key, value in explicit.items() if key not in given]:
-        raise BadInput(f"Code in a stored search is only executed if you name it: add {' '.join(missing)}.")
-    return stored | {key: given[key] for key in explicit}
+    require_trusted(stored, given, store.origin)
+    return stored | {key: given[key] for key in explicit if key in given}
 
 
 def _real_session(

@@ -15,6 +15,8 @@ import msgspec
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.journal import Journal, read_settings
 from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.harness.run.config.loading import normalize
+from raftstorm.harness.run.stored_code import Origin, sign
 from raftstorm.results.storage.store import write_atomically
 
 ROOT: Final = Path("results/explore")
@@ -34,6 +36,7 @@ class SearchSettings(msgspec.Struct, kw_only=True, frozen=True):
     """True for a search of real nodes."""
     learns: bool = False
     """Only true in searches stored by the first release, whose trials could be forks of other trials."""
+    signatures: dict[str, str] | None = None
     version: str
     format: int = 0
 
@@ -43,6 +46,11 @@ class SearchStore:
         self.folder = folder
         self.settings = settings
         self.journal = Journal[Outcome](folder / "trials.jsonl", Outcome)
+
+    @property
+    def origin(self) -> Origin:
+        """Earlier releases recorded the time only in a search's default name."""
+        return Origin(self.folder / SETTINGS_FILE, self.settings.signatures, f"{self.folder.name.partition('-')[0]}Z")
 
     def run_path(self, outcome: Outcome) -> Path:
         return self.folder / "runs" / f"trial-{outcome.number}-seed-{outcome.seed}"
@@ -58,6 +66,7 @@ def create_search(folder: Path, settings: SearchSettings) -> SearchStore:
     except OSError as error:
         raise CannotRun(f"{folder} cannot be created: {error.strerror}.") from error
     settings = msgspec.structs.replace(settings, format=REAL_FORMAT if settings.real else FORMAT)
+    settings = msgspec.structs.replace(settings, signatures=sign(normalize(settings.options)))
     write_atomically(folder / SETTINGS_FILE, msgspec.json.format(msgspec.json.encode(settings), indent=1) + b"\n")
     return SearchStore(folder, settings)
 

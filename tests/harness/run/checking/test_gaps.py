@@ -49,7 +49,8 @@ def store_run(root, *, final_read="ok", **metadata):
 def test_a_gap_is_shown_everywhere(tmp_path, run, expected, kind, text):
     folder = store_run(tmp_path, **run)
     verdict = check_run(folder)
-    assert (verdict["verdict"], [gap["kind"] for gap in verdict["gaps"]]) == (expected, [kind])
+    kinds = [kind, "unrecovered-node"] if "final_read" in run else [kind]
+    assert (verdict["verdict"], [gap["kind"] for gap in verdict["gaps"]]) == (expected, kinds)
     assert text in summary(verdict, width=400)
     assert text in folder.report_path.read_text().partition('<header class="banner">')[2].partition("</header>")[0]
     assert text in ElementTree.parse(folder.junit_path).find(f".//property[@name='gap.{kind}']").get("value")
