@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.sanitize import for_terminal, to_json
 
 
@@ -18,4 +19,4 @@ def echo(text: str, *, err: bool = False) -> None:
 
 def echo_json(value: Any) -> None:
     """Prints a value as one line of JSON on stdout."""
-    click.echo(to_json(value))
+    click.echo(mask(to_json(value)))

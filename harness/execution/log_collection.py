@@ -17,6 +17,7 @@ from raftstorm.harness.plugins.system import System
 from raftstorm.harness.shell.assertion_files import list_outputs
 from raftstorm.harness.shell.server import LOG
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 
 log = logging.getLogger("raftstorm")
@@ -66,7 +67,7 @@ async def _download(node: Node, system: System | None, folder: RunFolder) -> lis
 def _save(path: Path, content: bytes) -> None:
     try:
         make_folder(path.parent)
-        write_atomically(path, content)
+        write_atomically(path, mask(content, foreign=path.suffix != ".jsonl"))
     except StoreError as error:
         log.warning("%s", error)
 
@@ -74,6 +75,11 @@ def _save(path: Path, content: bytes) -> None:
 class _LogFile(logging.FileHandler):
     def handleError(self, record: logging.LogRecord) -> None:
         """Ignores write errors. The run already reports a failing disk when it cannot write the history."""
+
+
+class _MaskingFormatter(logging.Formatter):
+    def format(self, record: logging.LogRecord) -> str:
+        return mask(super().format(record), foreign=True)
 
 
 def capture_harness_log(folder: RunFolder) -> AbstractContextManager[None]:
@@ -92,7 +98,7 @@ def capture_client_log(directory: Path) -> AbstractContextManager[None]:
 
 @contextmanager
 def _attached(logger: logging.Logger, handler: logging.Handler) -> Iterator[None]:
-    handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
+    handler.setFormatter(_MaskingFormatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
     logger.addHandler(handler)
     try:
         yield

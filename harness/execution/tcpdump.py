@@ -16,6 +16,7 @@ from typing import Final
 
 from raftstorm.harness.errors import CannotRun, RaftstormError
 from raftstorm.harness.plugins.node import Node
+from raftstorm.results.storage.masking import known_secrets
 
 log = logging.getLogger("raftstorm")
 
@@ -45,7 +46,8 @@ class PacketCapture:
         """Ends the recording on a node and fetches it. Logs a warning if that fails."""
         try:
             printed = await _run(node, _stop_command(node, self._pids.pop(node.name)), _STOP_TIMEOUT_S)
-            (folder / PCAP_FILE).write_bytes(await node.control.read_file(_path(node)))
+            packets = await node.control.read_file(_path(node))
+            (folder / PCAP_FILE).write_bytes(known_secrets().mask(packets, keep_length=True))
         except (RaftstormError, OSError) as error:
             log.warning("%s of %s was not collected: %s", PCAP_FILE, node.name, error)
         else:

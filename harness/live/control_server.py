@@ -23,6 +23,7 @@ import msgspec
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.live.control_socket import MAX_REQUEST_BYTES
 from raftstorm.harness.world.real import start_background
+from raftstorm.results.storage.masking import mask
 from raftstorm.socket_address import SOCKET_NAME, socket_path
 
 CLOSE_TIMEOUT_S: Final = 1.0
@@ -207,7 +208,7 @@ class ControlServer:
             self._subscribers.discard(writer)
             writer.transport.abort()
             return
-        writer.write(line)
+        writer.write(mask(line))
 
 
 async def _close_connection(writer: asyncio.StreamWriter) -> None:

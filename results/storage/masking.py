@@ -68,6 +68,8 @@ class Secrets:
 
     def mask(self, text: AnyStr, *, foreign: bool = False, keep_length: bool = False) -> AnyStr:
         masks = self._foreign if foreign else self._distinctive
+        if not masks:
+            return text
         data = _encode(text) if isinstance(text, str) else text
         if not (found := [re.escape(key) for key in masks if key in data]):
             return text
@@ -87,11 +89,18 @@ def looks_secret(name: str) -> bool:
 
 
 def _spellings(value: str) -> set[bytes]:
-    """Returns a value as it appears in plain text, JSON, a Python literal, HTML and a URL."""
+    """Returns a value as it appears in plain text, JSON, Python, HTML, a URL or a shell, also within a JSON string."""
     raw = _encode(value)
     escaped = (json.dumps(value), json.dumps(value, ensure_ascii=False), repr(value))
-    forms = (*(text[1:-1] for text in escaped), html.escape(value), quote(raw, safe=""), quote_plus(raw))
-    return {raw, *map(_encode, forms)}
+    forms = [
+        *(text[1:-1] for text in escaped),
+        html.escape(value),
+        html.escape(value, False),
+        quote(raw, safe=""),
+        quote_plus(raw),
+    ]
+    forms.append(value.replace("'", "'\"'\"'"))
+    return {raw, *map(_encode, forms), *(_encode(json.dumps(form, ensure_ascii=False)[1:-1]) for form in forms)}
 
 
 def _encode(text: str) -> bytes:

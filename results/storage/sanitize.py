@@ -9,13 +9,15 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.results.storage.masking import mask
+
 _UNPRINTABLE: Final = re.compile("[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff\ud800-\udfff]")
 """Matches control characters, bidirectional overrides and lone surrogates."""
 
 
 def printable(text: str) -> str:
-    """Escapes line breaks and every character that a terminal or browser would interpret."""
-    return _UNPRINTABLE.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
+    """Escapes line breaks and every character that a terminal or browser would interpret, and masks secrets."""
+    return _UNPRINTABLE.sub(lambda match: f"\\u{ord(match[0]):04x}", mask(text))
 
 
 def for_terminal(text: str, encoding: str | None = None) -> str:

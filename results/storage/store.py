@@ -31,6 +31,7 @@ import msgspec
 from raftstorm.checkers.assertions import Output
 from raftstorm.results.storage.errors import StoreError, TooNew
 from raftstorm.results.storage.format_versions import unsupported_format
+from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.sanitize import to_json
 
 if TYPE_CHECKING:
@@ -187,9 +188,9 @@ def _locked(directory: Path, operation: int) -> Iterator[None]:
 def write_atomically(path: Path, data: bytes) -> None:
     """Replaces a file so that readers never see partial content. Raises StoreError.
 
-    A symbolic link is followed, and a pipe or device is written to directly.
+    A symbolic link is followed, and a pipe or device is written to directly. Secrets are masked.
     """
-    path = path.resolve()
+    path, data = path.resolve(), mask(data)
     temporary = path.with_name(f".{path.name}.{os.getpid()}.part")
     try:
         if path.exists() and not path.is_file() and not path.is_dir():

@@ -154,7 +154,8 @@ class ComposeCluster(DockerCluster):
         project, timeout_s = self._project, max(READY_TIMEOUT_S, self._traits.startup_timeout_s)
         jobs = {name: LONG_PATIENCE_S for name in project.supporting if may_be_job(name, project.services, nodes)}
         jobs |= {name: timeout_s for name in project.supporting if name in find_jobs(project.services)}
-        doubtful = doubtful_nodes(project, self._topology) if self._probe else ()
+        doubtful = doubtful_nodes(project, self._topology) if self._probe else set()
+        doubtful = {name for name in doubtful if not project.services[name].restart_policy.on_success}
         startup = Startup(
             self._containers, nodes, timeout_s, self._on_start, jobs=jobs, doubtful=doubtful, notify=self._notify
         )

@@ -101,7 +101,8 @@ class Observer:
         sockets = await gather_all([read_sockets(node) for node in self.nodes.values()])
         for name, now in zip(self.nodes, sockets, strict=True):
             self._sockets[name] = now._replace(dialed=now.dialed | self._sockets[name].dialed)
-            self._exits[name] = await self.containers[name].exit_code() if name in self._doubtful else None
+            may_end = name in self._doubtful and not self.project.services[name].restart_policy.on_success
+            self._exits[name] = await self.containers[name].exit_code() if may_end else None
 
     async def _try(self, elsewhere: bool) -> None:
         """Runs the client against the guessed ports, and against the others of the groups that need one."""

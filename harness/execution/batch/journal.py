@@ -17,6 +17,7 @@ import msgspec
 
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.results.storage.format_versions import unsupported_format
+from raftstorm.results.storage.masking import mask
 
 E = TypeVar("E")
 
@@ -57,7 +58,7 @@ class Journal(Generic[E]):
 
     def append(self, entry: E) -> None:
         """Writes one entry completely or not at all. Raises CannotRun."""
-        line = msgspec.json.encode(entry) + b"\n"
+        line = mask(msgspec.json.encode(entry)) + b"\n"
         with self._writing(), self.path.open("ab", buffering=0) as file:
             size = file.tell()
             if os.write(file.fileno(), line) < len(line):

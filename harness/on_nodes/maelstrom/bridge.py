@@ -64,7 +64,7 @@ class Link:
 
     Until the node is `initialized`, they wait for the peer to listen, since nodes do not start at the same moment."""
 
-    def __init__(self, host: str, port: int, initialized: asyncio.Event) -> None:
+    def __init__(self, host: str, port: int, initialized: asyncio.Event | None = None) -> None:
         self._address = host, port
         self._initialized = initialized
         self._transport: asyncio.Transport | None = None
@@ -80,7 +80,7 @@ class Link:
 
     async def _connect(self) -> None:
         while not await self._flush():
-            if self._initialized.is_set():
+            if self._initialized is None or self._initialized.is_set():
                 break
             await asyncio.sleep(PROBE_INTERVAL_S)
         self._waiting, self._connecting = [], None

@@ -18,6 +18,7 @@ import msgspec
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import encode
 from raftstorm.harness.errors import CannotRun
+from raftstorm.results.storage.masking import mask
 
 Observer = Callable[[Event], None]
 
@@ -81,7 +82,7 @@ class Recorder:
             value=value,
             actual=actual,
             node=node,
-            error=error,
+            error=error and mask(error, foreign=True),
             log_index=log_index,
             min_index=min_index,
             session=session,
@@ -115,6 +116,7 @@ class Recorder:
     def _append(self, line: bytes) -> None:
         if self._file < 0:
             raise CannotRun(self._write_error or f"The history {self._path} is closed.")
+        line = mask(line)
         try:
             written = os.write(self._file, line)
             while written < len(line):

@@ -10,6 +10,7 @@ from typing import Any
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.shell.server import run_beside_server
 from raftstorm.harness.systems.custom.system import ClientSystem
+from raftstorm.results.storage.masking import mask
 
 
 class CommandFailed(Exception):
@@ -17,7 +18,7 @@ class CommandFailed(Exception):
 
     def __init__(self, node: str, result: CommandResult) -> None:
         self.exit_code, self.stdout, self.stderr = result
-        output = " / ".join((result.stderr.strip() or result.stdout.strip()).splitlines()[-3:])[-300:]
+        output = " / ".join(mask(result.stderr.strip() or result.stdout.strip(), foreign=True).splitlines()[-3:])[-300:]
         super().__init__(f"the command exited with code {self.exit_code} on {node}: {output or 'it printed nothing'}")
 
 

@@ -21,6 +21,7 @@ from raftstorm.harness.systems.custom import operations
 from raftstorm.harness.systems.custom.client_thread import ClientThread, Outcome
 from raftstorm.harness.systems.custom.native_code import uses_native_code
 from raftstorm.harness.systems.request_guard import NO_HELLO, TIMEOUT
+from raftstorm.results.storage.masking import mask
 
 log = logging.getLogger("raftstorm.client")
 
@@ -47,7 +48,7 @@ class ClientErrors:
     """The run's nodes, which every instance of the class can address."""
 
     def describe(self, error: BaseException) -> str:
-        return describe_exception(error, self._packages() - {"raftstorm"})
+        return mask(describe_exception(error, self._packages() - {"raftstorm"}), foreign=True)
 
     def is_bug(self, error: BaseException) -> bool:
         """Returns True for an error such as a NameError that does not come from within a third-party library."""
