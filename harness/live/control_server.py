@@ -24,6 +24,7 @@ from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.live.control_socket import MAX_REQUEST_BYTES
 from raftstorm.harness.world.real import start_background
 from raftstorm.results.storage.masking import mask
+from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.socket_address import SOCKET_NAME, socket_path
 
 CLOSE_TIMEOUT_S: Final = 1.0
@@ -188,8 +189,8 @@ class ControlServer:
         handler, loop = self._handler, self._handler_loop
         if handler is None or loop is None:
             if list(words) == ["status"]:
-                return {"text": self._phase, "status": None}
-            return {"error": f"The run does not accept commands during the phase {self._phase!r}."}
+                return {"text": phase_label(self._phase), "status": None}
+            return {"error": f"The run does not accept commands during the phase {phase_label(self._phase)!r}."}
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(handler(words), loop))
 
     def _send(self, writer: asyncio.StreamWriter, message: Mapping[str, Any]) -> None:
