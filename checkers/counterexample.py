@@ -1,14 +1,13 @@
-"""A minimized counterexample for one register or object, and helpers for describing it."""
+"""The result of a linearizability algorithm for one register or object, and its minimized counterexample."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Final, Generic
+from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.outcome import A, HasInvocation
 from raftstorm.checkers.verdict import Anomaly
 
 MAX_DESCRIBED: Final = 12
@@ -16,6 +15,67 @@ MAX_DESCRIBED: Final = 12
 
 Description = tuple[str, str, Sequence[Operation]]
 """An anomaly's kind and text, and any operations outside the counterexample that the text mentions."""
+
+
+# The result of a linearizability algorithm for one register or object, or for part of one.
+
+
+class HasInvocation(Protocol):
+    @property
+    def invoked(self) -> int:
+        """The event index of the invocation."""
+
+
+A = TypeVar("A", bound=HasInvocation)
+"""An action: an operation as one of the algorithms represents it."""
+
+
+@dataclass(frozen=True)
+class Linearizable(Generic[A]):
+    """A successful result. `witness` orders all certain actions and the indeterminate ones that took effect."""
+
+    witness: Sequence[A]
+
+
+@dataclass(frozen=True)
+class Violation(Generic[A]):
+    """A set of actions that is not linearizable even if all other actions are made optional.
+
+    It is the starting point for shrinking.
+    """
+
+    actions: Sequence[A]
+
+
+Outcome: TypeAlias = Linearizable[A] | Violation[A]
+
+
+class NotApplicable(Exception):
+    """Raised if an algorithm does not apply to the history. The message gives the reason."""
+
+
+def with_earliest_moments(order: Sequence[A]) -> list[tuple[int, A]]:
+    """Pairs each action of a linearization with the earliest moment at which it can take effect."""
+    moment = order[0].invoked if order else 0
+    found: list[tuple[int, A]] = []
+    for action in order:
+        moment = max(moment, action.invoked)
+        found.append((moment, action))
+    return found
+
+
+def merge_orders(orders: Sequence[Sequence[A]]) -> list[A]:
+    """Merges the linearizations of independent parts."""
+    if len(orders) == 1:
+        return list(orders[0])
+    timed = [each for order in orders for each in with_earliest_moments(order)]
+    timed.sort(key=lambda each: each[0])  # stable: the order within a part stays
+    return [action for _, action in timed]
+
+
+def deduplicate(actions: Iterable[A]) -> list[A]:
+    """Removes duplicate actions, keeping the first position of each."""
+    return list({action.invoked: action for action in actions}.values())
 
 
 @dataclass(frozen=True)

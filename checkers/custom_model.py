@@ -22,6 +22,7 @@ import msgspec
 
 from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, ModelMismatch, OutOfTime, Recording
+from raftstorm.checkers.counterexample import Linearizable, Violation
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.models.model import Action, Call, Model, State, read_actions
@@ -31,7 +32,6 @@ from raftstorm.checkers.objects.algorithm_selection import SEARCH
 from raftstorm.checkers.objects.search import search
 from raftstorm.checkers.objects.shrink import shrink
 from raftstorm.checkers.operation_text import interval, value
-from raftstorm.checkers.outcome import Linearizable, Violation
 from raftstorm.checkers.per_key import KeyResult, merge_key_results
 from raftstorm.checkers.shrinking import CheckCounter
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict

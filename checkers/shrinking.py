@@ -12,8 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final, Generic, TypeVar
 
 from raftstorm.checkers.checker import Budget, OutOfTime
-from raftstorm.checkers.counterexample import Counterexample
-from raftstorm.checkers.outcome import A
+from raftstorm.checkers.counterexample import A, Counterexample
 
 T = TypeVar("T")
 

@@ -27,7 +27,7 @@ SANS_IO_HARNESS = (
     "harness/systems",
     "harness/world/__init__.py",
     "harness/world/sync.py",
-    "harness/world/gather.py",
+    "harness/world/sync.py",
     "harness/shell",
     "harness/simulation",
     "workloads",

@@ -8,8 +8,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
 from raftstorm.checkers.consistency.grade import Grades, grade, restart_indexes
-from raftstorm.checkers.consistency.level_result import LevelResult
-from raftstorm.checkers.consistency.levels import WEAKER, Level, strongest
+from raftstorm.checkers.consistency.levels import WEAKER, Level, LevelResult, strongest
 from raftstorm.checkers.consistency.reads_from import is_write
 from raftstorm.checkers.consistency.staleness import ReportedIndexes, reported_indexes, stale_reads, summary
 from raftstorm.checkers.events import EventType

@@ -17,8 +17,7 @@ from raftstorm.checkers.consistency.causal_violations import (
 )
 from raftstorm.checkers.consistency.eventual import check_convergence, find_quiet_period
 from raftstorm.checkers.consistency.explain import explain
-from raftstorm.checkers.consistency.level_result import LevelResult
-from raftstorm.checkers.consistency.levels import SESSION_GUARANTEES, WEAKER, Level
+from raftstorm.checkers.consistency.levels import SESSION_GUARANTEES, WEAKER, Level, LevelResult
 from raftstorm.checkers.consistency.reads_from import ReadsFrom, resolve_reads
 from raftstorm.checkers.consistency.write_order import Cycle
 from raftstorm.checkers.events import EventType

@@ -31,9 +31,12 @@ its source was invoked violates every level.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
+
+from raftstorm.checkers.verdict import Anomaly
 
 
 class Level(StrEnum):
@@ -55,6 +58,19 @@ SESSION_GUARANTEES: Final = (
     Level.MONOTONIC_WRITES,
     Level.WRITES_FOLLOW_READS,
 )
+
+
+@dataclass(frozen=True)
+class LevelResult:
+    """The result for one consistency level.
+
+    `holds` is None if undecided. `how` names the method used, or explains why there was no decision.
+    """
+
+    holds: bool | None
+    how: str
+    anomalies: Sequence[Anomaly] = ()
+
 
 WEAKER: Final[Mapping[Level, Collection[Level]]] = {
     Level.LINEARIZABLE: tuple(Level)[1:],

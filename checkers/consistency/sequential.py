@@ -15,7 +15,7 @@ from dataclasses import replace
 from typing import Final
 
 from raftstorm.checkers.checker import Budget, OutOfTime
-from raftstorm.checkers.consistency.level_result import LevelResult
+from raftstorm.checkers.consistency.levels import LevelResult
 from raftstorm.checkers.consistency.reads_from import INITIAL as INITIAL_SOURCE
 from raftstorm.checkers.consistency.reads_from import ReadsFrom, is_write
 from raftstorm.checkers.consistency.total_order import TotalOrder, every_reader

@@ -33,10 +33,10 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget
+from raftstorm.checkers.counterexample import Linearizable, Outcome, Violation
 from raftstorm.checkers.linearizability.actions import Action, Value, drop_unobserved
 from raftstorm.checkers.linearizability.frontier_sweep import NO_LIMIT, Sweep, unfold
 from raftstorm.checkers.linearizability.shortest_prefix import prefix_until
-from raftstorm.checkers.outcome import Linearizable, Outcome, Violation
 
 WIDTH: Final = 24
 SHORT: Final = 200

@@ -15,6 +15,7 @@ import numpy as np
 
 from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget
+from raftstorm.checkers.counterexample import Violation
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability import column_zones, zones
 from raftstorm.checkers.linearizability.actions import Action, Value, actions, required_values
@@ -24,7 +25,6 @@ from raftstorm.checkers.linearizability.explain import explain
 from raftstorm.checkers.linearizability.shortest_prefix import prefix_until, shortest_invalid_prefix
 from raftstorm.checkers.linearizability.shrink import ViolationTest, shrink
 from raftstorm.checkers.operation_columns import FAIL, Column, Operations
-from raftstorm.checkers.outcome import Violation
 from raftstorm.checkers.verdict import Anomaly
 
 

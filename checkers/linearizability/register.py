@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget
+from raftstorm.checkers.counterexample import Linearizable, Outcome
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability import frontier_search, zones
 from raftstorm.checkers.linearizability.actions import Action, Value, actions
@@ -17,7 +18,6 @@ from raftstorm.checkers.linearizability.explain import explain
 from raftstorm.checkers.linearizability.shortest_prefix import first_violation
 from raftstorm.checkers.linearizability.shrink import ViolationTest, shrink, shrink_prefix
 from raftstorm.checkers.linearizability.write_clusters import Ambiguous
-from raftstorm.checkers.outcome import Linearizable, Outcome
 from raftstorm.checkers.per_key import KeyResult
 from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget
 from raftstorm.checkers.verdict import Verdict

@@ -12,9 +12,9 @@ from typing import TypeVar
 import msgspec
 
 from raftstorm.checkers.checker import Budget
+from raftstorm.checkers.counterexample import Outcome, Violation
 from raftstorm.checkers.history import PENDING
 from raftstorm.checkers.linearizability.actions import IMPOSSIBLE, READ, Action
-from raftstorm.checkers.outcome import Outcome, Violation
 from raftstorm.checkers.shrinking import least_invalid
 
 Found = TypeVar("Found")

@@ -18,6 +18,7 @@ import msgspec
 
 from raftstorm.checkers import counterexample
 from raftstorm.checkers.checker import Budget, OutOfTime
+from raftstorm.checkers.counterexample import Violation
 from raftstorm.checkers.history import PENDING
 from raftstorm.checkers.linearizability.actions import (
     APPEND,
@@ -33,7 +34,6 @@ from raftstorm.checkers.linearizability.frontier_search import search_from
 from raftstorm.checkers.linearizability.live_values import UNOBSERVED
 from raftstorm.checkers.linearizability.prefix_states import PrefixStates, states_before_failure
 from raftstorm.checkers.linearizability.shortest_prefix import prefix_until
-from raftstorm.checkers.outcome import Violation
 from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget, Shrinker, last_invalid_cut
 
 GROUP_THRESHOLD: Final = 64

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
+from raftstorm.checkers.counterexample import Violation
 from raftstorm.checkers.linearizability.actions import APPEND, CAS, IMPOSSIBLE, READ, Action, Value
-from raftstorm.checkers.outcome import Violation
 
 
 class Ambiguous(Exception):

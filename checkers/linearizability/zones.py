@@ -43,9 +43,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from raftstorm.checkers.counterexample import Linearizable, Outcome, Violation, deduplicate
 from raftstorm.checkers.linearizability.actions import Action, Value
 from raftstorm.checkers.linearizability.write_clusters import Cluster, Clusters
-from raftstorm.checkers.outcome import Linearizable, Outcome, Violation, deduplicate
 
 BEFORE_ALL: Final = -1
 """The event index at which the initial value was written."""

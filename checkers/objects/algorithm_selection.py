@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget
+from raftstorm.checkers.counterexample import Linearizable, NotApplicable, Outcome, Violation, merge_orders
 from raftstorm.checkers.models import MODELS, Action, Model, State
 from raftstorm.checkers.models.counters import Counter
 from raftstorm.checkers.objects import (
@@ -22,7 +23,6 @@ from raftstorm.checkers.objects import (
     unordered_search,
 )
 from raftstorm.checkers.objects.search import search
-from raftstorm.checkers.outcome import Linearizable, NotApplicable, Outcome, Violation, merge_orders
 
 SEARCH: Final = "just-in-time search (Wing and Gong, Lowe)"
 CHECK_INTERVAL: Final = 256

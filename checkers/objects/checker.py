@@ -8,13 +8,13 @@ from functools import partial
 from typing import Any
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.counterexample import Violation
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models import MODELS, Model
 from raftstorm.checkers.models.model import initial_actions, read_actions
 from raftstorm.checkers.objects.algorithm_selection import decide
 from raftstorm.checkers.objects.explain import explain
 from raftstorm.checkers.objects.shrink import shrink
-from raftstorm.checkers.outcome import Violation
 from raftstorm.checkers.per_key import Certified, KeyResult, by_key, check_each_key, merge_key_results
 from raftstorm.checkers.shrinking import CheckCounter
 from raftstorm.checkers.verdict import Verdict

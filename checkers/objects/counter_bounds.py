@@ -14,8 +14,8 @@ from collections.abc import Iterable, Sequence
 from itertools import accumulate
 from typing import Final, cast
 
+from raftstorm.checkers.counterexample import Linearizable, NotApplicable, Outcome, Violation
 from raftstorm.checkers.models import Action, Call
-from raftstorm.checkers.outcome import Linearizable, NotApplicable, Outcome, Violation
 
 NAME: Final = "sums between two reads"
 BEFORE_ALL: Final = -(1 << 62)

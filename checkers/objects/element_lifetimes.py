@@ -23,9 +23,9 @@ from typing import Final
 
 from raftstorm.checkers import operation_text as fmt
 from raftstorm.checkers.canonical_json import from_canonical
+from raftstorm.checkers.counterexample import NotApplicable, Violation
 from raftstorm.checkers.models import UNKNOWN, Action
 from raftstorm.checkers.models.queues_and_stacks import ADDS, DRAIN, drop_unobserved, known_elements, observes_absence
-from raftstorm.checkers.outcome import NotApplicable, Violation
 
 NEVER: Final = 1 << 80
 """A moment after all others."""

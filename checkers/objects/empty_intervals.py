@@ -19,10 +19,10 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from raftstorm.checkers.counterexample import Violation, deduplicate
 from raftstorm.checkers.models import Action
 from raftstorm.checkers.objects.element_lifetimes import NEVER, EmptyObservation, Lifetime, Lifetimes
 from raftstorm.checkers.objects.segment_tree import SegmentTree
-from raftstorm.checkers.outcome import Violation, deduplicate
 
 Deadline = tuple[int, Sequence[Action]]
 """An element's removal deadline, and the actions that impose it."""

@@ -32,6 +32,7 @@ from raftstorm.checkers.counterexample import (
     Case,
     Counterexample,
     Description,
+    Linearizable,
     at_most,
     join_and,
     join_limited,
@@ -44,7 +45,6 @@ from raftstorm.checkers.models.queues_and_stacks import ADDS, Container, found_e
 from raftstorm.checkers.models.sets import duplicate_element
 from raftstorm.checkers.objects.algorithm_selection import decide
 from raftstorm.checkers.operation_text import argument, at, value
-from raftstorm.checkers.outcome import Linearizable
 from raftstorm.checkers.verdict import Anomaly
 
 MAX_BUDGET_CHECKS: Final = 20

@@ -54,6 +54,7 @@ from collections.abc import Iterable, Sequence
 from itertools import accumulate
 from typing import Final
 
+from raftstorm.checkers.counterexample import Linearizable, Outcome, Violation, deduplicate
 from raftstorm.checkers.models import Action
 from raftstorm.checkers.objects.element_lifetimes import NEVER, Lifetime, Lifetimes
 from raftstorm.checkers.objects.empty_intervals import (
@@ -63,7 +64,6 @@ from raftstorm.checkers.objects.empty_intervals import (
     never_empty,
     schedule_empties,
 )
-from raftstorm.checkers.outcome import Linearizable, Outcome, Violation, deduplicate
 
 NAME: Final = "order of elements, log-linear (after Henzinger, Sezgin and Vafeiadis; Lee and Mathur)"
 

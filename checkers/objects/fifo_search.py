@@ -26,10 +26,10 @@ from itertools import accumulate
 from typing import Final, NamedTuple, TypeAlias
 
 from raftstorm.checkers.checker import Budget
+from raftstorm.checkers.counterexample import Linearizable, Outcome, Violation
 from raftstorm.checkers.models import UNKNOWN, Action
 from raftstorm.checkers.models.queues_and_stacks import ADDS, DRAIN, known_elements, observes_absence
 from raftstorm.checkers.objects.element_lifetimes import NEVER
-from raftstorm.checkers.outcome import Linearizable, Outcome, Violation
 
 NAME: Final = "pairing of additions and removals"
 CHECK_INTERVAL: Final = 512

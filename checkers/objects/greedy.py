@@ -17,10 +17,10 @@ from itertools import accumulate
 from operator import attrgetter
 from typing import Final
 
+from raftstorm.checkers.counterexample import Linearizable
 from raftstorm.checkers.models import Action
 from raftstorm.checkers.models.queues_and_stacks import ADDS, DRAIN, known_elements
 from raftstorm.checkers.objects.element_lifetimes import NEVER
-from raftstorm.checkers.outcome import Linearizable
 
 NAME: Final = "greedy linearization"
 MAX_ACTIONS: Final = 200

@@ -46,11 +46,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate, islice
 from typing import Final
 
+from raftstorm.checkers.counterexample import Linearizable, NotApplicable, Outcome, Violation
 from raftstorm.checkers.models import Action
 from raftstorm.checkers.objects.element_lifetimes import NEVER, Lifetime, Lifetimes
 from raftstorm.checkers.objects.empty_intervals import bound_moments, cover, schedule_empties, uncovered
 from raftstorm.checkers.objects.segment_tree import NONE, SegmentTree
-from raftstorm.checkers.outcome import Linearizable, NotApplicable, Outcome, Violation
 
 AT_THE_END: Final = NEVER - 1
 """The notional removal time of elements that are never popped."""

@@ -15,10 +15,10 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Final
 
+from raftstorm.checkers.counterexample import NotApplicable
 from raftstorm.checkers.models import UNKNOWN, Action
 from raftstorm.checkers.models.queues_and_stacks import ADDS, found_empty
 from raftstorm.checkers.objects.element_lifetimes import NEVER
-from raftstorm.checkers.outcome import NotApplicable
 
 ANY: Final = -1
 """The element of an indeterminate pop."""

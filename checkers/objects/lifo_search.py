@@ -18,10 +18,10 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from raftstorm.checkers.checker import Budget
+from raftstorm.checkers.counterexample import Linearizable, Outcome, Violation
 from raftstorm.checkers.models import Action
 from raftstorm.checkers.objects.element_lifetimes import NEVER
 from raftstorm.checkers.objects.lifo_moves import EMPTY, MoveGenerator, Progress
-from raftstorm.checkers.outcome import Linearizable, Outcome, Violation
 
 NAME: Final = "depth-first search with stack summaries"
 CHECK_INTERVAL: Final = 512

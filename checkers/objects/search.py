@@ -19,8 +19,8 @@ from itertools import zip_longest
 from typing import Final, NamedTuple, TypeAlias
 
 from raftstorm.checkers.checker import Budget
+from raftstorm.checkers.counterexample import Linearizable, Outcome, Violation
 from raftstorm.checkers.models import Action, Call, Model, State
-from raftstorm.checkers.outcome import Linearizable, Outcome, Violation
 
 WIDTHS: Final = (24, 96, 512, 1 << 62)
 STEPS_PER_EVENT: Final = 32

@@ -21,11 +21,11 @@ from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from typing import Final, cast
 
+from raftstorm.checkers.counterexample import Linearizable, NotApplicable, Outcome, Violation
 from raftstorm.checkers.history import PENDING
 from raftstorm.checkers.models import Action
 from raftstorm.checkers.models.model import Call
 from raftstorm.checkers.models.sets import duplicate_element
-from raftstorm.checkers.outcome import Linearizable, NotApplicable, Outcome, Violation
 
 NAME: Final = "elements one by one, or reads by size; log-linear"
 

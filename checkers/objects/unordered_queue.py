@@ -14,11 +14,11 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Final
 
+from raftstorm.checkers.counterexample import Linearizable, Outcome, Violation
 from raftstorm.checkers.models import Action
 from raftstorm.checkers.models.queues_and_stacks import ADDS, DRAIN, observes_absence
 from raftstorm.checkers.objects.element_lifetimes import NEVER, Lifetimes
 from raftstorm.checkers.objects.empty_intervals import Deadlines, assign_deadlines, never_empty, schedule_empties
-from raftstorm.checkers.outcome import Linearizable, Outcome, Violation
 
 NAME: Final = "elements one by one, log-linear"
 

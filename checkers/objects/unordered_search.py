@@ -16,10 +16,10 @@ from itertools import chain, product
 from typing import Any, Final, NamedTuple, TypeAlias, cast
 
 from raftstorm.checkers.checker import Budget
+from raftstorm.checkers.counterexample import Linearizable, Outcome, Violation
 from raftstorm.checkers.models import UNKNOWN, Action
 from raftstorm.checkers.models.queues_and_stacks import ADDS, DRAIN, known_elements, observes_absence
 from raftstorm.checkers.objects.search import Path, unfold
-from raftstorm.checkers.outcome import Linearizable, Outcome, Violation
 
 NAME: Final = "search for the moments at which the queue was empty"
 CHECK_INTERVAL: Final = 512

@@ -26,8 +26,8 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import UNAVAILABLE, System, traits
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.shell.server import log_tail, node_pid, read_exits
-from raftstorm.harness.world.gather import gather
 from raftstorm.harness.world.real import RealWorld
+from raftstorm.harness.world.sync import gather
 
 T = TypeVar("T")
 

@@ -18,7 +18,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.shell.server import node_pid, start_node
 from raftstorm.harness.world import Task, World
-from raftstorm.harness.world.gather import cancel_all
+from raftstorm.harness.world.sync import cancel_all
 
 log = logging.getLogger("raftstorm")
 

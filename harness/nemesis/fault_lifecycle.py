@@ -29,8 +29,7 @@ from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, Finished, Injection, NoTarget, declared_by, stage_of
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world import Cancelled, Task, World
-from raftstorm.harness.world.gather import cancel_all
-from raftstorm.harness.world.sync import Event
+from raftstorm.harness.world.sync import Event, cancel_all
 
 MAX_ATTEMPTS: Final = 5
 """A fault is abandoned after this many attempts without an effect."""

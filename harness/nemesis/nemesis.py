@@ -36,7 +36,7 @@ from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, 
 from raftstorm.harness.plugins.system import READY, Status
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.world import Task, World
-from raftstorm.harness.world.gather import cancel_all, gather
+from raftstorm.harness.world.sync import cancel_all, gather
 
 HEAL_DEADLINE_S: Final = 30.0
 HEAL_RETRY_INTERVAL_S: Final = 0.5

@@ -26,7 +26,7 @@ from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.node.capabilities import NodeEvent, NodeEvents
 from raftstorm.harness.plugins.node.trigger_steps import APPLIED, CHAIN_EVENTS, STATUS_EVENTS, Step
 from raftstorm.harness.world import Future, Task
-from raftstorm.harness.world.gather import gather, wait_at_most
+from raftstorm.harness.world.sync import gather, wait_at_most
 
 POLL_INTERVAL_S: Final = 0.05
 MAX_ARMED: Final = 16

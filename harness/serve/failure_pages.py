@@ -1,4 +1,4 @@
-"""The list of distinct failures across all runs and nightly results, and the page for each failure."""
+"""The pages about results over time: distinct failures across all runs, and the grid of nightly results."""
 
 from __future__ import annotations
 
@@ -8,17 +8,24 @@ from urllib.parse import urlencode
 
 import msgspec
 from starlette.requests import Request
-from starlette.responses import Response
+from starlette.responses import HTMLResponse, Response
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_list import rows
-from raftstorm.harness.serve.run_store import NotFound, RunStore
+from raftstorm.harness.serve.run_store import NotFound, RunStore, read_file
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, merge_groups, restore_groups
 from raftstorm.results.index import FailureStats, Filters
-from raftstorm.results.nightly.history import FailureHistory, failure_histories
+from raftstorm.results.nightly.history import FailureHistory, cell_histories, failure_histories
+from raftstorm.results.nightly.reader import read_result
 
 MAX_RUNS: Final = 200
+
+MAX_RESULTS: Final = 60
+SUMMARY_POLICY: Final = (
+    "sandbox allow-top-navigation-by-user-activation; default-src 'none'; style-src 'unsafe-inline'; img-src data:; "
+    "base-uri 'none'; frame-ancestors 'self'"
+)
 
 
 class Occurrences(NamedTuple):
@@ -125,3 +132,37 @@ def _merge(in_runs: Sequence[FailureStats], in_nights: Sequence[FailureHistory])
         Occurrences(failure, runs.get(failure), nights.get(failure)) for failure in [*dict.fromkeys([*runs, *nights])]
     ]
     return sorted(both, key=lambda one: one.last_seen, reverse=True)
+
+
+# The pages for nightly results: a grid of cells by date, and each result's summary and runs.
+
+
+def nightly_list(request: Request) -> Response:
+    store: RunStore = request.app.state.store
+    newest = store.nightly_results()[-MAX_RESULTS:]
+    return render(
+        request, "nightly_list.html.j2", nights=newest, lines=cell_histories(newest), folder=str(store.nights)
+    )
+
+
+def nightly_result(request: Request) -> Response:
+    """Shows a result's summary, or its runs if a cell is selected or there is no summary yet."""
+    store: RunStore = request.app.state.store
+    folder = store.nightly_folder(request.path_params["night"])
+    result, cell = read_result(folder), request.query_params.get("cell")
+    runs = [run for run in result.runs if cell in (None, run.cell)]
+    failing_first = sorted(runs, key=lambda run: (not run.failures, run.outcome == "valid"))
+    has_summary = cell is None and (folder / "index.html").is_file()
+    return render(
+        request, "nightly_result.html.j2", night=result, cell=cell, runs=failing_first, has_summary=has_summary
+    )
+
+
+def nightly_summary(request: Request) -> Response:
+    """Serves the stored index.html, with links that open outside its frame."""
+    store: RunStore = request.app.state.store
+    page = read_file(store.nightly_folder(request.path_params["night"]), "index.html")
+    if page is None:
+        raise NotFound("This nightly run has no summary yet.")
+    html = page.replace(b"<a href=", b'<a target="_top" href=')
+    return HTMLResponse(html, headers={"Content-Security-Policy": SUMMARY_POLICY})

@@ -23,8 +23,13 @@ from starlette.types import ASGIApp
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.serve import live_page, run_page
 from raftstorm.harness.serve.access_control import Guard
-from raftstorm.harness.serve.failure_pages import failure_list, failure_page
-from raftstorm.harness.serve.nightly_pages import nightly_list, nightly_result, nightly_summary
+from raftstorm.harness.serve.failure_pages import (
+    failure_list,
+    failure_page,
+    nightly_list,
+    nightly_result,
+    nightly_summary,
+)
 from raftstorm.harness.serve.rendering import HERE, SHARED, render
 from raftstorm.harness.serve.run_list import run_list
 from raftstorm.harness.serve.run_page import compare_page, timelines

@@ -12,7 +12,7 @@ from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.world import World
-from raftstorm.harness.world.gather import gather
+from raftstorm.harness.world.sync import gather
 
 TIMEOUT_S: Final = 30.0
 """A generous timeout for a remote program."""

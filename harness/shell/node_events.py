@@ -25,7 +25,7 @@ from raftstorm.harness.shell.node_status import node_status
 from raftstorm.harness.shell.process_faults import STATUS_TIMEOUT_S
 from raftstorm.harness.shell.server import LOG, PID_FILE, log_path, node_pid
 from raftstorm.harness.world import Cancelled, Future, World
-from raftstorm.harness.world.gather import wait_at_most
+from raftstorm.harness.world.sync import wait_at_most
 
 POLL_INTERVAL_S: Final = 0.05
 WATCH_S: Final = 3600.0

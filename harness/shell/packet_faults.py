@@ -21,8 +21,7 @@ from raftstorm.harness.shell.nfqueue_rules import PROGRAM, Queueing
 from raftstorm.harness.shell.partitions import affected_evidence, by_link
 from raftstorm.harness.shell.reachability_probe import SILENT, peer_host_and_port, probe
 from raftstorm.harness.world import World
-from raftstorm.harness.world.gather import gather
-from raftstorm.harness.world.sync import Lock
+from raftstorm.harness.world.sync import Lock, gather
 
 MEASURE_S: Final = 2.0
 """The time allowed for a measurement, on top of the injected delay."""

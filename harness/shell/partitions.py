@@ -24,7 +24,7 @@ from raftstorm.harness.shell.firewall import Traffic
 from raftstorm.harness.shell.link_blocking import Barrier, PacketFilter
 from raftstorm.harness.shell.reachability_probe import REACHED, SILENT
 from raftstorm.harness.world import World
-from raftstorm.harness.world.gather import gather
+from raftstorm.harness.world.sync import gather
 
 CUT_PROBE_S: Final = 0.25
 """The silence that counts as a cut. A response normally takes 0.1 ms."""

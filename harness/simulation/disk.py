@@ -15,7 +15,7 @@ from random import Random
 from typing import Final
 
 from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure
-from raftstorm.harness.shell.corruption import ANY, SyncedFile, choose_damage
+from raftstorm.harness.shell.disk_faults import ANY, SyncedFile, choose_damage
 
 SECTOR_BYTES: Final = 512
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 from raftstorm.checkers.raft_invariants import APPLICATION
 from raftstorm.harness.on_nodes.link_impairment import Impairment, combine
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Corruption, DiskFailure, Evidence, FileKind, Link
-from raftstorm.harness.shell.corruption import file_patterns, majority_error
+from raftstorm.harness.shell.disk_faults import file_patterns, majority_error
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.disk import Damage
 from raftstorm.harness.simulation.machine import DiskSpeed, Machine

@@ -14,7 +14,7 @@ from raftstorm.harness.run.checking.missing_files import HISTORY, LOG, TRACE, fi
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.provenance import describe_run
 from raftstorm.harness.schedules import write_script
-from raftstorm.harness.simulation.message_log import MessageLog
+from raftstorm.harness.simulation.in_flight import MessageLog
 from raftstorm.harness.simulation.simulate import WALL_BASE_NS, Simulated, Tick, simulate
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically

@@ -45,11 +45,11 @@ from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSyst
 from raftstorm.harness.simulation.fault_injection import capabilities
 from raftstorm.harness.simulation.final_checks import FINAL_INVARIANTS, FinalChecks
 from raftstorm.harness.simulation.implementation_selection import open_implementation, restrict_faults, supported_kinds
+from raftstorm.harness.simulation.in_flight import ClusterObserver
 from raftstorm.harness.simulation.interface import (
     Implementation,
 )
 from raftstorm.harness.simulation.liveness import LivenessMonitor
-from raftstorm.harness.simulation.message_log import ClusterObserver
 from raftstorm.harness.simulation.random_node_settings import apply_settings
 from raftstorm.harness.simulation.released_history import as_released
 from raftstorm.harness.simulation.safety import Violation, ViolationReport

@@ -14,8 +14,8 @@ from raftstorm.harness.backends.compose import cli
 from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.service_definition import Service
 from raftstorm.harness.backends.docker.engine import connect
+from raftstorm.harness.backends.docker.image.base import pull
 from raftstorm.harness.backends.docker.image.platforms import find_image
-from raftstorm.harness.backends.docker.image.pull import pull
 from raftstorm.harness.errors import CannotRun
 
 BUILD_REPOSITORY: Final = "raftstorm/compose"

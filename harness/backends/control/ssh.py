@@ -25,8 +25,14 @@ from typing import Final, TypeVar
 
 import paramiko
 
-from raftstorm.harness.backends.control.deadline import abort_at_deadline, seconds_left
-from raftstorm.harness.backends.control.ssh_login import LOG, Endpoint, LoginRefused, connect_and_log_in
+from raftstorm.harness.backends.control.ssh_login import (
+    LOG,
+    Endpoint,
+    LoginRefused,
+    abort_at_deadline,
+    connect_and_log_in,
+    seconds_left,
+)
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.plugins.node import CommandResult
 from raftstorm.harness.shell.execution import atomic_write_command

@@ -25,9 +25,8 @@ from raftstorm.harness.backends.docker.engine import OWNER_LABEL, RUN_LABEL, con
 from raftstorm.harness.backends.docker.engine_address import find_engine
 from raftstorm.harness.backends.docker.fuse_check import DEVICE, MISSING, is_missing
 from raftstorm.harness.backends.docker.image import default_tag
-from raftstorm.harness.backends.docker.image.base import BOOTSTRAPPED, PREFERRED, present
+from raftstorm.harness.backends.docker.image.base import BOOTSTRAPPED, PREFERRED, credentials, present
 from raftstorm.harness.backends.docker.image.bootstrap import check_machine
-from raftstorm.harness.backends.docker.image.pull import credentials
 from raftstorm.harness.backends.docker.podman_workarounds import name_and_version
 from raftstorm.harness.backends.docker.published_ports import check_publishing
 from raftstorm.harness.backends.docker.resource_limits import unsupported_reason

@@ -24,7 +24,7 @@ from raftstorm.harness.plugins.system import System
 from raftstorm.harness.shell.execution import TIMEOUT_S, Details, FaultError, NodeCapability, run
 from raftstorm.harness.shell.process_state import GONE, process_state, state_command, state_letter
 from raftstorm.harness.world import World
-from raftstorm.harness.world.gather import gather
+from raftstorm.harness.world.sync import gather
 
 Update = Callable[..., Awaitable[None]]
 """A function that applies docker-py's `update_container` arguments to a node. Raises CannotRun."""

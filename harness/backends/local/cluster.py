@@ -17,9 +17,8 @@ from typing import Final, get_args
 from raftstorm.harness.backends.clock_setup import DEFAULT_CLOCKS, ClockSetup
 from raftstorm.harness.backends.control.local import LocalControl
 from raftstorm.harness.backends.local import faulty_disk, run_directories
-from raftstorm.harness.backends.local.connection_resets import LocalResets
-from raftstorm.harness.backends.local.file_corruption import LocalDisks
-from raftstorm.harness.backends.local.packet_faults import LocalPackets
+from raftstorm.harness.backends.local.faulty_disk import LocalDisks
+from raftstorm.harness.backends.local.packet_faults import LocalPackets, LocalResets
 from raftstorm.harness.backends.local.partitions import RelayBarrier, RelayBypassDetector
 from raftstorm.harness.backends.local.ports import HOST, Ports
 from raftstorm.harness.backends.local.relay.connection import LINUX_SEND_TIMEOUT_S

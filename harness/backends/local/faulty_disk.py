@@ -6,10 +6,12 @@ the node.
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shlex
 import sys
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
@@ -18,13 +20,21 @@ from typing import Final
 from raftstorm.harness.backends.control.local import LocalControl
 from raftstorm.harness.backends.docker.fuse_check import DEVICE
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.node.capabilities import DiskFailure, Evidence
 from raftstorm.harness.plugins.node.layout import Layout
+from raftstorm.harness.plugins.system import System
+from raftstorm.harness.shell.disk_faults import CorruptibleDisks, Damage, SyncedFile
+from raftstorm.harness.shell.execution import Details, FaultError, evidence
 from raftstorm.harness.shell.server import error_summary
+from raftstorm.harness.world import World
 
 _DEBIAN_PACKAGES: Final = Path("/usr/lib/python3/dist-packages")
 """The package directory of Debian's system Python."""
 _MOUNT_TIMEOUT_S: Final = 60.0
 """The mount timeout. Mounting takes under a second unless the machine is overloaded."""
+
+_UNSUPPORTED: Final = "local nodes write to this machine's own disk, which cannot be slow or fail for one of them"
 
 
 @cache
@@ -91,3 +101,106 @@ async def mount(name: str, variables: Mapping[str, str], layout: Layout) -> Loca
     pid = int(result.stdout.split()[0])
     enter = ["nsenter", f"--mount=/proc/{pid}/ns/mnt", "--"]
     return LocalControl(name, variables, enter, {layout.data: f"/proc/{pid}/root{layout.data}"})
+
+
+# Corrupts the data files of local nodes that have no FUSE disk. The original bytes are restored on healing.
+
+
+@dataclass(frozen=True)
+class FileDamage:
+    """A corruption of a file: `replacement` overwrote `original` at `offset`.
+
+    An empty `replacement` means truncation."""
+
+    path: Path
+    offset: int
+    original: bytes
+    replacement: bytes
+
+    def describe(self) -> Details:
+        if self.replacement:
+            return {"file": self.path.name, "byte": self.offset, "was": self.original[0], "is": self.replacement[0]}
+        return {"file": self.path.name, "size_bytes": self.offset, "lost_bytes": len(self.original)}
+
+    def write(self, data: bytes) -> None:
+        """Writes at the damaged offset, replacing one byte or the truncated tail."""
+        with self.path.open("r+b") as file:
+            file.seek(self.offset)
+            file.write(data)
+            if not self.replacement:
+                file.truncate()
+            os.fsync(file.fileno())
+
+
+def synced_files(folder: Path) -> list[SyncedFile]:
+    """Lists the data files that can be corrupted.
+
+    Sync points are unknown on a plain disk, so if there is only one file, its first half is assumed to be durable."""
+    sizes = {str(path.relative_to(folder)): path.stat().st_size for path in folder.rglob("*") if path.is_file()}
+    return [SyncedFile(path, size, size // 2 if len(sizes) == 1 else 0) for path, size in sizes.items()]
+
+
+def apply_damage(folder: Path, damage: Damage) -> FileDamage:
+    """Corrupts a file and returns the record needed to undo it."""
+    path = folder / damage.path
+    original = path.read_bytes()[damage.byte :]
+    if damage.bit is None:
+        change = FileDamage(path, damage.byte, original, b"")
+    else:
+        change = FileDamage(path, damage.byte, original[:1], bytes([original[0] ^ 1 << damage.bit]))
+    change.write(change.replacement)
+    return change
+
+
+def repair(change: FileDamage) -> bool:
+    """Undoes the damage and returns True, unless the file has since been changed or removed."""
+    if not change.path.exists():
+        return False
+    content = change.path.read_bytes()
+    untouched = (
+        content[change.offset : change.offset + 1] == change.replacement
+        if change.replacement
+        else len(content) == change.offset
+    )
+    if untouched:
+        change.write(change.original)
+    return untouched
+
+
+class LocalDisks(CorruptibleDisks):
+    """The disk faults that work on a plain directory, without a FUSE disk."""
+
+    def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
+        super().__init__(world, nodes, system)
+        self._damages: dict[str, list[FileDamage]] = {}
+
+    async def slow(self, names: Collection[str], sync_s: float) -> Evidence:
+        return evidence({}, [_UNSUPPORTED])
+
+    async def fail(self, names: Collection[str], failure: DiskFailure) -> Evidence:
+        return evidence({}, [_UNSUPPORTED])
+
+    async def verify_healed(self) -> Evidence:
+        damaged = {name: [change.path.name for change in damages] for name, damages in self._damages.items()}
+        return evidence(damaged, [f"{name}: {', '.join(paths)} is damaged" for name, paths in damaged.items()])
+
+    async def _synced_files(self, node: Node) -> Sequence[SyncedFile]:
+        return await asyncio.to_thread(synced_files, Path(node.layout.data))
+
+    async def _apply_damage(self, node: Node, damage: Damage) -> Details:
+        change = await asyncio.to_thread(apply_damage, Path(node.layout.data), damage)
+        self._damages.setdefault(node.name, []).append(change)
+        return change.describe()
+
+    async def _repair(self, node: Node) -> Details:
+        """Undoes the damage in reverse order, since changes may overlap."""
+        damages, repaired = self._damages.get(node.name, []), []
+        while damages:
+            try:
+                if await asyncio.to_thread(repair, damages[-1]):
+                    repaired.append(damages[-1].path.name)
+            except OSError as error:
+                raise FaultError(f"{node.name}: {damages[-1].path} could not be repaired: {error}") from error
+            damages.pop()
+        self._damages.pop(node.name, None)
+        return {"repaired": repaired}

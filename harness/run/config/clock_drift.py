@@ -16,7 +16,7 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.world import World
-from raftstorm.harness.world.gather import gather
+from raftstorm.harness.world.sync import gather
 
 DRIFT_RANGE_PERCENT: Final = (1.0, 50.0)
 """A smaller drift could not be measured within seconds."""

@@ -16,7 +16,7 @@ from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import ReplicaSummary, ReportsState
 from raftstorm.harness.world import World
-from raftstorm.harness.world.gather import gather
+from raftstorm.harness.world.sync import gather
 
 CONVERGENCE_TIMEOUT_S: Final = 10.0
 """How long members get to reach the same state."""

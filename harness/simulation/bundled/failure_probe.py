@@ -19,7 +19,7 @@ from raftstorm.harness.simulation.bundled.application_checker import RELEASED, R
 from raftstorm.harness.simulation.bundled.protocol_model import Request
 from raftstorm.harness.simulation.bundled.protocol_probe import CONFORMS, ProbeFailed, show
 from raftstorm.harness.simulation.cluster import SimulatedCluster
-from raftstorm.harness.systems.raft.errors import BAD_REQUEST
+from raftstorm.harness.systems.raft.connection import BAD_REQUEST
 from raftstorm.harness.world.virtual import NS
 
 Response = Mapping[str, Any]

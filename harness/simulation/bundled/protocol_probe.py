@@ -17,8 +17,7 @@ from raftstorm.checkers.raft_invariants import APPLICATION
 from raftstorm.harness.simulation.bundled.protocol_model import MAX_COUNTER, ProtocolModel, Request, json_equal
 from raftstorm.harness.simulation.cluster import CLIENT_PORT, SimulatedCluster
 from raftstorm.harness.simulation.interface import Problem
-from raftstorm.harness.systems.raft.connection import RaftConnection, dial
-from raftstorm.harness.systems.raft.errors import BAD_REQUEST
+from raftstorm.harness.systems.raft.connection import BAD_REQUEST, RaftConnection, dial
 from raftstorm.harness.world import Disconnected, Unreachable
 from raftstorm.harness.world.virtual import NS
 

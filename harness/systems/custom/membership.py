@@ -25,7 +25,7 @@ from raftstorm.harness.systems.custom.operations import BadResult
 from raftstorm.harness.systems.custom.session import ClientErrors, ClientSession
 from raftstorm.harness.systems.custom.status import PROBE_TIMEOUT_S
 from raftstorm.harness.world import World
-from raftstorm.harness.world.gather import gather
+from raftstorm.harness.world.sync import gather
 
 VARIANTS: Final = ("one", "leader")
 """The variants of the membership fault that remove a single node."""

@@ -30,8 +30,7 @@ from raftstorm.harness.systems.etcd.key_operations import DELETE
 from raftstorm.harness.systems.etcd.requester import Requester
 from raftstorm.harness.systems.etcd.status import MEMBERS
 from raftstorm.harness.world import World
-from raftstorm.harness.world.gather import gather
-from raftstorm.harness.world.sync import Lock
+from raftstorm.harness.world.sync import Lock, gather
 
 ADD: Final = "/v3/cluster/member/add"
 REMOVE: Final = "/v3/cluster/member/remove"

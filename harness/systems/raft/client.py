@@ -1,7 +1,7 @@
 """A session with one bundled node.
 
-Nothing is sent before the node's hello, so earlier failures are definite. Afterwards only the errors in errors.py can
-be. A request is never resent, except through `numbered`. A timeout drops the connection, so the next call to an
+Nothing is sent before the node's hello, so earlier failures are definite. Afterwards only the errors in connection.py
+can be. A request is never resent, except through `numbered`. A timeout drops the connection, so the next call to an
 unresponsive node fails definitely. Calls may overlap, which is why `RequestGuard` is not used.
 """
 
@@ -15,8 +15,15 @@ from zlib import crc32
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import CommandId
 from raftstorm.harness.plugins.system import Definite, Indefinite, Response
-from raftstorm.harness.systems.raft.connection import RaftConnection, dial
-from raftstorm.harness.systems.raft.errors import MALFORMED, NO_HELLO, REFUSED, TIMEOUT, classify_error
+from raftstorm.harness.systems.raft.connection import (
+    MALFORMED,
+    NO_HELLO,
+    REFUSED,
+    TIMEOUT,
+    RaftConnection,
+    classify_error,
+    dial,
+)
 from raftstorm.harness.world import Disconnected, Unreachable, World
 from raftstorm.harness.world.sync import Lock
 

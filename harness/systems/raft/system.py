@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import runpy
 import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import closing
@@ -14,15 +15,15 @@ from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.disk_fault_handling import DiskFaultResponse
 from raftstorm.checkers.node_logs import NodeLogs
 from raftstorm.checkers.traces import ElectionSafety, LeaderSafety, StateMachineSafety
+from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.bundle import node_files, pack, shipped_source
 from raftstorm.harness.plugins.node.capabilities import FileKind, Membership, Processes
 from raftstorm.harness.plugins.system import Bug, Definite, Indefinite, ReplicaSummary, Status
 from raftstorm.harness.shell.server import log_path, remove_data, run_checked, server_pid, start_server
-from raftstorm.harness.systems.raft.bug_catalog import read_bugs
 from raftstorm.harness.systems.raft.client import RaftSession
-from raftstorm.harness.systems.raft.errors import BAD_REQUEST
+from raftstorm.harness.systems.raft.connection import BAD_REQUEST
 from raftstorm.harness.systems.raft.membership import RaftMembership
 from raftstorm.harness.systems.raft.replacement import RaftReplacements
 from raftstorm.harness.world import World
@@ -34,6 +35,8 @@ ENVIRONMENT: Final = {"PYTHONDONTWRITEBYTECODE": "1", "PYTHONUNBUFFERED": "1"}
 
 SMALL_FILES: Final = {"segment_bytes": 32 << 10, "snapshot_every_entries": 500, "trailing_entries": 100}
 """Settings that produce a snapshot every few seconds and several log segments, for disk faults to hit."""
+
+_BUGS: Final = "bugs.py"
 
 
 class Digests(msgspec.Struct):
@@ -176,6 +179,30 @@ def trace_path(node: Node) -> str:
 def _root(options: Mapping[str, Any]) -> Path:
     source = options.get("source")
     return shipped_source() if source is None else Path(source)
+
+
+# Reads the catalogue of deliberate bugs from a node's source directory, without importing the node.
+
+
+def read_bugs(root: Path) -> dict[str, Bug]:
+    """Returns the deliberate bugs of the node in this directory, by name. Raises BadInput."""
+    path = root / _BUGS
+    if not path.is_file():
+        return {}
+    try:
+        # run_path leaves nothing in sys.modules.
+        catalogue = runpy.run_path(str(path), run_name="raftstorm_bugs")["BUGS"]
+        return {str(name): _bug(str(name), bug) for name, bug in catalogue.items()}
+    except Exception as error:
+        raise BadInput(f"The catalogue of bugs {path} cannot be read: {type(error).__name__}: {error}.") from error
+
+
+def _bug(name: str, entry: Any) -> Bug:
+    """Converts a catalogue entry, which may come from another version with other fields."""
+    fields = {field: getattr(entry, field) for field in Bug.__struct_fields__ if hasattr(entry, field)}
+    if "found_by" in fields:
+        fields["found_by"] = dict(fields["found_by"])
+    return msgspec.convert({**fields, "name": name}, Bug)
 
 
 SYSTEM: Final = RaftSystem()

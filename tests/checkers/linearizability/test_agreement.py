@@ -12,6 +12,7 @@ from hypothesis import given, settings
 
 from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget
+from raftstorm.checkers.counterexample import Linearizable, Outcome
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.linearizability import check_register, frontier_search, zones
@@ -29,7 +30,6 @@ from raftstorm.checkers.linearizability.register import SEARCH, check_long, chec
 from raftstorm.checkers.linearizability.shrink import suffix_from, with_context
 from raftstorm.checkers.linearizability.write_clusters import Ambiguous
 from raftstorm.checkers.operation_columns import NONE, Operations
-from raftstorm.checkers.outcome import Linearizable, Outcome
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.old_names.validators.register_counterexample import core_flaw
 from raftstorm.old_names.validators.register_witness import flaw

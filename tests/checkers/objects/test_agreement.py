@@ -11,13 +11,13 @@ import pytest
 from hypothesis import given, settings
 
 from raftstorm.checkers.checker import Budget
+from raftstorm.checkers.counterexample import Linearizable, NotApplicable, Outcome
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models import MODELS
 from raftstorm.checkers.models.model import read_actions
 from raftstorm.checkers.objects import check_object, greedy, prefix_removal
 from raftstorm.checkers.objects.algorithm_selection import FAST, SEARCHES
 from raftstorm.checkers.objects.search import search
-from raftstorm.checkers.outcome import Linearizable, NotApplicable, Outcome
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.old_names.validators.objects import core_flaw, flaw, possible
 from tests.checkers.objects.histories import Shape, Simulation, history

@@ -13,7 +13,7 @@ from raftstorm.harness.nemesis import Begin, End, Nemesis, load_kinds
 from raftstorm.harness.plugins.node.capabilities import Evidence, NodeEvent
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.schedules import script_from_history
-from raftstorm.harness.world.gather import wait_at_most
+from raftstorm.harness.world.sync import wait_at_most
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.harness.nemesis.fakes import FakeCluster, FakeRecorder
 from tests.harness.nemesis.test_nemesis import Stage

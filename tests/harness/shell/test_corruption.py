@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from raftstorm.harness import plugins
 from raftstorm.harness.plugins.node.capabilities import Corruption, FileKind
-from raftstorm.harness.shell.corruption import ANY, SyncedFile, choose_damage, file_patterns, majority_error
+from raftstorm.harness.shell.disk_faults import ANY, SyncedFile, choose_damage, file_patterns, majority_error
 
 RAFT = plugins.load("system", "raft")
 FILES = [

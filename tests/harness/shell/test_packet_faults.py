@@ -16,7 +16,7 @@ from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.firewall import Chains, queue_rules
 from raftstorm.harness.shell.nfqueue_rules import Queueing
 from raftstorm.harness.shell.packet_faults import ShellPackets
-from raftstorm.harness.world.gather import gather
+from raftstorm.harness.world.sync import gather
 from tests.harness.shell.fake_nodes import Site
 
 T = TypeVar("T")

@@ -10,7 +10,7 @@ import pytest
 
 from raftstorm.harness.plugins.node.trigger_steps import ACTIONS, NODE_EVENTS
 from raftstorm.harness.schedules import ScriptedFault
-from raftstorm.harness.simulation.message_log import MessageLog
+from raftstorm.harness.simulation.in_flight import MessageLog
 from raftstorm.harness.simulation.simulate import Simulation, simulate
 from raftstorm.harness.world.virtual import NS
 from tests.harness.simulation.triggers.helpers import fired_steps, plan, step, trigger

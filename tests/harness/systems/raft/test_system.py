@@ -17,7 +17,7 @@ from raftstorm.harness.plugins.node.bundle import node_files, shipped_source
 from raftstorm.harness.plugins.node.layout import IMAGE, Layout, under
 from raftstorm.harness.plugins.system import Bug
 from raftstorm.harness.systems.raft import SYSTEM
-from raftstorm.harness.systems.raft.bug_catalog import read_bugs
+from raftstorm.harness.systems.raft.system import read_bugs
 from raftstorm.harness.world.virtual import VirtualWorld
 
 DONE = CommandResult(0, "", "")

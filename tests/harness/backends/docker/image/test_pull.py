@@ -18,8 +18,7 @@ import requests
 from urllib3 import HTTPResponse
 
 from raftstorm.harness.backends.docker.image import ensure
-from raftstorm.harness.backends.docker.image.base import PREFERRED, find_base
-from raftstorm.harness.backends.docker.image.pull import pull
+from raftstorm.harness.backends.docker.image.base import PREFERRED, find_base, pull
 from raftstorm.harness.errors import CannotRun
 
 HELPERS = {"missing": None, "fails": "echo keychain locked; exit 1", "garbage": "echo hello", "empty": "echo {}"}
