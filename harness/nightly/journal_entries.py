@@ -90,7 +90,7 @@ def _entry(run: PlannedRun, outcome: Outcome, *reasons: str) -> JournalEntry:
         tries=1 + len(retry),
         command=run_command(run.experiment),
         schedule=run.schedule,
-        shrunk_size=run.schedule and str(run.schedule),
+        shrunk_size=str(run.schedule) if run.schedule else None,
         ended=f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}",
     )
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from math import inf
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from raftstorm.harness.execution.batch.progress import BatchProgress, show_progress
@@ -79,7 +80,7 @@ def run_session(
 
 def _build_cells(planned: Sequence[PlannedRun], progress: BatchProgress) -> list[PlannedRun]:
     """Runs each distinct build command once, and marks the runs of those that fail."""
-    errors = {}
+    errors: dict[tuple[str | None, Path | None], str | None] = {}
     for key, run in {(run.tested.build, run.source): run for run in planned if run.tested.build}.items():
         progress.echo(f"building the current commit: {run.tested.build}")
         errors[key] = build(run, progress).source_error

@@ -59,7 +59,7 @@ def identify_system(experiment: Experiment, system: System | None = None, inputs
     tested = Revision(
         system=experiment.system,
         version=None if declared.system_version is None else str(declared.system_version),
-        digest=executable and _file_digest(executable),
+        digest=_file_digest(executable) if executable else None,
         raftstorm=version("raftstorm"),
         name=system.name if system_loader.is_location(experiment.system) else None,
     )

@@ -39,7 +39,7 @@ class Kv(ClientSystem):
 
 SYSTEM = Kv(DictionaryClient)
 """
-CELL = {"name": "kv", "system": "system.py", "workload": "register", "runs": 1, "time-limit": 1, "concurrency": 4}
+CELL = {"name": "kv", "system": "system.py", "workload": "register", "runs": 1, "time_limit": 1, "concurrency": 4}
 
 
 def create_local(**cell) -> str:
