@@ -33,7 +33,8 @@ MAX_EVENTS: Final = 300
 LEADER_OUTAGES: Final = ("leader", "isolate-leader")
 """The variants that take only the leader away, and so show how long a failover takes."""
 CRASH: Final = "crash"
-ABSENCE: Final = "absence"
+FREEZE: Final = "freeze"
+CUT: Final = "cut"
 MEMBERSHIP: Final = "membership"
 ANY_TIME: Final = ""
 """The cause of an event that needs no fault, or whose line has no timestamp."""
@@ -54,7 +55,7 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     latency_s: float | None = None
     """The upper quartile, of the writes outside faults."""
     failovers_s: tuple[float, ...] = ()
-    """How long writes took to resume in each outage of the leader."""
+    """How long the failover took in each outage of the leader."""
     unanswered_s: tuple[float, ...] = ()
     """The length of each outage of the leader that ended before a failover."""
     costs_s: dict[str, tuple[float, float]] = {}
@@ -75,8 +76,10 @@ def cause_of(effects: Effects) -> str | None:
     """Returns the class of a fault that takes nodes away. Faults of one class lead to the same events."""
     if effects & {Effect.STOPS_PROCESS, Effect.RESTARTS_PROCESS}:
         return CRASH
-    if effects & {Effect.PAUSES_PROCESS, Effect.CUTS_LINKS}:
-        return ABSENCE
+    if Effect.PAUSES_PROCESS in effects:
+        return FREEZE
+    if Effect.CUTS_LINKS in effects:
+        return CUT
     return MEMBERSHIP if Effect.CHANGES_MEMBERSHIP in effects else None
 
 
@@ -102,7 +105,9 @@ def measure(folder: RunFolder) -> Reach | None:
     elections = sorted(time_ns for time_ns in changes if main.begin < time_ns <= main.end)
     has_leaders = any(group.leaderships for group in run.groups.values())
     outages = [
-        _failover(fault, gaps, elections if has_leaders else None, main) for fault in faults if _is_outage(fault)
+        _failover(fault, gaps, elections if has_leaders else None, main)
+        for fault in faults
+        if is_leader_outage(fault.effects, fault.variant)
     ]
     moments = [*((time_ns, event) for time_ns in elections for event in STATUS_EVENTS), *_logged(run, main)]
     events, caused = _attribute(moments, faults, main)
@@ -140,25 +145,25 @@ def _within(time_ns: int, periods: Iterable[Gap]) -> bool:
     return any(period.begin <= time_ns <= period.end for period in periods)
 
 
-def _is_outage(fault: Fault) -> bool:
-    return fault.variant in LEADER_OUTAGES and cause_of(fault.effects) in (CRASH, ABSENCE)
+def is_leader_outage(effects: Effects, variant: str) -> bool:
+    return variant in LEADER_OUTAGES and cause_of(effects) in (CRASH, FREEZE, CUT)
 
 
 def _failover(fault: Fault, gaps: Sequence[Gap], elections: Sequence[int] | None, main: Gap) -> tuple[int, bool]:
     """Returns how long a failover took and True, or else the length of the fault and False.
 
-    With several shards, writes never stop, and only the new leader shows the failover. Without leaders, only writes do.
-    """
+    The new leader is the better sign: clients may still be stuck in calls, and other shards never stop. But polls see
+    it up to one interval late, and some systems report no leader."""
     begin_ns, end_ns = fault.surely_ns(main.end)
-    stall = max(
-        (gap for gap in gaps if gap.end > begin_ns and gap.begin < end_ns), key=lambda gap: gap.length, default=None
-    )
+    during = (gap for gap in gaps if gap.end > begin_ns and gap.begin < end_ns)
+    stall = max(during, key=lambda gap: gap.length, default=Gap(begin_ns, begin_ns))
+    if elections is None:
+        return (stall.length, True) if stall.end <= end_ns else (end_ns - begin_ns, False)
     poll_ns = int(POLL_INTERVAL_S * NS)
-    elected = (time_ns - poll_ns for time_ns in elections or () if fault.from_ns < time_ns <= end_ns + poll_ns)
-    elected_ns = next(elected, begin_ns if elections is None else None)
-    if stall is None or stall.end > end_ns or elected_ns is None:
+    seen_ns = next((time_ns - begin_ns for time_ns in elections if fault.from_ns < time_ns <= end_ns + poll_ns), None)
+    if seen_ns is None:
         return end_ns - begin_ns, False
-    return max(stall.length, elected_ns - begin_ns), True
+    return max(0, min(stall.length, seen_ns), seen_ns - poll_ns), True
 
 
 def _costs(faults: Iterable[Fault]) -> dict[str, tuple[float, float]]:

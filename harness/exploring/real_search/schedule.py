@@ -8,28 +8,30 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from math import sqrt
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.exploring.real_search.log_events import OTHER, topic_of
-from raftstorm.harness.exploring.real_search.reach import ABSENCE, ANY_TIME, CRASH, LEADER_OUTAGES, cause_of
+from raftstorm.harness.exploring.real_search.log_events import OTHER, SNAPSHOT, topic_of
+from raftstorm.harness.exploring.real_search.reach import ANY_TIME, MEMBERSHIP, cause_of, is_leader_outage
 from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind
 from raftstorm.harness.exploring.real_search.timing import Observed, Timing
 from raftstorm.harness.nemesis.commands import Begin, End
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.schedule import generate_schedule
+from raftstorm.harness.nemesis.targets import FOLLOWERS, MAJORITY
 from raftstorm.harness.nemesis.trigger import FAULT as TRIGGER
-from raftstorm.harness.plugins.fault import FaultKind, stage_of
+from raftstorm.harness.plugins.fault import IN_ROLE, FaultKind, Variant, stage_of
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.schedules import Script, ScriptedFault
 
 QUIET_S: Final = 1.0
 """The time without faults at each end of a run."""
-SHORT_PROBABILITY: Final = 0.25
-LONG_PROBABILITY: Final = 0.15
+SHORT_PROBABILITY: Final = 0.4
+LONG_PROBABILITY: Final = 0.12
 OVERLAP_PROBABILITY: Final = 0.15
-QUORUM_LOSS_WEIGHT: Final = 0.4
-"""Scales the weights of the variants that stop the whole cluster."""
+WIDE_WEIGHT: Final = 0.4
+REMOVAL_WEIGHT: Final = 0.4
 BACKGROUND_INTERVAL_S: Final = 4.0
 TRIGGERS_PER_FAULT: Final = 2
 FIRING_ALLOWANCE: Final = 0.3
@@ -40,22 +42,36 @@ MAX_DELAY_S: Final = 0.02
 ACTION_WEIGHTS: Final = {"power": 6.0, "kill": 2.0, "pause": 1.0, "isolate": 1.0}
 """A power failure is a kill that also loses unsynced data."""
 OWN_EVENT_WEIGHT: Final = 2.0
-OTHER_TOPIC_WEIGHT: Final = 0.15
-ROUTINE_WEIGHT: Final = 0.5
+TOPIC_WEIGHTS: Final = {
+    SNAPSHOT: 2.5,
+    "election": 1.0,
+    "compaction": 0.8,
+    "recovery": 0.6,
+    "membership": 0.6,
+    OTHER: 0.2,
+}
+"""By how much durable state a node replaces in such a step."""
+ROUTINE_WEIGHT: Final = 0.3
+UNTRIED_CAUSE_WEIGHT: Final = 0.5
 
 
 def is_outage(kind: FaultKind) -> bool:
     return cause_of(effects_of_kind(kind)) is not None and not stage_of(kind)
 
 
+def _leader_outages(kind: FaultKind) -> list[str]:
+    return [each for each in kind.variants if is_outage(kind) and is_leader_outage(effects_of_kind(kind), each)]
+
+
+def _variant_weight(name: str, variant: Variant) -> float:
+    """Makes the variants rarer that stop the whole cluster, or that take long to heal."""
+    is_wide = variant.brief or name.partition(IN_ROLE)[0].endswith((FOLLOWERS, MAJORITY))
+    return variant.weight * (WIDE_WEIGHT if is_wide else 1) * (REMOVAL_WEIGHT if variant.feature == MEMBERSHIP else 1)
+
+
 def calibration_script(kinds: Mapping[str, FaultKind], outage_s: float) -> tuple[Script, float]:
     """Returns a schedule that takes the leader away once, if some kind of fault can, and the length of its run."""
-    outages = [
-        (name, each)
-        for name, kind in kinds.items()
-        for each in LEADER_OUTAGES
-        if cause_of(effects_of_kind(kind)) in (CRASH, ABSENCE) and is_outage(kind) and each in kind.variants
-    ]
+    outages = [(name, variant) for name, kind in kinds.items() for variant in _leader_outages(kind)]
     begin_s = 2 * QUIET_S
     if not outages:
         return Script(), begin_s
@@ -73,15 +89,14 @@ class TriggerChooser:
         self._own = [f"log {pattern}" for pattern in traits(space.plan.system).log_events.values()]
         self._tries = Counter(pair for run in runs for pair in run.reach.armed)
         self._odds: dict[str, dict[str, float]] = {}
-        """For each event and class of fault, the share of those faults that it followed."""
+        """For each event and class of fault, the share of those faults that it followed. For ANY_TIME, of the runs."""
         for event in dict.fromkeys(event for run in runs for event in run.reach.events):
-            seen = [run for run in runs if event in run.reach.events]
-            if frozenset.intersection(*(run.changed for run in seen)) <= changed:
-                followed = sum((Counter(run.reach.events[event]) for run in seen), Counter[str]())
-                faults = sum((Counter(run.reach.causes) for run in seen), Counter({ANY_TIME: len(seen)}))
-                self._odds[event] = {
-                    cause: min(1.0, count / max(1, faults[cause])) for cause, count in followed.items()
-                }
+            needed = frozenset.intersection(*(run.changed for run in runs if event in run.reach.events))
+            if needed <= changed:
+                alike = [run.reach for run in runs if needed <= run.changed]
+                followed = sum((Counter(run.events.get(event)) for run in alike), Counter[str]())
+                faults = sum((Counter(run.causes) for run in alike), Counter({ANY_TIME: len(alike)}))
+                self._odds[event] = {cause: min(1.0, followed[cause] / count) for cause, count in faults.items()}
 
     def choose(self, cause: str | None, rng: Random) -> tuple[str, str] | None:
         """Returns an event that a fault of this class may cause, and an action."""
@@ -97,18 +112,19 @@ class TriggerChooser:
         return chosen
 
     def _event_weights(self, cause: str | None) -> dict[str, float]:
-        odds = {
-            event: ROUTINE_WEIGHT * each[ANY_TIME] if ANY_TIME in each else each.get(cause or ANY_TIME, 0.0)
-            for event, each in self._odds.items()
-        }
+        odds = {event: _likelihood(each, cause) for event, each in self._odds.items()}
         topics = {event: topic_of(event) for event, share in odds.items() if share}
         sizes = Counter(topics.values())
         # A topic with many messages gets more tries, but not in proportion: most of them mark the same few moments.
-        weights = {
-            event: odds[event] * (OTHER_TOPIC_WEIGHT if topic == OTHER else 1.0) / sizes[topic] ** 0.5
-            for event, topic in topics.items()
-        }
+        weights = {event: odds[event] * TOPIC_WEIGHTS[topic] / sqrt(sizes[topic]) for event, topic in topics.items()}
         return weights | dict.fromkeys(self._own, OWN_EVENT_WEIGHT)
+
+
+def _likelihood(odds: Mapping[str, float], cause: str | None) -> float:
+    if odds[ANY_TIME] > 1 / 2:
+        return ROUTINE_WEIGHT
+    share = odds[cause] if cause in odds else UNTRIED_CAUSE_WEIGHT**2 * max(odds.values())
+    return sqrt(max(share, odds[ANY_TIME] * ROUTINE_WEIGHT**2))  # the root, because a rare event is also less tested
 
 
 class ScheduleWriter:
@@ -128,17 +144,19 @@ class ScheduleWriter:
 
     def _outages(self, kinds: Mapping[str, FaultKind], end_s: float) -> Iterator[ScriptedFault]:
         rng, timing, order = self._rng, self._timing, list[str]()
-        at_s = min(QUIET_S, end_s / 4)
+        at_s, measured = min(QUIET_S, end_s / 4), False
         while kinds and at_s < end_s - min(timing.failover_s, end_s / 2):
             order = order or rng.sample(sorted(kinds), len(kinds))
             name = order.pop()
             variants = kinds[name].variants
-            weights = [each.weight * (QUORUM_LOSS_WEIGHT if each.brief else 1) for each in variants.values()]
-            [variant] = rng.choices(list(variants), weights)
+            [variant] = rng.choices(list(variants), [_variant_weight(*each) for each in variants.items()])
+            if not measured and (leader_outages := _leader_outages(kinds[name])):
+                variant = leader_outages[0]  # so that every run measures a failover under its own settings
             brief = variants[variant].brief
-            duration_s = max(
-                self._duration_s(brief=brief, long=variants[variant].long), variants[variant].min_duration_s
-            )
+            may_be_short = measured and self._triggers is None  # triggers wait for what a real absence causes
+            measured = measured or variant in _leader_outages(kinds[name])
+            duration_s = self._duration_s(brief=brief, long=variants[variant].long, may_be_short=may_be_short)
+            duration_s = max(duration_s, variants[variant].min_duration_s)
             until_s = min(at_s + 1.2 * timing.inject_s(name) + duration_s, end_s)
             yield _fault(at_s, until_s, name, variant=variant)
             healed_s = until_s + timing.heal_s(name) + timing.failover_s * brief
@@ -153,9 +171,9 @@ class ScheduleWriter:
             else:
                 at_s = healed_s + rest_s
 
-    def _duration_s(self, *, brief: bool, long: bool) -> float:
+    def _duration_s(self, *, brief: bool, long: bool = False, may_be_short: bool = False) -> float:
         failover_s, draw = self._timing.failover_s, self._rng.random()
-        if brief or (draw < SHORT_PROBABILITY and not long):
+        if brief or (draw < SHORT_PROBABILITY and may_be_short and not long):
             return 0.05 + failover_s * self._rng.uniform(0.0, 0.5)
         if long or draw > 1 - LONG_PROBABILITY:
             return 2.0 + failover_s * self._rng.uniform(2.0, 3.0)
@@ -172,7 +190,7 @@ class ScheduleWriter:
             event, action = pair
             like = self._space.actions[action]
             # A crash has done its harm at once. A pause or an isolation needs an election behind the node's back.
-            duration_s = self._duration_s(brief=action in ("power", "kill"), long=False)
+            duration_s = self._duration_s(brief=action in ("power", "kill"))
             step = {
                 "on": event,
                 "do": action,

@@ -15,7 +15,7 @@ from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.plugins import session
 from raftstorm.harness.plugins.declarations import setting_text
-from raftstorm.harness.plugins.fault import FaultKind, declared_by, is_opt_in
+from raftstorm.harness.plugins.fault import FaultKind, declared_by
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.plugins.topology import AssignsRoles
 from raftstorm.harness.run.config.experiment import OPTIONS
@@ -122,19 +122,16 @@ def _claimed_workloads(plan: Plan) -> list[str]:
 
 
 def _claimed_faults(plan: Plan) -> list[str]:
-    """Adds the system's own opt-in faults to all others, and leaves out those that it does not promise to survive."""
+    """Adds the system's own opt-in faults to all others, and leaves out those that it may not promise to survive."""
     own = {
         kind.name: kind
         for kind in plugins.contributed(plan.system, "fault")
-        if is_opt_in(kind) and kind.needs in plan.backend.capabilities and kind.needs not in plan.limitations
+        if declared_by(kind) is not None
+        and kind.needs in plan.backend.capabilities
+        and kind.needs not in plan.limitations
     }
-    harmless = {
-        name: kind
-        for name, kind in own.items()
-        if DATA_LOSS.isdisjoint(declared_by(kind) or ()) and declared_by(kind) is not None
-    }
-    durable = traits(plan.system).durable
-    return [name for name, kind in {**plan.kinds, **harmless}.items() if durable or not effects_of_kind(kind) & CRASHES]
+    unclaimed = DATA_LOSS if traits(plan.system).durable else DATA_LOSS | CRASHES
+    return [name for name, kind in {**plan.kinds, **own}.items() if unclaimed.isdisjoint(effects_of_kind(kind))]
 
 
 def _safe_settings(system: System, given: Sequence[str]) -> dict[str, list[str]]:

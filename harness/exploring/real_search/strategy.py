@@ -9,18 +9,21 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import takewhile
+from math import sqrt
 from random import Random
+from statistics import fmean
 from typing import Any, Final
 
 from raftstorm.checkers.fault_effects import CRASHES
 from raftstorm.harness.execution.batch.runner import BatchRunner
+from raftstorm.harness.exploring.real_search.reach import cause_of
 from raftstorm.harness.exploring.real_search.schedule import (
     ScheduleWriter,
     TriggerChooser,
     calibration_script,
     is_outage,
 )
-from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind
+from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind, read_space
 from raftstorm.harness.exploring.real_search.timing import Observed, Timing, calibration_s, estimate_timing
 from raftstorm.harness.exploring.real_search.trials import RealTrial
 from raftstorm.harness.exploring.trial import Outcome
@@ -39,17 +42,18 @@ STYLES: Final = ((1, False), (1, True), (1, True), (0.5, False), (1, True), (0, 
 because a small threshold can hide a bug too: a snapshot from the leader repairs a replica that has diverged."""
 TWO_WORKLOADS_PROBABILITY: Final = 0.8
 MIN_LENGTH_S: Final = 15.0
+USUAL_MAX_LENGTH_S: Final = 30.0
 MAX_LENGTH_S: Final = 240.0
 FAULTS_PER_RUN: Final = 6
 CALIBRATION_RATE: Final = 400.0
 BUSY_LATENCY_S: Final = 0.1
 """With slower writes than this, the machine may be too busy for more nodes and clients."""
 MIN_TIMEOUT_S: Final = 0.3
-TIMEOUT_FACTORS: Final = (1, 1, 2, 6)
+TIMEOUT_FACTORS: Final = (1, 1, 1, 3)
 CHECK_TIMEOUT_S: Final = 10.0
 PRIOR_FAULTS: Final = 3
 """An untried kind of fault is treated as if it had this many faults, with the following numbers of events each."""
-PRIOR_EVENTS: Final = {True: 2.0, False: 0.3}
+PRIOR_EVENTS: Final = {True: 2.0, False: 0.6}
 
 
 class RealStrategy:
@@ -73,10 +77,17 @@ class RealStrategy:
             yield trial, outcome
 
     def trial(self, number: int, seed: int) -> RealTrial:
+        services = next((each.choices["services"] for each in self._outcomes if "services" in each.choices), None)
+        if services and list(services) != list(self._space.plan.experiment.services):
+            self._space, _ = read_space({**self._space.options, "services": services})
         space, rng, runs = self._space, stream(seed, "search"), observed(self._outcomes)
         outage_s = calibration_s(runs)
         share, has_triggers = STYLES[(number - 1) % len(STYLES)]
-        settings = [] if outage_s else [rng.choice(safe) for safe in space.settings.values() if rng.random() < share]
+        settings = (
+            []
+            if outage_s
+            else [rng.choice([safe[0], *safe]) for safe in space.settings.values() if rng.random() < share]
+        )
         changed = _names(settings)
         timing = estimate_timing(runs, changed)
         if outage_s:
@@ -91,12 +102,12 @@ class RealStrategy:
             choices = self._unless_given(choices) | {"workload": choices["workload"], "time-limit": length_s}
         else:
             workloads = self._workloads(rng)
-            kinds = self._kinds(workloads, rng)
+            kinds = self._kinds(workloads, timing, rng)
             choices = self._unless_given(self._load(timing, kinds, rng)) | {"workload": workloads}
             options = {**space.options, **choices}
             writer = ScheduleWriter(space, timing, rng, TriggerChooser(space, runs, changed) if has_triggers else None)
             script = writer.write(kinds, options["time-limit"], options.get("nodes", space.plan.experiment.nodes))
-        choices |= {"nemesis": list(script.kinds), "param": settings}
+        choices |= {"nemesis": list(script.kinds), "param": settings, **({"services": services} if services else {})}
         return RealTrial(space.plan.experiment, number, seed, choices, script)
 
     def _unless_given(self, choices: Mapping[str, Any]) -> dict[str, Any]:
@@ -112,15 +123,18 @@ class RealStrategy:
         order = sorted(self._space.workloads, key=lambda name: (tried[name], rng.random()))
         return order[: 2 if rng.random() < TWO_WORKLOADS_PROBABILITY else 1]
 
-    def _kinds(self, workloads: Sequence[str], rng: Random) -> list[str]:
+    def _kinds(self, workloads: Sequence[str], timing: Timing, rng: Random) -> list[str]:
         """Chooses up to three kinds by the events that they cause. The first takes nodes away, if any kind does."""
         kinds = self._space.kinds
         tried = Counter[str]()
         for outcome in self._outcomes[1:]:
             shared = len({*workloads} & {*outcome.choices.get("workload", ())})
             tried.update(dict.fromkeys(outcome.choices.get("nemesis", ()), 1 + 4 * shared))
+        causes = {name: cause_of(effects_of_kind(kind)) for name, kind in kinds.items() if not stage_of(kind)}
+        alike = Counter(causes.values())
         weights = {
-            name: self._events_per_fault(name) / (2 + tried[name]) for name in kinds if not stage_of(kinds[name])
+            name: self._events_per_fault(name) / timing.fault_s(name) / sqrt(alike[cause]) / (2 + tried[name])
+            for name, cause in causes.items()
         }
         chosen: list[str] = []
         for _ in range(min(rng.choice((1, 2, 2, 3, 3)), len(weights))):
@@ -143,14 +157,15 @@ class RealStrategy:
             choices["concurrency"] = rng.choice(LOAD["concurrency"][:2])
         if self._space.resizable:
             choices["nodes"] = NODES[0] if is_busy else rng.choice(NODES)
-        fault_s = 2.5 * timing.failover_s + timing.inject_s(kinds[0]) + timing.heal_s(kinds[0]) if kinds else 0.0
+        length_s = FAULTS_PER_RUN * fmean([timing.fault_s(name) for name in kinds] or [0.0])
+        length_s = min(length_s, max(USUAL_MAX_LENGTH_S, 2 * FAULTS_PER_RUN * timing.failover_s), MAX_LENGTH_S)
         # A short timeout frees the clients of an absent node. A long one lets them see what it answers on its return.
-        timeout_s = max(MIN_TIMEOUT_S, 5 * timing.latency_s, min(timing.failover_s, 2.0) * 0.4)
+        timeout_s = max(MIN_TIMEOUT_S, 4 * timing.latency_s, min(timing.failover_s, 3.0) * 0.4)
         timeout_s *= rng.choice(TIMEOUT_FACTORS)
         crashes = any(effects_of_kind(self._space.kinds[name]) & CRASHES for name in kinds)
         return choices | {
             "call-timeout": round(timeout_s, 2),
-            "time-limit": round(min(max(MIN_LENGTH_S, FAULTS_PER_RUN * fault_s), MAX_LENGTH_S), 1),
+            "time-limit": round(max(MIN_LENGTH_S, length_s), 1),
             "final-restart": crashes and rng.random() < 0.4,
             "judge-time-limit": CHECK_TIMEOUT_S,
         }

@@ -47,6 +47,10 @@ class Timing:
     def heal_s(self, kind: str) -> float:
         return self.costs_s.get(kind, DEFAULT_COSTS_S)[1]
 
+    def fault_s(self, kind: str) -> float:
+        """Returns how much of a run one fault takes, with the pause after it."""
+        return self.inject_s(kind) + 2.5 * self.failover_s + self.heal_s(kind)
+
 
 def calibration_s(runs: Sequence[Observed]) -> float | None:
     """Returns how long the next run should keep the leader away, or None if the search is calibrated."""
@@ -74,7 +78,7 @@ def _failover_s(runs: Sequence[Observed], changed: Collection[str]) -> float:
         return DEFAULT_FAILOVER_S
 
     def typical(name: str, is_changed: bool) -> float:
-        return median([each for names, each in samples if (name in names) == is_changed] or [samples[0][1]])
+        return median_low([each for names, each in samples if (name in names) == is_changed] or [samples[0][1]])
 
     def error(name: str) -> float:
         misses = (

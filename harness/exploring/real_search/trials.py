@@ -83,9 +83,12 @@ class RealTrials:
         folder = create(path.parent, path.name)
         display = TrialDisplay(f"run {trial.number}", self.progress, self._notices)
         # A run installs its own signal handlers, and this puts those of the search back afterwards.
-        with abort_on_signal(), display:
-            verdict, interrupted = dispatch.execute(plan, folder, display.progress, display)
-        outcome = self._classify(trial, verdict, folder)
+        try:
+            with abort_on_signal(), display:
+                verdict, interrupted = dispatch.execute(plan, folder, display.progress, display)
+            outcome = self._classify(trial, verdict, folder)
+        except KeyboardInterrupt:
+            outcome, interrupted = self._outcome(trial, verdict=Verdict.UNKNOWN), True
         if interrupted:
             self.progress.interrupted = lambda: True
             if outcome.verdict is not Verdict.INVALID:
@@ -116,6 +119,8 @@ class RealTrials:
         unexpected = tuple(finding for finding in findings if not finding.expected)
         reasons = unknown_reasons(results)
         outcome = Verdict.INVALID if unexpected else Verdict.UNKNOWN if reasons else Verdict.VALID
+        if services := folder.run()["options"]["services"]:  # the run may have corrected a guess about them
+            trial = trial._replace(choices={**trial.choices, "services": services})
         return self._outcome(
             trial,
             verdict=outcome,

@@ -45,8 +45,8 @@ class EtcdSystem(TunableSystem):
         "disks": "etcd panics when a disk fails, which cannot be told apart from a crash caused by a bug",
     }
 
-    snapshot_count = parameter(100_000, safe=(20, 100))
-    snapshot_catchup_entries = parameter(5000, safe=(5, 50))
+    snapshot_count = parameter(100_000, safe=(20, 50))
+    snapshot_catchup_entries = parameter(5000, safe=(5, 20))
     election_timeout = parameter(1000, safe=(250, 500))
     backend_batch_limit = parameter(10_000, safe=(1, 10))
 

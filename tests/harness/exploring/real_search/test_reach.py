@@ -2,7 +2,7 @@
 
 import json
 
-from raftstorm.harness.exploring.real_search.reach import ABSENCE, ANY_TIME, measure
+from raftstorm.harness.exploring.real_search.reach import ANY_TIME, CUT, measure
 from raftstorm.results.storage.store import create
 
 NS = 10**9
@@ -67,9 +67,9 @@ def test_an_isolated_leader_is_replaced_and_then_gets_a_snapshot(tmp_path):
     assert (reach.writes, reach.writes_during_faults, reach.latency_s) == (901, 301, 0.002)
     assert reach.events == {
         "log compacted.*entries": {ANY_TIME: 1},
-        "log installing snapshot.*from": {ABSENCE: 1},
-        "elected": {ABSENCE: 1},
-        "step-down": {ABSENCE: 1},
+        "log installing snapshot.*from": {CUT: 1},
+        "elected": {CUT: 1},
+        "step-down": {CUT: 1},
     }
     assert reach.caused == {"partition": 3}
     assert (reach.armed, reach.interrupted) == ((("elected", "kill"), ("log never", "kill")), (("elected", "kill"),))

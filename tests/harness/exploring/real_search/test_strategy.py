@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.exploring.real_search.log_events import log_event, topic_of
-from raftstorm.harness.exploring.real_search.reach import ABSENCE, CRASH, Reach
+from raftstorm.harness.exploring.real_search.reach import CRASH, CUT, Reach
 from raftstorm.harness.exploring.real_search.schedule import TriggerChooser
 from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
@@ -20,7 +20,7 @@ from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.run.config.loading import normalize
 from tests.harness.exploring.real_search import compacting
 
-EVENTS = {"log applying snapshot": {ABSENCE: 2, CRASH: 2}, "log restarting": {CRASH: 2}}
+EVENTS = {"log applying snapshot": {CUT: 2, CRASH: 2}, "log restarting": {CRASH: 2}}
 
 
 def space_of(**options):
@@ -34,7 +34,7 @@ def run(changed="", **figures):
 def search(space, runs, **figures):
     """Returns the trials and outcomes of a search in which every run reaches the same."""
     trials, outcomes = [], []
-    reach = Reach(seconds=20, failovers_s=(1.0,), events=EVENTS, causes={ABSENCE: 2, CRASH: 2}, **figures)
+    reach = Reach(seconds=20, failovers_s=(1.0,), events=EVENTS, causes={CUT: 2, CRASH: 2}, **figures)
     for number in range(runs):
         trials.append(RealStrategy(space, outcomes).trial(number, 100 + number))
         outcomes.append(Outcome(seed=number, verdict=Verdict.VALID, choices=dict(trials[-1].choices), reach=reach))
@@ -131,7 +131,7 @@ def test_stalls_slow_the_search_down_and_are_reported():
 
 
 def test_triggers_wait_for_what_the_fault_and_the_settings_can_cause_least_tried_first():
-    space, causes = replace(space_of(), actions={"kill": "kill"}), {ABSENCE: 2, CRASH: 2}
+    space, causes = replace(space_of(), actions={"kill": "kill"}), {CUT: 2, CRASH: 2}
     lowered = run("threshold", events=EVENTS, causes=causes)
     default = run(events={"log restarting": {CRASH: 2}}, causes=causes, armed=(("log restarting", "kill"),) * 50)
 
@@ -140,5 +140,5 @@ def test_triggers_wait_for_what_the_fault_and_the_settings_can_cause_least_tried
         return Counter(chooser.choose(cause, rng) for _ in range(5))
 
     assert chosen([], CRASH) == {("log restarting", "kill"): 5}
-    assert chosen([], ABSENCE) == {None: 5}
+    assert chosen([], CUT) == {None: 5}
     assert chosen(["threshold"], CRASH) == {("log applying snapshot", "kill"): 5}
