@@ -13,9 +13,17 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.exploring.real_search.log_events import OTHER, SNAPSHOT, topic_of
-from raftstorm.harness.exploring.real_search.reach import ANY_TIME, MEMBERSHIP, cause_of, is_leader_outage
+from raftstorm.harness.exploring.real_search.reach import (
+    ANY_TIME,
+    CRASH,
+    CUT,
+    FREEZE,
+    MEMBERSHIP,
+    cause_of,
+    is_leader_outage,
+)
 from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind
-from raftstorm.harness.exploring.real_search.timing import Observed, Timing
+from raftstorm.harness.exploring.real_search.timing import CALIBRATION_S, Observed, Timing
 from raftstorm.harness.nemesis.commands import Begin, End
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.schedule import generate_schedule
@@ -75,7 +83,9 @@ def calibration_script(kinds: Mapping[str, FaultKind], outage_s: float) -> tuple
     begin_s = 2 * QUIET_S
     if not outages:
         return Script(), begin_s
-    kind, variant = min(outages, key=lambda outage: kinds[outage[0]].exclusive)  # a partition needs no restart
+    # A partition needs no restart, but some systems fail over only when the leader's process is gone.
+    order = (CUT, CRASH, FREEZE) if outage_s == CALIBRATION_S[0] else (CRASH, CUT, FREEZE)
+    kind, variant = min(outages, key=lambda outage: order.index(cause_of(effects_of_kind(kinds[outage[0]])) or ""))
     return Script((ScriptedFault(begin_s, begin_s + outage_s, kind, variant),)), begin_s + outage_s + QUIET_S
 
 
