@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from statistics import median
 from typing import Final
@@ -90,7 +90,7 @@ def measure(folder: RunFolder) -> Reach | None:
     if phase is None or phase.begin is None:
         return None
     main, paired = Gap(phase.begin, phase.end or run.end_ns), run.faults
-    triggers = {fault.id: steps[0] for fault in paired if (steps := mappings(_request(fault).get(STEPS)))}
+    triggers = {fault.id: step for fault in paired if (step := _first_step(fault))}
     faults = [fault for fault in paired if fault.effective and fault.id not in triggers]
     active = [Gap(*fault.surely_ns(main.end)) for fault in faults]
     updates = [op for op in run.operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)]
@@ -111,7 +111,6 @@ def measure(folder: RunFolder) -> Reach | None:
     ]
     moments = [*((time_ns, event) for time_ns in elections for event in STATUS_EVENTS), *_logged(run, main)]
     events, caused = _attribute(moments, faults, main)
-    steps = {name: (str(step.get("on")), str(step.get("do"))) for name, step in triggers.items()}
     return Reach(
         seconds=_seconds(main.length),
         stalled_s=_seconds(sum(gap.length for gap in gaps if gap.length > stall_ns)),
@@ -128,13 +127,15 @@ def measure(folder: RunFolder) -> Reach | None:
         caused=caused,
         causes=dict(Counter(filter(None, (cause_of(fault.effects) for fault in faults)))),
         events=events,
-        armed=tuple(steps.values()),
-        interrupted=tuple(steps[fault.id] for fault in paired if fault.id in steps and fault.effective),
+        armed=tuple(triggers.values()),
+        interrupted=tuple(triggers[fault.id] for fault in paired if fault.id in triggers and fault.effective),
     )
 
 
-def _request(fault: Fault) -> Mapping[str, object]:
-    return mapping(fault.begin and fault.begin.value)
+def _first_step(fault: Fault) -> tuple[str, str] | None:
+    """Returns the event and the action of a trigger, and None for any other fault."""
+    steps = mappings(mapping(fault.begin and fault.begin.value).get(STEPS))
+    return (str(steps[0].get("on")), str(steps[0].get("do"))) if steps else None
 
 
 def _seconds(time_ns: float) -> float:

@@ -133,7 +133,7 @@ class TriggerChooser:
 def _likelihood(odds: Mapping[str, float], cause: str | None) -> float:
     if odds[ANY_TIME] > 1 / 2:
         return ROUTINE_WEIGHT
-    share = odds[cause] if cause in odds else UNTRIED_CAUSE_WEIGHT**2 * max(odds.values())
+    share = odds.get(cause or ANY_TIME, UNTRIED_CAUSE_WEIGHT**2 * max(odds.values()))
     return sqrt(max(share, odds[ANY_TIME] * ROUTINE_WEIGHT**2))  # the root, because a rare event is also less tested
 
 
@@ -186,7 +186,7 @@ class ScheduleWriter:
         if brief or (draw < SHORT_PROBABILITY and may_be_short and not long):
             return 0.05 + failover_s * self._rng.uniform(0.0, 0.5)
         if long or draw > 1 - LONG_PROBABILITY:
-            return 2.0 + failover_s * self._rng.uniform(2.0, 3.0)
+            return self._rng.uniform(1.5, 4.0) + 2.5 * failover_s
         return 0.3 + 4 * self._timing.latency_s + failover_s * self._rng.uniform(1.5, 2.2)
 
     def _armed(
