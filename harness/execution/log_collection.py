@@ -23,6 +23,7 @@ from raftstorm.results.storage.store import RunFolder, make_folder, write_atomic
 log = logging.getLogger("raftstorm")
 
 CLIENT_LOG: Final = "client.log"
+DISK_LOG: Final = "disk.log"
 HARNESS_LOGGERS: Final = ("raftstorm", "paramiko", "docker")
 
 
@@ -61,6 +62,9 @@ async def _download(node: Node, system: System | None, folder: RunFolder) -> lis
             _save(folder.node_folder(node.name) / name, await node.control.read_file(path))
         except RaftstormError as error:
             log.warning("%s of %s was not collected: %s", name, node.name, error)
+    with suppress(RaftstormError):  # only a faulty disk has this log, and writes to it only when it fails
+        if content := await node.control.read_file(f"{node.layout.logs}/{DISK_LOG}"):
+            _save(folder.node_folder(node.name) / DISK_LOG, content)
     return [f"nodes/{node.name}/{name}" for name in (*expected, *files)]
 
 

@@ -1,0 +1,22 @@
+"""The logs that a run keeps."""
+
+import asyncio
+from pathlib import Path
+from types import SimpleNamespace
+
+from raftstorm.harness.backends.control.local import LocalControl
+from raftstorm.harness.execution.log_collection import collect_logs
+from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.node.layout import under
+from raftstorm.results.storage.store import RunFolder
+
+
+def test_the_log_of_a_faulty_disk_is_kept_if_it_has_content(tmp_path):
+    nodes = [Node(name, "", 0, "", LocalControl(name, {}), under(str(tmp_path / name))) for name in ("n1", "n2", "n3")]
+    for node, text in zip(nodes, ("Traceback", ""), strict=False):
+        Path(node.layout.logs).mkdir(parents=True)
+        Path(node.layout.logs, "disk.log").write_text(text)
+    cluster = SimpleNamespace(nodes=nodes, container_logs=lambda: asyncio.sleep(0, {}))
+    asyncio.run(collect_logs(cluster, SimpleNamespace(log_files=lambda node: {}), RunFolder(tmp_path / "run")))
+    kept = {path.parent.name: path.read_text() for path in tmp_path.glob("run/nodes/*/disk.log")}
+    assert kept == {"n1": "Traceback"}
