@@ -377,6 +377,12 @@ INVARIANTS: Final[Mapping[str, Invariant]] = {
         "Ongaro's dissertation, 3.10",
         "transfer",
     ),
+    "membership-changes-finish": _invariant(
+        "Membership change completion",
+        "a leader replicates to the members that it adds, and completes or abandons every change that it accepts",
+        "Ongaro's dissertation, 4.2.1",
+        APPLICATION,
+    ),
     "somebody-is-elected": _invariant(
         "Election liveness",
         "randomized election timeouts make split votes rare, and resolve them quickly",

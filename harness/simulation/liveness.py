@@ -1,7 +1,8 @@
 """Periodically checks the liveness invariants that hold even while faults are active.
 
 A leader that cannot reach a quorum must step down (dissertation, 6.2), and removed nodes must not depose one that can
-(4.2.3). The monitor also runs the progress, transfer and snapshot checks, and probes each lease when it should expire.
+(4.2.3). The monitor also runs the progress, transfer, membership and snapshot checks, and probes each lease when it
+should expire.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from raftstorm.harness.simulation.interface import (
 )
 from raftstorm.harness.simulation.leadership_transfer_check import Transfers
 from raftstorm.harness.simulation.machine import Machine
+from raftstorm.harness.simulation.membership_change_check import MembershipChanges
 from raftstorm.harness.simulation.progress_check import Progress
 from raftstorm.harness.simulation.rules.node_state import has_quorum
 from raftstorm.harness.simulation.snapshot_catch_up_check import SnapshotCatchUp
@@ -53,6 +55,7 @@ class LivenessMonitor:
         self._disturbances = 0
         self._catch_up = SnapshotCatchUp(cluster)
         self._transfers = Transfers(cluster)
+        self._changes = MembershipChanges(cluster)
         self._progress = Progress(cluster)
 
     async def run(self) -> None:
@@ -68,6 +71,8 @@ class LivenessMonitor:
                 self._report_once("transfers-are-given-up", *overdue)
             if checks_progress and (stall := self._progress.check(self._leader())) is not None:
                 self._report_once(*stall)
+            if (stuck := self._changes.check(self._leader())) is not None:
+                self._report_once("membership-changes-finish", *stuck)
             self._check_disruptions()
 
     def _report(self, rule: str, what: str, details: Mapping[str, Any]) -> None:
