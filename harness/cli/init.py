@@ -9,7 +9,8 @@ from typing import Final
 
 import click
 
-from raftstorm.harness.backends.compose import read_project
+from raftstorm.harness.backends.compose import Project, read_project
+from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.topology import infer_topology
 from raftstorm.harness.cli.manual import examples_directory
 from raftstorm.harness.cli.options import debug_option
@@ -147,7 +148,7 @@ def init(compose: str, services: str, debug: bool) -> None:
     ports = tuple(dict.fromkeys(port for node in topology for port in node.client_ports))
     system = {"compose": compose, **({"services": entries} if entries else {}), "system": "system.py"}
     files = {
-        "system.py": CLIENT.format(ports=_ports_line(ports, topology)),
+        "system.py": CLIENT.format(ports=_ports_line(ports, project, topology)),
         "raftstorm.toml": EXPERIMENT.format(
             compose=json.dumps(compose, ensure_ascii=False),
             services=f"services = {json.dumps(entries)}" if entries else NO_SERVICES,
@@ -167,11 +168,13 @@ def init(compose: str, services: str, debug: bool) -> None:
     echo(NEXT_STEPS.format(recipe=shlex.quote(str(examples_directory() / "ci" / "github-actions.yml"))))
 
 
-def _ports_line(ports: tuple[int, ...], topology: Topology) -> str:
+def _ports_line(ports: tuple[int, ...], project: Project, topology: Topology) -> str:
     if not ports:
         return "()  # fill in, for example (8500,)"
-    if any(node.connection_guessed for node in topology):  # written down, a guess would no longer be checked
-        return f"()  # probably {ports}; `raftstorm doctor` finds out"
+    # Once it is written down, no other port is tried.
+    choice = any(len(find_ports(project, name).candidates) > 1 for name in topology.client_nodes)
+    if any(node.connection_guessed for node in topology) or (choice and not project.selected):
+        return f"()  # {ports} is tried first, and then the services' other ports"
     return str(ports)
 
 

@@ -199,13 +199,15 @@ class Observer:
         roles = {name: role for name, role in self.project.roles.items() if name not in outsiders}
         selection, changes = [], [f"{name} gets no faults: {reason}" for name, reason in outsiders.items()]
         unsure = [node.name for node in self.topology if "role" in node.guessed]
+        inferred = {node.name: node.client_ports[0] for node in self.topology if node.client_ports}
         for name, role in roles.items():
             # Nodes that were taken for one role are several if some were no members, or serve no clients.
             alike = [other for other, its_role in self.project.roles.items() if its_role == role]
             split = self.candidates and len({(other in ports, other in outsiders) for other in alike}) > 1
             given = self.project.selected.get(name, Selector(name)).role
             stated = given or (stem(name) if split else role if name in unsure else None)
-            selection.append(Selector(name, stated, name in ports, ports.get(name)))
+            port = None if inferred.get(name) == ports.get(name) else ports.get(name)
+            selection.append(Selector(name, stated, name in ports, port))
             if name in ports and ports[name] != self._guess.get(name):
                 changes.append(f"the client works on {name}:{ports[name]}")
             elif name in self._guess and name not in ports:

@@ -58,17 +58,18 @@ def doubtful_nodes(project: Project, topology: Topology) -> set[str]:
 def pin_selection(project: Project, declared: DeclaredPorts, topology: Topology) -> list[str]:
     """Returns `--services` entries, one for each node, that select this topology and leave no guess.
 
-    They are plain names wherever that is enough."""
+    They say no more than necessary, since a port would override a later change of `client_ports`."""
     selected = {name: project.selected.get(name, Selector(name)) for name in project.nodes}
     selected |= {node.name: selected[node.name]._replace(role=node.role) for node in topology if "role" in node.guessed}
-    repeated = infer_topology(replace(project, selected=selected), declared)
-    if [(n.clients, n.client_ports[:1], n.connection_guessed) for n in repeated] != [
-        (n.clients, n.client_ports[:1], False) for n in topology
-    ]:
-        for node in topology:
-            port = next(iter(node.client_ports), None) if node.clients else None
-            selected[node.name] = selected[node.name]._replace(clients=node.clients, port=port)
-    return [*map(str, selected.values()), *(f"-{name}" for name in project.excluded)]
+    with_clients = {node.name: selected[node.name]._replace(clients=node.clients) for node in topology}
+    ports = {node.name: node.client_ports[0] for node in topology if node.clients and node.client_ports}
+    with_ports = {name: entry._replace(port=ports.get(name)) for name, entry in with_clients.items()}
+    wanted = [(node.clients, node.client_ports[:1], False) for node in topology]
+    for entries in (selected, with_clients, with_ports):
+        repeated = infer_topology(replace(project, selected=entries), declared)
+        if [(node.clients, node.client_ports[:1], node.connection_guessed) for node in repeated] == wanted:
+            break
+    return [*map(str, entries.values()), *(f"-{name}" for name in project.excluded)]
 
 
 def _serving_roles(

@@ -89,7 +89,7 @@ def test_a_run_finds_the_front_tier_and_waits_for_a_job(raftstorm):
     output = raftstorm(services, "run", "--time-limit", "1", "--name", "r", ports=(8080,))
     assert "the client does not work on middle:8080" in output
     run = json.loads(Path("results/runs/r/run.json").read_text())
-    assert run["options"]["services"] == ["front=front:8080", "middle=middle", "store"]
+    assert run["options"]["services"] == ["front=front:clients", "middle=middle", "store"]
     assert {node["role"]: node["clients"] for node in run["topology"]} == {
         "front": True,
         "middle": False,

@@ -128,6 +128,11 @@ def test_a_replica_without_clients_is_polled_on_the_port_of_its_siblings() -> No
     assert [(node.clients, node.client_ports) for node in topology] == [(True, (8080,)), (False, (8080,))]
 
 
+def test_a_stored_selection_leaves_the_port_to_the_client() -> None:
+    project, declared = load(BALANCED), DeclaredPorts((90,))
+    assert pin_selection(project, declared, infer_topology(project, declared)) == ["db1:clients", "db2:clients", "lb"]
+
+
 def test_a_metrics_port_is_never_the_client_port() -> None:
     project = load(series("db", 1, command="s --metrics-addr :11", expose=[11]))
     assert "unknown" in format_topology(infer_topology(project, DeclaredPorts()), {})
