@@ -79,7 +79,10 @@ def bisect_failures(
                 search.save(
                     good=commits[good], bad=commits[bad], candidates=bad - good, subject=subject, confirmed=True
                 )
-            search.save(obstacle="" if search.state.is_finished or search.out_of_time else search.obstacle)
+            if search.state.candidates == 0:
+                search.save(obstacle=_other_change(failure))
+            else:
+                search.save(obstacle="" if search.state.is_finished or search.out_of_time else search.obstacle)
             if search.state.is_finished and search.state.candidates:
                 first_bad = [*first_bad, search.state.bad]
 
@@ -180,6 +183,14 @@ def narrow_range(
         else:
             good, bad = (good, middle) if verdict else (middle, bad)
             yield good, bad
+
+
+def _other_change(failure: CurrentFailure) -> str:
+    """Explains why a commit that once passed now fails, if a part of the system that git does not hold has changed."""
+    old, new = failure.before, failure.since
+    if old is None or new.build or (old.digest, old.version) == (new.digest, new.version):
+        return ""
+    return "the image or version has changed too; if it is built from this repository, give the cell a 'build' command"
 
 
 def _commit_range(failure: CurrentFailure) -> tuple[str, str] | None:

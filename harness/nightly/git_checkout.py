@@ -6,6 +6,7 @@ The user's working tree is never changed, except by the cell's own build command
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import signal
 import subprocess
@@ -111,7 +112,8 @@ def relocate(run: PlannedRun, checkout: Path) -> PlannedRun:
     elif experiment.server:
         options = {"server": move(experiment.server)}
     elif experiment.node_command:
-        options = {"node_command": experiment.node_command.replace(f"{root}/", f"{checkout}/")}
+        words = shlex.split(experiment.node_command)
+        options = {"node_command": shlex.join(move(word) if os.path.isfile(word) else word for word in words)}
     else:
         options = {"system": move(experiment.system)} if ".py" in experiment.system else {}
     experiment = msgspec.structs.replace(experiment, **options)

@@ -162,10 +162,14 @@ def check_free_space(root: Path) -> None:
 def result_folders(root: Path, file: str) -> list[Path]:
     """Lists the results of a configuration, oldest first. Only its file name is compared, since CI checkouts move."""
     folders = sorted(path.parent for path in root.glob(f"*/{PLAN}") if path.parent.name != LATEST)
-    manifests = {folder: read_manifest(folder) for folder in folders}
-    merged = {name for folder, each in manifests.items() for name in each.merged if name != folder.name}
-    folders = [folder for folder in folders if folder.name not in merged]  # their runs would count twice
-    return [folder for folder in folders if Path(manifests[folder].file).name == Path(file).name]
+    manifests = {folder: read_manifest(folder) for folder in reversed(folders)}
+    results, counted = list[Path](), set[str]()
+    for folder, manifest in sorted(manifests.items(), key=lambda item: not item[1].merged):
+        # A merged result replaces its shards, and any earlier attempt to merge them.
+        if Path(manifest.file).name == Path(file).name and counted.isdisjoint([folder.name, *manifest.merged]):
+            results.append(folder)
+        counted.update(manifest.merged)
+    return sorted(results)
 
 
 def read_manifest(folder: Path) -> Manifest:

@@ -186,6 +186,8 @@ def origin(failure: CurrentFailure) -> str:
 def describe_bisection(bisection: Bisection) -> str:
     good, bad = bisection.good[:SHORT], bisection.bad[:SHORT]
     is_build = bisection.failure.checker == BUILD
+    if bisection.candidates == 0 and bisection.obstacle:
+        return f"the failure now also occurs at {good}: {plain(bisection.obstacle, 400)}"
     if bisection.candidates == 0 and is_build:
         return f"{good} now fails in the same way, so the cause is not among the commits since then"
     if bisection.candidates == 0:

@@ -27,7 +27,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        shard: [1, 2]  # one machine each; every shard needs at least one run
+        shard: [1, 2]  # one machine each
     steps:
       - uses: actions/checkout@v7
         with:

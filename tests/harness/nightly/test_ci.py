@@ -34,7 +34,7 @@ def test_shards_merge_into_one_result(capsys: pytest.CaptureFixture[str]) -> Non
     Path("night.toml").write_text(CELL.format("good") + CELL.format("bad") + 'bug = "short-majority"\n')
     assert command("nightly", "night.toml", "--merge", ".") == 3
     assert command("nightly", "night.toml", "--shard", "1/2", "--seed", "7") == 0
-    assert command("nightly", "night.toml", "--merge", "results", "--results", "early") == 2
+    assert command("nightly", "night.toml", "--merge", "results") == 2
     assert "Not fully checked: shard 2/2 is missing." in capsys.readouterr().out
 
     assert command("nightly", "night.toml", "--shard", "2/2", "--seed", "7") == 1
@@ -42,7 +42,7 @@ def test_shards_merge_into_one_result(capsys: pytest.CaptureFixture[str]) -> Non
     assert command("nightly", "night.toml", "--merge", "results") == 1
     summary = capsys.readouterr().out
     assert summary.startswith("1 unexpected failure. 2 runs: 1 valid, 1 invalid.\nFOUND "), (
-        "a shard is no earlier night"
+        "neither a shard nor the first attempt is an earlier night"
     )
     assert {run.cell for run in read_result(LATEST).runs} == {"good", "bad"}
     for shard in LATEST.parent.glob("*of2"):

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 
 from raftstorm.harness.execution.batch.progress import BatchProgress
-from raftstorm.harness.nightly import session
+from raftstorm.harness.nightly import plan, session
 from raftstorm.harness.nightly.config import Settings
 from raftstorm.harness.nightly.journal_entries import build_failure_entry, error_entry
 from raftstorm.harness.nightly.matrix import Cell
@@ -125,6 +125,18 @@ def test_a_range_with_a_broken_commit_says_why_it_remains(project: Project) -> N
     assert project.night() == ["NEW 4 of 4"]
     assert "2 candidate commits" in project.summary
     assert f"{broken[:7]} cannot be tested: invalid syntax" in project.summary
+
+
+def test_a_changed_image_is_not_called_an_old_failure(project: Project, monkeypatch) -> None:
+    """Every commit gets today's image, so the one that passed yesterday fails too."""
+    identify, run = plan.identify_system, project.run
+    monkeypatch.setattr(plan, "identify_system", lambda *a, **k: msgspec.structs.replace(identify(*a, **k), digest="2"))
+    monkeypatch.setattr(
+        project, "run", lambda runs, **k: run((each.variant("", node_source="node") for each in runs), **k)
+    )
+    project.commit({"logs-match": (1, 0)})
+    assert project.night() == ["NEW 4 of 4"]
+    assert "the image or version has changed too" in project.summary
 
 
 def test_failures_of_different_commits_stay_separate(project: Project) -> None:
