@@ -7,10 +7,11 @@ without any fault, it has shards that we know nothing about, and no node is call
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise
+from operator import attrgetter
 from typing import Any, Final
 
 from raftstorm.checkers.events import Event
@@ -50,6 +51,15 @@ class ReplicationGroup:
     def elections(self) -> Sequence[Leadership]:
         """The leaderships that replaced another one."""
         return [new for old, new in pairwise(self.leaderships) if (new.node, new.term) != (old.node, old.term)]
+
+    @cached_property
+    def states(self) -> Sequence[NodeState]:
+        """The records of all members, in time order."""
+        return sorted((state for each in self.timelines.values() for state in each.states), key=attrgetter("time"))
+
+    def leading_after(self, time: int = -1) -> Iterator[NodeState]:
+        """Yields the records after a time in which a member reported being the leader."""
+        return (state for state in self.states if state.time > time and state.role == LEADER)
 
     def claims_at(self, time: int) -> list[NodeState]:
         """Returns the latest poll of each node that reported being the leader in it, unless that poll is too old."""

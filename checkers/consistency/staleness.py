@@ -84,6 +84,10 @@ def stale_reads(reads_from: ReadsFrom, known: ReportedIndexes, budget: Budget) -
         writes = [number for number in numbers if reads_from.steps[number].writes is not None and number in settled]
         reads = [number for number in numbers if not is_write(reads_from.steps[number]) and number in reads_from.source]
         indexes = _indexes(reads_from, writes, numbers)
+        if indexes and any(
+            index <= known.before(reads_from.steps[w].operation.invoked) for w, index in indexes.items()
+        ):
+            indexes = None  # an index was used twice, so the logs have diverged and indexes give no order
         stale = (
             _by_time(reads_from, writes, reads, settled)
             if indexes is None

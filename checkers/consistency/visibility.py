@@ -188,7 +188,7 @@ def server_of(reads_from: ReadsFrom, number: int) -> object:
     incarnation = bisect_left(reads_from.restarts, operation.invoked)
     if bisect_left(reads_from.restarts, operation.returned) != incarnation:
         return number
-    return operation.completion.node if operation.completion is not None else None, incarnation
+    return operation.node, incarnation
 
 
 def _key_writes(reads_from: ReadsFrom, sessions: Sequence[int]) -> dict[str | None, KeyWrites]:

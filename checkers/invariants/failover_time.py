@@ -89,15 +89,13 @@ def _failovers(
         active = [other for other in outages[:index] if other.end_ns > start_ns]
         if leader is None or not _removes_leader(window, active, leader.node, tiers):
             continue
-        election = _next_election(polls, leader, start_ns)
+        election = _next_election(group, leader, start_ns)
         elected = bool(tiers[1:] or group.name) and election is not None and election.seen_ns <= window.end_ns
         if not _with_quorum(tiers[0], tiers[1:] if elected else tiers, [*active, window]):
             continue
         later = [other.begin_ns for other in outages[index + 1 :] if other.begin_ns > window.end_ns]
         settled_ns = min(window.end_ns + MAX_POLL_AGE_NS, polls[-1]["time"], *later)
-        if (election is None or election.seen_ns > settled_ns) and _next_leader(
-            group, polls, settled_ns
-        ) == leader.node:
+        if (election is None or election.seen_ns > settled_ns) and _next_leader(group, settled_ns) == leader.node:
             continue
         end_ns = election and _first_write_ns(served, window.confirmed_ns, election.after_ns, leader.node)
         if any_overlaps(load_pauses, start_ns, inf if end_ns is None else end_ns):
@@ -136,23 +134,21 @@ def _tiers(polls: Sequence[Status]) -> list[set[str]]:
     return list(tiers.values())
 
 
-def _next_leader(group: ReplicationGroup, polls: Sequence[Status], time_ns: int) -> str | None:
+def _next_leader(group: ReplicationGroup, time_ns: int) -> str | None:
     """Returns the node that is the leader at this time, or else the first one afterwards."""
-    if (leader := group.leader_at(time_ns)) is not None:
-        return leader.node
-    return next((poll["node"] for poll in polls if poll["time"] > time_ns and poll.get("role") == "leader"), None)
+    leader = group.leader_at(time_ns) or next(group.leading_after(time_ns), None)
+    return None if leader is None else leader.node
 
 
-def _next_election(polls: Sequence[Status], old: NodeState, start_ns: int) -> Election | None:
+def _next_election(group: ReplicationGroup, old: NodeState, start_ns: int) -> Election | None:
     """Returns when another node first replaced the `old` leader. In a system without terms, they are all 0."""
-    following_ns: dict[str, int] = {}
-    for poll in islice(polls, bisect_left(polls, start_ns, key=lambda poll: poll["time"]), None):
-        node, role, term = poll["node"], poll.get("role"), poll.get("term", 0)
-        if role == "leader" and node != old.node and term >= old.term:
-            return Election(following_ns.get(node, start_ns), poll["time"])
-        if role is not None and term <= old.term:
-            following_ns[node] = poll["time"]
-    return None
+    new = next(
+        (each for each in group.leading_after(start_ns - 1) if each.node != old.node and each.term >= old.term), None
+    )
+    if new is None:
+        return None
+    earlier = (each.time for each in group.timelines[new.node].states if each.time < new.time and each.term <= old.term)
+    return Election(max([start_ns, *earlier]), new.time)
 
 
 def _first_write_ns(served: Sequence[Operation], invoked_ns: int, done_after_ns: int, old_leader: str) -> int | None:

@@ -22,6 +22,7 @@ from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
 from raftstorm.checkers.invariants.recovery_time import Window, windows
+from raftstorm.checkers.leadership import polled_groups
 from raftstorm.checkers.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
@@ -136,11 +137,8 @@ def _disturbances(recording: Recording) -> list[Window]:
 
 def _calm_periods(recording: Recording) -> list[_Period]:
     faults = _disturbances(recording)
-    polls = sorted(
-        (poll["time"], str(poll.get("node")), str(poll.get("term")))
-        for poll in recording.statuses
-        if poll.get("role") == "leader" and type(poll.get("time")) is int
-    )
+    groups = polled_groups(recording.statuses, recording.history.nemesis).values()
+    polls = sorted((state.time, state.node, state.term) for group in groups for state in group.leading_after())
     periods: list[_Period] = []
     previous_ns, previous_leadership = 0, None
     for time_ns, node, term in polls:

@@ -394,5 +394,4 @@ def _up_to(received: Collection[int]) -> str:
 
 
 def _where(op: Operation) -> str:
-    node = op.completion.node if op.completion is not None else None
-    return f"on {node}" if node else "somewhere"
+    return f"on {op.node}" if op.node else "somewhere"

@@ -232,7 +232,7 @@ class _Case(Case[Action]):
     def _server(self, action: Action) -> object:
         """Returns the node that responded, or the process if nodes are not recorded."""
         op = self.op(action)
-        return op.process if op.completion is None or op.completion.node is None else op.completion.node
+        return op.node or op.process
 
     def _generic(self) -> Description:
         parts = [fmt.with_interval(self.op(action)) for action in self.core]

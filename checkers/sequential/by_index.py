@@ -175,7 +175,7 @@ def _regression(op: Operation, before: Operation, kind: str, known: str) -> Anom
 
 
 def _where(op: Operation) -> str:
-    return f" on {op.completion.node}" if op.completion is not None and op.completion.node else ""
+    return f" on {op.node}" if op.node else ""
 
 
 def _seen_before(operations: Sequence[Operation]) -> dict[int, Operation]:

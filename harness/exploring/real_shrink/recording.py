@@ -9,6 +9,7 @@ from math import exp
 from typing import Any, Final
 
 from raftstorm.checkers.history import History
+from raftstorm.checkers.leadership import polled_groups
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.replay.recorded_timing import fault_period, roles_in
@@ -157,7 +158,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recordin
 
 def _last_known(roles: Roles, statuses: Sequence[Mapping[str, Any]]) -> Roles:
     """Extends the roles under a leader into the period without one that follows."""
-    led_ns = sorted(whole(status.get("time")) or 0 for status in statuses if status.get("role") == "leader")
+    led_ns = sorted(state.time for group in polled_groups(statuses, ()).values() for state in group.leading_after())
 
     def roles_at(time_ns: int) -> Mapping[str, str]:
         earlier = bisect_right(led_ns, time_ns)

@@ -90,7 +90,9 @@ def check_run(
     if metadata.exits is not None:
         # Past the end of a truncated history, a kill cannot be told from a crash.
         known_ns = math.inf if not missing else history.events[-1].time if history.events else 0
-        results.insert(0, check_exits([each for each in metadata.exits if each.time <= known_ns], history.nemesis))
+        results.insert(
+            0, check_exits([each for each in metadata.exits if each.time <= known_ns], history.nemesis, recording.logs)
+        )
     results += [*incomplete_run_results(metadata.trouble, metadata.interrupted), *missing]
     outline = metadata.outline(experiment)
     findings = [] if outline is None else [*assess_run(recording, outline)]
@@ -106,9 +108,8 @@ def check_run(
     changes = version_changes(history.nemesis) if any(result.anomalies for result in results) else []
     if remark := " ".join(filter(None, [*describe_changes(changes), unused_level_remark(experiment.expect, results)])):
         verdict["remark"] = remark
-    polls = [] if any(recording.traces.values()) else folder.statuses()
     logs = {**recording.logs, **(unchecked_logs(folder.path) if any(result.anomalies for result in results) else {})}
-    evidence = Evidence.of(history, recording.traces, run, polls, logs)
+    evidence = Evidence.of(history, recording.traces, run, recording.statuses, logs)
     verdict = with_expected(with_causes(verdict, evidence), experiment.expected, experiment.system, evidence)
     left_out = any(NOT_IMPORTED in result.details for result in results)
     if (left_out or other_level) and (folder.path / "verdict.json").exists():

@@ -41,6 +41,7 @@ from raftstorm.results.analysis.cause.formatting import (
     format_duration,
     format_time,
     join_names,
+    leader_claim,
     operation_claim,
     trace_claim,
 )
@@ -108,9 +109,9 @@ def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
     if (state := _state_of_leader(old, new, write, evidence)) is None:
         return None
     action = f"{old.node} {_outcome(write)} {describe_operation(write)} at {format_time(written)}"
-    claims = [operation_claim(action, write), *state]
+    claims = [operation_claim(action, write, "served-by-leader"), *state]
     if write.node != old.node:
-        claims = [_written(write, "through"), trace_claim(f" under the leader {old.node}", old.elected), *state]
+        claims = [_written(write, "through"), leader_claim(f" under the leader {old.node}", old, write), *state]
     if new.begin > written:
         claims.append(trace_claim(f". {new.node} was leader by {format_time(new.begin)}", new.elected))
     return Circumstance(DEPOSED_LEADER, write, [*claims, _gone(miss)], [old.node, new.node], miss.is_lost)
@@ -258,7 +259,7 @@ def _behind(name: str, state: Claim, miss: Miss, evidence: Evidence) -> Circumst
     node = miss.reader.node or ""
     leaders = [*confirmed_leaders(miss.reader.done_ns, evidence)]
     rivals = [each for each in leaders[1:2] if leaders[0].node == node]
-    rivalry = [trace_claim(f", still as leader though {each.node} led too", each.elected) for each in rivals]
+    rivalry = [leader_claim(f", still as leader though {each.node} led too", each, miss.reader) for each in rivals]
     return Circumstance(name, miss.reader, [_served(miss.reader), state, *rivalry, _missed(miss)], [node])
 
 
@@ -278,7 +279,8 @@ def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
         lag = operation_claim(f" (index {written:,}; {node} was at {own:,})", miss.reader)
     else:
         return None
-    role = [] if leader is None else [trace_claim(f", lagging behind the leader {leader.node}", leader.elected)]
+    confirmed = [each for each in confirmed_leaders(end, evidence) if each == leader]
+    role = [leader_claim(f", lagging behind the leader {each.node}", each, miss.reader) for each in confirmed]
     quiet = not evidence.during(miss.write.invoke.time - NEAR_NS, end)
     calm = (
         [Claim(text=". No fault was active", fact="no-fault", time=miss.write.invoke.time, until=end)] if quiet else []
@@ -346,7 +348,7 @@ def _during_two_leaders(operations: Sequence[Operation], evidence: Evidence) -> 
             text = f"{describe_operation(operation)} was served through {operation.node}"
             claims = [
                 operation_claim(f"{text} at {format_time(operation.done_ns)}", operation),
-                trace_claim(f", while {join_names(nodes)} each reported being the leader", leaders[-1].elected),
+                leader_claim(f", while {join_names(nodes)} each reported being the leader", leaders[-1], operation),
             ]
             return Circumstance(TWO_LEADERS, operation, claims, nodes)
     return None

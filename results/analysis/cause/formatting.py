@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.node_timelines import LEADER, NodeState
+from raftstorm.checkers.node_timelines import LEADER, Leadership, NodeState
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.untrusted_values import plain, show
@@ -53,6 +53,10 @@ def trace_claim(text: str, state: NodeState) -> Claim:
         node=state.node,
         trace_line=state.line,
     )
+
+
+def leader_claim(text: str, leadership: Leadership, during: Operation) -> Claim:
+    return Claim(text=text, fact="leader", node=leadership.node, time=during.invoke.time, until=during.done_ns)
 
 
 def isolation_claims(node: str, time: int, evidence: Evidence) -> list[Claim]:

@@ -168,6 +168,12 @@ def test_a_stopped_node_is_not_said_to_have_served():
     assert "n3 served" not in find_causes(verdict_of(evidence, ("stale-read", [0, 1])), evidence)[0].text
 
 
+def test_a_leader_that_no_later_poll_confirms_is_not_named():
+    evidence = run_with([WRITE, STALE, CAUGHT_UP], {"n1": (0, 2000)})
+    [cause] = find_causes(verdict_of(evidence, ("stale-read", [0, 1])), evidence)
+    assert (cause.circumstance, "leader" in cause.text) == ("lagging-node", False)
+
+
 def test_a_leader_that_misses_a_poll_is_not_elected_again():
     evidence = run_with([ADD], STEADY)
     polls = [poll | {"role": "unavailable"} if poll["time"] == 2000 * MS else poll for poll in evidence.statuses]

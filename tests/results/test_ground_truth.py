@@ -1,0 +1,204 @@
+"""Compares the claims of causes and summaries with what the simulator knows, while the analysis sees no traces.
+
+The truth comes from the simulated network and processes, the nodes' traces and the log indexes. It is computed here by
+brute force, without the model of the run.
+"""
+
+from bisect import bisect_right
+from collections import Counter
+from dataclasses import replace
+from unittest.mock import patch
+
+import msgspec
+import pytest
+
+from raftstorm.checkers.events import FINAL_RESTART, EventType
+from raftstorm.checkers.history import decode
+from raftstorm.checkers.raft_invariants import INVARIANTS
+from raftstorm.harness.execution.in_memory_check import check_simulated, traces_of
+from raftstorm.harness.exploring.trial import DEFAULTS
+from raftstorm.harness.run.checking.verdict_json import verdict_object
+from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.simulation import safety
+from raftstorm.harness.simulation.message_log import MessageLog
+from raftstorm.harness.simulation.simulate import simulate
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.verdict_json import with_causes
+from raftstorm.results.storage.stored_verdict import decode_verdict
+
+pytestmark = pytest.mark.heavy
+
+MS = 1_000_000
+RESPONSE_NS = 100 * MS
+"""A response or a poll shows the state of a node a little earlier."""
+STALE_READS = {
+    "workload": "register",
+    "nemesis": "partition,pause",
+    "read-mode": "stale",
+    "check-reads-as": "linearizable",
+}
+SCENARIOS = {
+    "stale reads": STALE_READS,
+    "restarts": STALE_READS | {"nemesis": "kill"},
+    "deposed leader": {"workload": "register", "nemesis": "partition,pause", "bug": "read-without-confirming"},
+    "early response": {"workload": "set", "nemesis": "partition,kill", "bug": "answer-on-append"},
+    "no sync": {"workload": "set", "nemesis": "kill", "bug": "never-sync"},
+    "small quorum": {"workload": "register,set", "nemesis": "partition", "bug": "short-majority"},
+}
+
+
+class Truth(MessageLog):
+    """Observes a simulation. `states` has the nodes without a majority, and whether anything is disturbed."""
+
+    def __init__(self):
+        super().__init__()
+        self.states = [(0, frozenset(), False)]
+        self.down = set()
+
+    def attach(self, cluster):
+        super().attach(cluster)
+        self.cluster = cluster
+
+    def sent(self, *_):
+        nodes, is_open = [f"n{k}" for k in range(1, 6)], self.cluster.network.is_open
+        reached = {a: sum(a == b or (is_open(a, b) and is_open(b, a)) for b in nodes) for a in nodes}
+        state = frozenset(a for a in nodes if reached[a] < 3), bool(self.down) or min(reached.values()) < 5
+        if state != self.states[-1][1:]:
+            self.states.append((self.now(), *state))
+
+    def on_event(self, node, event, **fields):
+        if event in ("crash", "pause"):
+            self.down.add(node)
+        elif event in ("start", "resume"):
+            self.down.discard(node)
+        self.sent()
+
+    def between(self, begin, end):
+        times = [time for time, *_ in self.states]
+        return self.states[max(0, bisect_right(times, begin) - 1) : bisect_right(times, end)]
+
+
+class Run:
+    """A simulation that goes on after violations, and its result as a real system would allow it."""
+
+    def __init__(self, options, seed, *, indexes):
+        self.truth = Truth()
+        plan = read_plan({**DEFAULTS, "nodes": 5, "time-limit": 12.0, "nemesis-interval": 3.0, **options, "seed": seed})
+        with patch.object(safety, "not_applicable", lambda _: dict.fromkeys(INVARIANTS, "withheld")):
+            simulated = simulate(plan, observer=self.truth)
+        self.traces, history = traces_of(simulated), decode(b"".join(simulated.history))
+        self.operations = {op.invoked: op for op in history.operations}
+        self.nemesis = history.nemesis
+        polls = [msgspec.json.decode(line) for line in simulated.statuses]
+        if not indexes:
+            history = replace(
+                history, events=[msgspec.structs.replace(each, log_index=None) for each in history.events]
+            )
+            polls = [poll | {"term": 0} for poll in polls]
+        withheld = replace(simulated, traces={}, logs={}, findings=[], states=None)
+        withheld.statuses = [*map(msgspec.json.encode, polls)]
+        self.model = Evidence.of(history, {}, {"nodes": [{"name": node} for node in self.traces]}, polls)
+        verdict = verdict_object(check_simulated(withheld, history), history, ())
+        self.verdict = decode_verdict(with_causes(verdict, self.model))
+
+    def led(self, node, begin, end):
+        records = self.traces[node]
+        ends = [each["mono"] for each in records[1:]] + [float("inf")]
+        periods = (
+            each["mono"] <= end and until >= begin
+            for each, until in zip(records, ends, strict=True)
+            if each["role"] == "leader"
+        )
+        return any(periods)
+
+    def done(self, *names):
+        return [op for op in self.operations.values() if op.outcome is EventType.OK and op.f in names]
+
+    def is_visibly_stale(self, read):
+        """Returns True if the order of the requests alone shows that the read missed an update."""
+        on_key = [op for op in self.operations.values() if op.key == read.key]
+        before = [op for op in on_key if op.outcome is EventType.OK and op.returned < read.invoked and op.matched]
+        if isinstance(read.value, list):
+            removed = [op.value for op in on_key if op.f == "remove"]
+            return any(op.f == "add" and op.value not in read.value + removed for op in before)
+        updates = [op for op in before if op.f != "read"]
+        sources = [op.returned for op in updates if (op.value[1] if op.f == "cas" else op.value) == read.value]
+        return any(op.invoked > returned for op in updates for returned in ([-1] if read.value is None else sources))
+
+    def may_be_stale(self, read):
+        """Also accepts an update that precedes the read and has a higher log index, or an unknown outcome."""
+        updates = (op for op in self.operations.values() if op.key == read.key and op.invoked < read.invoked)
+        later = any(
+            op.f != "read" and (op.outcome is EventType.INFO or (op.log_index or 0) > read.log_index) for op in updates
+        )
+        return later or self.is_visibly_stale(read)
+
+
+def is_true(claim, run):
+    begin, end = claim.time, claim.until or claim.time
+    operation = run.operations.get(claim.operation)
+    if claim.fact in ("operation", "served-by-leader", "last-seen", "returned", "missed"):
+        recorded = (operation.completion.node, operation.invoke.time, operation.completion.time)
+        led = claim.fact != "served-by-leader" or run.led(claim.node, begin, end)
+        return led and recorded == (claim.node, begin, end)
+    if claim.fact == "leader":
+        return run.led(claim.node, begin - RESPONSE_NS, end)
+    if claim.fact == "cut-off":  # the network is sampled whenever a message is sent
+        return all(
+            claim.node in cut for _, cut, _ in run.truth.between(begin + RESPONSE_NS, max(end, begin + RESPONSE_NS))
+        )
+    if claim.fact == "fault":
+        times = [event.time for event in run.nemesis if (event.fault or event.f) == (claim.fault or FINAL_RESTART)]
+        return (begin, end) == (times[0], times[-1]) and any(hit for *_, hit in run.truth.between(begin, end))
+    if claim.fact == "no-fault":
+        return not any(hit for *_, hit in run.truth.between(begin + RESPONSE_NS, max(end, begin + RESPONSE_NS)))
+    served = [op for op in run.done("read", "add") if begin <= op.done_ns <= end and claim.node in (None, op.node)]
+    if claim.fact == "stale-reads":
+        reads = [op for op in served if op.f == "read"]
+        return sum(map(run.is_visibly_stale, reads)) <= claim.count <= sum(map(run.may_be_stale, reads))
+    assert claim.fact == "lost-writes"
+    last = {op.key: op for op in run.done("read")}
+    return claim.count == sum(op.f == "add" and op.value not in last[op.key].value for op in served)
+
+
+def check_summary(run):
+    counts, measured = run.verdict.operations, run.verdict.availability
+    outcomes = Counter(op.outcome.value for op in run.operations.values())
+    assert outcomes == Counter(ok=counts.ok, fail=counts.fail, info=counts.info)
+    for election in run.model.group.elections:
+        assert run.led(election.node, election.begin - RESPONSE_NS, election.begin)
+        yield "election"
+    for failover in measured.failovers:
+        assert run.led(failover.leader, failover.began_s * 1e9 - RESPONSE_NS, failover.began_s * 1e9 + MS), failover
+        yield "failover"
+    for row in measured.workloads:
+        begin = row.longest_gap_from_s * 1e9 + MS
+        end = begin + row.longest_gap_s * 1e9 - 2 * MS
+        own = [op for op in run.operations.values() if op.key.startswith("set") == (row.name == "set")]
+        assert not any(op.outcome is EventType.OK and begin < op.done_ns < end for op in own)
+        for time in range(int(begin), int(end), 100 * MS):
+            assert any(op.invoke.time - 1000 * MS <= time <= op.done_ns for op in own), "clients were sending"
+        yield "gap"
+
+
+def checked_facts(scenario, seed, *, indexes):
+    run = Run(SCENARIOS[scenario], seed, indexes=indexes)
+    facts = Counter(check_summary(run))
+    for cause in run.verdict.causes:
+        assert "the analysis failed" not in cause.text
+        for claim in cause.claims:
+            assert not claim.fact or is_true(claim, run), (scenario, seed, indexes, claim, cause.text)
+            facts[claim.fact] += 1
+    return facts
+
+
+def test_claims_agree_with_the_simulator():
+    facts = checked_facts("stale reads", 1, indexes=False) + checked_facts("early response", 1, indexes=True)
+    assert {"operation", "leader", "cut-off", "fault", "no-fault", "stale-reads", "failover", "gap"} <= {*facts}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scenario", SCENARIOS)
+@pytest.mark.parametrize("seed", range(2, 12))
+def test_claims_agree_with_the_simulator_for_many_seeds(scenario, seed):
+    checked_facts(scenario, seed, indexes=bool(seed % 2))
