@@ -72,7 +72,7 @@ def test_an_oversized_request_is_refused(server: ControlServer, folder: Path) ->
 def test_refusals_name_the_phase(server: ControlServer, folder: Path) -> None:
     server.enter_phase("judging")
     with ControlClient(folder) as client:
-        with pytest.raises(BadInput, match="does not accept commands during the phase 'judging'"):
+        with pytest.raises(BadInput, match="does not accept commands during the phase 'checking the history'"):
             client.request(["kill", "leader"])
         assert client.request(["watch"])["phase"] == "judging"
         server.publish({"event": "end", "text": "valid"})
