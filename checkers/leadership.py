@@ -37,7 +37,10 @@ class ReplicationGroup:
         polled = (timeline.at(self.first_fault_ns) for timeline in self.timelines.values() if not timeline.is_traced)
         now = max((state.time for state in polled if state is not None), default=0)
         claims = self.claims_at(now)
-        lasting = {state.node for state in self.claims_at(now - ELECTION_OVERLAP_NS)}
+        earlier = self.claims_at(now - ELECTION_OVERLAP_NS)
+        if len(tied := _newest(earlier)) > 1:  # a missed poll does not make the others the only leaders
+            claims += [state for state in tied if self.timelines[state.node].is_silent(now)]
+        lasting = {state.node for state in earlier}
         settled = all(state.node in lasting for state in claims)
         return sorted(state.node for state in (claims if settled else _newest(claims)))
 

@@ -47,6 +47,11 @@ def test_nobody_is_the_leader_if_several_lead_without_a_fault():
     assert (found.usual_leaders, found.leaderships, found.leader_at(4000 * MS)) == (["a", "b"], [], None)
 
 
+def test_one_of_two_usual_leaders_may_miss_the_last_poll_before_a_fault():
+    polls = [*(poll(time, "a", "leader") for time in (3400, 4900)), poll(3400, "b", "leader"), poll(4900, "b")]
+    assert polled_groups(polls, PAUSE)[""].usual_leaders == ["a", "b"]
+
+
 def test_each_declared_group_has_its_own_leader():
     roles = {"a": {"s1": "leader", "s2": "follower"}, "b": {"s1": "follower", "s2": "leader"}}
     polls = [

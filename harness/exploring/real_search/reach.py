@@ -16,6 +16,7 @@ from raftstorm.checkers.fault_effects import Effect, Effects
 from raftstorm.checkers.invariants.outages import NS, Gap, is_served
 from raftstorm.harness.exploring.real_search.log_events import OTHER, STATUS_EVENTS, log_event, topic_of
 from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.targets import without_leader
 from raftstorm.harness.plugins.client import is_read_only
 from raftstorm.harness.run.driver.status_monitor import INTERVAL_S as POLL_INTERVAL_S
 from raftstorm.results.model.fault_intervals import Fault
@@ -32,6 +33,8 @@ MAX_LINES: Final = 20_000
 MAX_EVENTS: Final = 300
 LEADER_OUTAGES: Final = ("leader", "isolate-leader")
 """The variants that take only the leader away, and so show how long a failover takes."""
+STAND_INS: Final = {without_leader(variant): variant for variant in LEADER_OUTAGES}
+"""A system without a leader records them under these names."""
 CRASH: Final = "crash"
 FREEZE: Final = "freeze"
 CUT: Final = "cut"
@@ -107,7 +110,9 @@ def measure(folder: RunFolder) -> Reach | None:
     outages = [
         _failover(fault, gaps, elections if has_leaders else None, main)
         for fault in faults
-        if is_leader_outage(fault.effects, fault.variant)
+        if is_leader_outage(
+            fault.effects, fault.variant if has_leaders else STAND_INS.get(fault.variant, fault.variant)
+        )
     ]
     moments = [*((time_ns, event) for time_ns in elections for event in STATUS_EVENTS), *_logged(run, main)]
     events, caused = _attribute(moments, faults, main)
