@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from statistics import median
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -75,6 +74,12 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Those of the triggers that fired."""
 
 
+class Moment(NamedTuple):
+    time_ns: int | None
+    node: str
+    event: str
+
+
 def cause_of(effects: Effects) -> str | None:
     """Returns the class of a fault that takes nodes away. Faults of one class lead to the same events."""
     if effects & {Effect.STOPS_PROCESS, Effect.RESTARTS_PROCESS}:
@@ -114,7 +119,7 @@ def measure(folder: RunFolder) -> Reach | None:
             fault.effects, fault.variant if has_leaders else STAND_INS.get(fault.variant, fault.variant)
         )
     ]
-    moments = [*((time_ns, event) for time_ns in elections for event in STATUS_EVENTS), *_logged(run, main)]
+    moments = [*(Moment(time_ns, "", event) for time_ns in elections for event in STATUS_EVENTS), *_logged(run, main)]
     events, caused = _attribute(moments, faults, main)
     return Reach(
         seconds=_seconds(main.length),
@@ -183,26 +188,28 @@ def _costs(faults: Iterable[Fault]) -> dict[str, tuple[float, float]]:
     }
 
 
-def _logged(run: RunModel, main: Gap) -> Iterator[tuple[int | None, str]]:
+def _logged(run: RunModel, main: Gap) -> Iterator[Moment]:
     """Yields the time and event of the servers' log lines, except those from before or after the main phase."""
     for node in run.nodes:
         for line in run.log_lines(node)[:MAX_LINES]:
             if (line.time is None or _within(line.time, [main])) and (event := log_event(line.text, run.nodes)):
-                yield line.time, event
+                yield Moment(line.time, node, event)
 
 
 def _attribute(
-    moments: Iterable[tuple[int | None, str]], faults: Sequence[Fault], main: Gap
+    moments: Iterable[Moment], faults: Sequence[Fault], main: Gap
 ) -> tuple[dict[str, dict[str, int]], dict[str, int]]:
-    """Attributes each event to the latest fault, and returns the `events` and `caused` of a `Reach`."""
-    outages = sorted((fault for fault in faults if cause_of(fault.effects)), key=lambda fault: fault.from_ns)
-    begins = [fault.from_ns for fault in outages]
+    """Attributes each event to the faults that may have caused it. Returns the `events` and `caused` of a `Reach`."""
+    windows = [
+        (Gap(each.from_ns, each.to_ns(main.end) + AFTERMATH_NS), each, cause_of(each.effects)) for each in faults
+    ]
     followed: defaultdict[str, dict[str, Fault | None]] = defaultdict(dict)
-    for time_ns, event in moments:
-        candidates = [] if time_ns is None else [*outages[: bisect_right(begins, time_ns)][-1:], *faults]
-        recent = (each for each in candidates if each.from_ns <= (time_ns or 0) <= each.to_ns(main.end) + AFTERMATH_NS)
-        fault = next(recent, None)
-        followed[event][fault.id if fault else ""] = fault
+    for time_ns, node, event in moments:
+        recent = [(fault, cause) for gap, fault, cause in windows if time_ns is not None and _within(time_ns, [gap])]
+        # What a node logs as it restarts says nothing about the faults of other nodes.
+        own = [fault for fault, cause in recent if cause == CRASH and node in fault.targets.split()]
+        suspects = own or [fault for fault, cause in recent if cause] or [fault for fault, _ in recent]
+        followed[event].update({fault.id: fault for fault in suspects} or {"": None})
     topics = {event: topic_of(event) for event in followed}
     kept = sorted(followed, key=lambda event: (topics[event] == OTHER, -len(followed[event])))[:MAX_EVENTS]
     events = {
