@@ -44,8 +44,8 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Schedul
     return TwoEndedScheduling(config, log) if config.getvalue("dist") == "loadfile" else None
 
 
-def pytest_xdist_auto_num_workers() -> int:
-    return worker_count()
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
+    return worker_count(waiting=0 if config.getoption("markexpr") == "quick" else 2)
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -19,7 +19,6 @@ from xdist.workermanage import WorkerController
 
 IO_BOUND: Final = (
     "tests/harness/backends/ssh/test_hosts.py",
-    "tests/harness/systems/etcd/test_guarantees.py",
     "tests/end_to_end/conformance/test_backends.py",
     "tests/end_to_end/cleanup/test_killed.py",
     "tests/end_to_end/test_runs_on_hosts.py",
@@ -29,6 +28,7 @@ IO_BOUND: Final = (
     "tests/end_to_end/test_runs_on_docker.py",
     "tests/test_pytest_plugin.py",
     "tests/harness/nemesis/test_on_docker.py",
+    "tests/harness/systems/etcd/test_guarantees.py",
     "tests/end_to_end/test_runs_on_local.py",
     "tests/end_to_end/test_example_pysyncobj.py",
     "tests/end_to_end/cleanup/test_external_failures.py",
@@ -93,9 +93,9 @@ def is_background_worker(worker: str) -> bool:
     return int(worker.removeprefix("gw")) % 2 == 1
 
 
-def worker_count() -> int:
-    """More workers than CPUs, because some are always waiting."""
-    return len(os.sched_getaffinity(0)) + 2 if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+def worker_count(waiting: int) -> int:
+    """One worker per CPU, plus those that are expected to be waiting for real nodes."""
+    return len(os.sched_getaffinity(0)) + waiting if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def lower_priority(worker: str) -> None:

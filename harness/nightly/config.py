@@ -1,4 +1,4 @@
-"""Reads and validates a nightly configuration before anything runs. docs/guides/nightly.md describes the format."""
+"""Reads and validates a nightly configuration before anything runs (docs/reference/nightly-reference.md)."""
 
 from __future__ import annotations
 

@@ -5,7 +5,8 @@
     writing.py       writes TOML
     from_history.py  extracts a script from a recorded run
 
-docs/guides/schedules.md describes the format. Faults go to the nemesis as commands, and `generator.play` issues
+The format is in docs/reference/schedule-format.md.
+Faults go to the nemesis as commands, and `generator.play` issues
 the operations.
 """
 

@@ -1,4 +1,4 @@
-"""Runs the unmodified images of a compose file on the Docker backend (docs/guides/compose.md).
+"""Runs the unmodified images of a compose file on the Docker backend (docs/reference/compose.md).
 
 Each node is two containers. The *holder* runs the node image and owns the network and PID namespaces. The service's
 container joins both. Faults are injected from the holder over SSH, as for any other Docker node, so the service's image

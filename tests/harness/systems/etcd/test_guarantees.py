@@ -100,6 +100,7 @@ def test_members_are_removed_and_added_back() -> None:
         do(changes)
 
 
+@pytest.mark.slow
 @here
 def test_lock_without_fencing_is_not_exclusive(run: Run) -> None:
     """The holder's node is paused for longer than the lease."""
@@ -109,6 +110,7 @@ def test_lock_without_fencing_is_not_exclusive(run: Run) -> None:
     assert [anomaly["kind"] for anomaly in verdict["anomalies"]] == ["two-holders"]
 
 
+@pytest.mark.slow
 @pytest.mark.docker
 @pytest.mark.usefixtures("node_image")
 def test_in_containers(tmp_path: Path, run: Run) -> None:
@@ -120,6 +122,7 @@ def test_in_containers(tmp_path: Path, run: Run) -> None:
     ]
 
 
+@pytest.mark.slow
 @here
 def test_a_lease_expires_late_if_the_leaders_clock_is_set_back(tmp_path: Path, run: Run) -> None:
     """Etcd 3.4 orders its leases by the wall clock (etcd-io/etcd 12291)."""
