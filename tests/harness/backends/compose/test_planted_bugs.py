@@ -1,0 +1,65 @@
+"""Triggers and searches on a compose system with a one-file client."""
+
+import json
+import shlex
+
+import pytest
+
+from raftstorm.harness.backends.docker import fuse_check
+from tests.end_to_end import processes
+from tests.end_to_end.processes import run
+from tests.end_to_end.tinykv.project import write_project
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.docker,
+    pytest.mark.usefixtures("compose_installed"),
+    pytest.mark.skipif(fuse_check.is_missing(), reason=fuse_check.MISSING),
+]
+SEARCH_MINUTES = 20
+CRASHES_DURING_RECOVERY = """
+[[fault]]
+kind = "trigger"
+at = 0
+until = 40
+steps = [
+  {on = "log started with a log", node = "kv2", do = "power", for = 0.1},
+  {on = "log started with a log", node = "same", do = "kill", for = 0.1},
+]
+
+[[fault]]
+kind = "kill"
+at = 5
+for = 0.1
+nodes = ["kv2"]
+"""
+
+
+def test_a_trigger_follows_a_container_through_its_restarts(tmp_path, node_image, name):
+    write_project(tmp_path, node_image)
+    (tmp_path / "story.toml").write_text(CRASHES_DURING_RECOVERY)
+    options = ["--schedule=story.toml", "--time-limit=40", "--rate=30", f"--name={name}", "--json"]
+    code, out, err = run(tmp_path, "run", "raftstorm.toml", *options)
+    assert code == 0, out + err
+    assert {row["kind"]: row["effective"] for row in json.loads(out)["faults"]} == {"trigger": 1, "power": 1, "kill": 2}
+    assert (tmp_path / f"results/runs/{name}/nodes/kv2/node.log").read_text().count("started with a log") == 4
+
+
+@pytest.mark.parametrize(
+    ("bug", "symptom"), [("snapshot-not-loaded", "snapshot_every="), ("vote-overwritten", "the file meta is corrupt")]
+)
+def test_a_search_finds_a_planted_bug(tmp_path, node_image, monkeypatch, bug, symptom):
+    monkeypatch.setattr(processes, "DEADLINE_S", 120 * SEARCH_MINUTES)
+    write_project(tmp_path, node_image, bug)
+    code, out, err = run(tmp_path, "explore", "raftstorm.toml", f"--minutes={SEARCH_MINUTES}", "--seed=1")
+    assert code == 1, out + err
+    [replay] = [line for line in out.splitlines() if "raftstorm replay " in line]
+    failed = tmp_path / shlex.split(replay.partition("raftstorm replay ")[2])[0]
+    assert symptom in (failed / "run.json").read_text()
+
+
+def test_a_search_finds_nothing_in_the_correct_server(tmp_path, node_image, monkeypatch):
+    monkeypatch.setattr(processes, "DEADLINE_S", 900)
+    write_project(tmp_path, node_image)
+    code, out, err = run(tmp_path, "explore", "raftstorm.toml", "--minutes=5", "--seed=1")
+    assert code == 0, out + err
