@@ -10,13 +10,14 @@ import msgspec
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
+from raftstorm.checkers.operation import PUTS, REGISTER_UPDATES
 
 MAX_VALUE_LENGTH: Final = 60
 """The maximum number of characters shown for a value."""
-_REGISTER_UPDATES: Final = ("write", "put", "append", "cas")
+_REGISTER_UPDATES: Final = (*REGISTER_UPDATES, "append")
 _PAST_TENSE: Final = {
     **dict.fromkeys(READS, "read {}"),
-    **dict.fromkeys(("write", "put"), "wrote {}"),
+    **dict.fromkeys(PUTS, "wrote {}"),
     "append": "appended {}",
     "enqueue": "enqueued {}",
     "dequeue": "dequeued {}",

@@ -24,6 +24,7 @@ from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import ModelMismatch
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, READS, Operation
+from raftstorm.checkers.operation import PUTS
 
 Value = Hashable
 """A canonical value."""
@@ -82,7 +83,7 @@ def action(operation: Operation) -> Action | None:
     f = operation.f
     if f in READS:
         return _make(operation, READ, operation.value) if certain else None
-    if f in ("write", "put"):
+    if f in PUTS:
         return _make(operation, WRITE, operation.value)
     if f == "cas":
         return _cas(operation)

@@ -15,6 +15,7 @@ from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.event_columns import ABSENT, NULL, SCALAR
 from raftstorm.checkers.history import PENDING, READS
 from raftstorm.checkers.linearizability.actions import CAS, IMPOSSIBLE, READ, WRITE, Value
+from raftstorm.checkers.operation import PUTS
 from raftstorm.checkers.operation_columns import (
     FAIL,
     INFO,
@@ -27,7 +28,6 @@ from raftstorm.checkers.operation_columns import (
     Operations,
 )
 
-WRITES: Final = ("write", "put")
 _PLAIN: Final = frozenset((int, str, type(None)))
 """Types whose values are their own canonical form."""
 INITIAL: Final = 0
@@ -138,7 +138,7 @@ class ActionColumns:
 
 def action_columns(operations: Operations, initial: Value) -> ActionColumns | None:
     """Converts operations to columns, or returns None if they need the fallback in actions.py."""
-    known = (*READS, *WRITES, "cas")
+    known = (*READS, *PUTS, "cas")
     if not (operations.with_f(*known) | (operations.outcome == FAIL)).all():
         return None
     for reader in _IntegerReader, _GenericReader:
@@ -219,7 +219,7 @@ class _ColumnBuilder:
         self._value = np.full(len(operations), NONE)
         self._expected = np.full(len(operations), NONE)
         self._scalars(READ, operations.with_f(*READS) & self._ok)
-        self._scalars(WRITE, operations.with_f(*WRITES) & self._happened)
+        self._scalars(WRITE, operations.with_f(*PUTS) & self._happened)
         self._compare_and_sets()
 
     def _scalars(self, kind: int, which: Mask) -> None:

@@ -24,6 +24,7 @@ from raftstorm.checkers.linearizability.column_zones import Order, Suspects
 from raftstorm.checkers.linearizability.explain import explain
 from raftstorm.checkers.linearizability.shortest_prefix import prefix_until, shortest_invalid_prefix
 from raftstorm.checkers.linearizability.shrink import ViolationTest, shrink
+from raftstorm.checkers.operation import READS
 from raftstorm.checkers.operation_columns import FAIL, Column, Operations
 from raftstorm.checkers.verdict import Anomaly
 
@@ -116,7 +117,7 @@ class _CounterexampleBuilder:
         found = self.found
         numbers = found.values.known(values)
         about = found.row[np.isin(found.value, numbers) | np.isin(found.expected, numbers)]
-        failed = np.flatnonzero((self.operations.outcome == FAIL) & ~self.operations.with_f("read", "get"))
+        failed = np.flatnonzero((self.operations.outcome == FAIL) & ~self.operations.with_f(*READS))
         return self._materialize(np.unique(np.concatenate((about, failed, found.row[[np.argmin(found.returned)]]))))
 
     def _materialize(self, rows: Column) -> list[Operation]:

@@ -32,6 +32,7 @@ from raftstorm.checkers.counterexample import (
     Case,
     Counterexample,
     Description,
+    HasInvocation,
     Linearizable,
     at_most,
     join_and,
@@ -73,7 +74,7 @@ class _Case(Case[Action]):
     model: Model
     has_initial: bool
 
-    def op(self, action: Action) -> Operation:
+    def op(self, action: HasInvocation) -> Operation:
         operation = super().op(action)
         return fmt.with_sorted_set(operation) if self.model.name == "set" else operation
 

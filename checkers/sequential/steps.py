@@ -16,6 +16,7 @@ from typing import Any, Final
 from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
+from raftstorm.checkers.operation import PUTS
 
 KeyedValue = tuple[str | None, bytes]
 """A key and an encoded value."""
@@ -84,7 +85,7 @@ def _step(operation: Operation, session: int) -> Step | None:
         return None
     if operation.f in READS:
         return Step(operation, encode(operation.value), None, session)
-    if operation.f in ("write", "put"):
+    if operation.f in PUTS:
         return Step(operation, None, encode(operation.value), session)
     if operation.f == "cas":
         if operation.outcome is EventType.OK and not operation.matched:

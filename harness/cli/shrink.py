@@ -185,5 +185,6 @@ def _report(
                 "before": original.scenario.size._asdict(),
                 "after": scenario.size._asdict(),
                 "anomalies": verdict["anomalies"],
+                "failures": verdict["failures"],
             }
         )

@@ -110,4 +110,5 @@ def _as_json(
         "after": size(shrunk.schedule),
         "rate": shrunk.rate._asdict(),
         "anomalies": verdict["anomalies"],
+        "failures": verdict["failures"],
     }

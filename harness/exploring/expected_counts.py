@@ -13,6 +13,7 @@ from raftstorm.results.analysis.failure_signature import failure_title
 
 
 class CoveredFailure(NamedTuple):
+    id: str
     title: str
     matched: bool
     """False if it only followed a failure that the pattern matched."""
@@ -32,9 +33,12 @@ def count_expected(
 ) -> Iterator[ExpectedCount]:
     for pattern in dict.fromkeys(patterns):
         covered = [(outcome, groups) for outcome in outcomes if (groups := _main_symptoms(outcome, pattern))]
-        texts: dict[tuple[str, bool], list[str]] = {}
+        texts: dict[tuple[str, str, bool], list[str]] = {}
         for _, findings in covered:
-            keyed = {(failure_title(each.failure), _is_matched(each, pattern, system)): each.text for each in findings}
+            keyed = {
+                (each.id, failure_title(each.failure), _is_matched(each, pattern, system)): each.text
+                for each in findings
+            }
             for key, text in keyed.items():
                 texts.setdefault(key, []).append(text)
         failures = [CoveredFailure(*key, len(each), each[0]) for key, each in texts.items()]

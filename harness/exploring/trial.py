@@ -70,6 +70,10 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     """Symptoms of the same bug in a run share this number."""
     expected: str = ""
     """The `--expected` pattern that covers it."""
+    id: str = ""
+
+    def __post_init__(self) -> None:
+        msgspec.structs.force_setattr(self, "id", self.failure.id)
 
     @property
     def failure(self) -> Failure:

@@ -14,12 +14,13 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.durations import to_seconds
+from raftstorm.checkers.operation import OBSERVING
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Load, Note, check_command
 from raftstorm.harness.nemesis.fault_arguments import check_names
-from raftstorm.harness.plugins.client import READ_MODES, READ_ONLY, Invocation
+from raftstorm.harness.plugins.client import READ_MODES, Invocation
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, NoTarget
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.topology import Topology
@@ -265,7 +266,7 @@ def _process(table: Mapping[str, Any]) -> int:
 def _mode(table: Mapping[str, Any], f: str, bounds: Bounds) -> str | None:
     mode = table.get("read")
     if mode is None:
-        return bounds.read_mode if f in READ_ONLY else None
+        return bounds.read_mode if f in OBSERVING else None
     if mode not in READ_MODES:
         raise BadInput(f"'read' takes {', '.join(READ_MODES)}, not {mode!r}")
     return str(mode)

@@ -25,6 +25,7 @@ class Recurrence(msgspec.Struct):
 
     failure: str
     runs: int
+    id: str
 
 
 class Comparison(msgspec.Struct, kw_only=True):
@@ -85,7 +86,9 @@ def compare_replays(
         if not any(is_same(group, other) for other in known):
             known.append(group)
     counts = [
-        Recurrence(_title(group), sum(any(is_same(group, other) for other in groups) for groups in replayed))
+        Recurrence(
+            _title(group), sum(any(is_same(group, other) for other in groups) for groups in replayed), group.primary.id
+        )
         for group in known
     ]
     recorded = counts[:recorded_count]

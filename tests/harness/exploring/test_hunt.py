@@ -189,7 +189,13 @@ def test_docker_runs_are_sequential(capsys: pytest.CaptureFixture[str], monkeypa
     found = output["bugs"][0]
     assert (found["runs"], found["seed"], found["checkers"]) == (2, 2, ["register: linearizable"])
     assert found["anomalies"] == [
-        {"checker": "register: linearizable", "kind": "stale-read", "text": "one", "group": 1}
+        {
+            "checker": "register: linearizable",
+            "kind": "stale-read",
+            "text": "one",
+            "group": 1,
+            "id": "register:stale-read",
+        }
     ]
     assert found["command"].endswith("--seed 2 --bug forget-vote")
     assert Path("results/hunts/docker.jsonl").exists()
