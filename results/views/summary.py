@@ -80,20 +80,20 @@ def _status(verdict: StoredVerdict) -> str:
     return f"{', '.join(filter(None, parts))}{f': {plain(run)}' if run else ''}{model}"
 
 
-def _findings(verdict: StoredVerdict, shown: int) -> Iterator[Field]:
+def _findings(verdict: StoredVerdict, explained: int) -> Iterator[Field]:
     """Yields the summary lines for the failures, or else for the reasons why the run is inconclusive or its pass is
     unproven.
     """
     failures = headlines(verdict)
-    for failure in failures[:shown]:
-        yield Field("Anomaly", failure.sentence, failure.is_own_cause)
-        if failure.cause and not verdict.source:  # a history file alone never reveals a cause
+    for rank, failure in enumerate(failures[:MAX_FAILURES]):
+        yield Field("Anomaly", failure.sentence, failure.is_own_cause and rank < explained)
+        if failure.cause and rank < explained and not verdict.source:  # a history file alone never reveals a cause
             yield Field("Cause", failure.cause_text, True)
-        if failure is failures[0]:
+        if rank == 0:
             for number, line in enumerate(failure.logged(MAX_LOG_LINES)):
                 yield Field("" if number else "Logs", line.text)
-    if len(failures) > shown:
-        yield Field("", f"and {plural(len(failures) - shown, 'more failure')}")
+    if len(failures) > MAX_FAILURES:
+        yield Field("", f"and {plural(len(failures) - MAX_FAILURES, 'more failure')}")
     labels = {Verdict.INVALID.value: "Failed", Verdict.UNKNOWN.value: "Inconclusive", NOT_PROVEN: "Not proven"}
     if not failures:
         for kind, label in labels.items():
@@ -212,13 +212,13 @@ def _wrap(fields: Sequence[Field], columns: int) -> list[list[str]]:
 def _fit(verdict: StoredVerdict, remarks: Sequence[Field], lines: int, columns: int) -> list[str]:
     """Returns the findings and the statistics in at most `lines`, unless the first cause alone is too long.
 
-    A cause is never cut: other texts are shortened, the first anomaly last, and then fewer failures are shown."""
-    for shown in range(MAX_FAILURES, 0, -1):
-        fields = [*_findings(verdict, shown), *remarks]
+    A cause is never cut: other texts are shortened, the first anomaly last, and then later causes are omitted."""
+    for explained in range(MAX_FAILURES, 0, -1):
+        fields = [*_findings(verdict, explained), *remarks]
         findings = _wrap(fields, columns)
         statistics = _wrap([field for field in _statistics(verdict) if field.text], columns)
         others = [wrapped for field, wrapped in zip(fields[1:], findings[1:], strict=True) if not field.whole]
-        first = findings[:1] if shown == 1 and fields and not fields[0].whole else []
+        first = findings[:1] if explained == 1 and fields and not fields[0].whole else []
         excess = sum(map(len, findings + statistics)) + bool(findings) + bool(statistics) - lines
         for candidates in ([*statistics, *others], first):
             while excess > 0 and len(longest := max(candidates, key=len, default=[])) > 1:

@@ -290,7 +290,7 @@ def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
 
 def last_seen(read: Operation) -> Claim:
     return operation_claim(
-        f". The missing value was last read on {read.node} at {format_time(read.done_ns)}", read, "last-seen"
+        f". {read.node} last returned the missing value at {format_time(read.done_ns)}", read, "last-seen"
     )
 
 

@@ -146,6 +146,9 @@ def test_a_phone_shows_it_without_scrolling_sideways(report: str, browser: Brows
             "3 process 902: read → 100041",
         ]
         assert steps.evaluate_all("all => all.every(one => one.lastChild.getBoundingClientRect().right <= 390)")
+        for selector in (".checkers td", ".histogram i"):
+            rights = page.locator(selector).evaluate_all("all => all.map(one => one.getBoundingClientRect().right)")
+            assert 0 < max(rights) <= 390, selector
         assert drawn(page) > 3
 
 
