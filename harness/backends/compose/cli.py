@@ -98,7 +98,7 @@ def _config(
 def _for_compose_1(file: Path) -> str | None:
     """Returns the file's text with the `environment` of its secrets renamed, since Compose 1 lacks that key."""
     with suppress(yaml.YAMLError, AttributeError, TypeError, ValueError, RecursionError):  # Compose explains the error
-        root = yaml.compose(_read_text(file), yaml.SafeLoader)
+        root: Any = yaml.compose(_read_text(file), yaml.SafeLoader)
         secrets = [secret for key, section in root.value if key.value == "secrets" for _, secret in section.value]
         for key in [key for secret in secrets for key, _ in secret.value if key.value == "environment"]:
             key.value = _VARIABLE_KEY
