@@ -68,7 +68,8 @@ def store_build_log(run: PlannedRun) -> None:
     folder = RunFolder(run.folder)
     make_folder(folder.node_folder("build"))
     write_atomically(folder.node_folder("build") / "build.log", str(run.source_error).encode())
-    folder.save_run({"options": run.experiment.stored_options(), "tested": msgspec.to_builtins(run.tested)})
+    described = {"options": run.experiment.stored_options(), "tested": msgspec.to_builtins(run.tested)}
+    folder.save_run(described | {"start_failure": "build", "trouble": f"`{run.tested.build}` failed."})
 
 
 @contextmanager

@@ -21,7 +21,7 @@ from raftstorm.harness.nightly.shrinking import find_short_schedule, replay_of, 
 from raftstorm.harness.nightly.store import NightlyStore, result_folders
 from raftstorm.results.nightly.comparison import compare_results
 from raftstorm.results.nightly.fix_detection import clean_runs_needed
-from raftstorm.results.nightly.journal_entry import format_counts
+from raftstorm.results.nightly.journal_entry import Outcome, format_counts
 from raftstorm.results.nightly.reader import BISECTIONS, PAIRS, NightlyResult, read_result, read_results
 from raftstorm.results.storage.store import RunFolder
 
@@ -99,8 +99,9 @@ def _replay_short_schedules(
         progress.begin(f"replaying {schedule.group.title}")
         needed = clean_runs_needed(schedule.failed, schedule.runs)
         for _ in range(2 * needed):
-            replays = [entry for entry in store.entries if entry.replays(schedule.group) and entry.has_verdict]
-            if len(replays) >= needed or any(entry.shows(schedule.group) for entry in replays):
+            replays = [entry for entry in store.entries if entry.replays(schedule.group)]
+            is_decided = any(entry.shows(schedule.group) or entry.outcome is Outcome.HARNESS for entry in replays)
+            if is_decided or sum(entry.could_show(schedule.group) for entry in replays) >= needed:
                 break
             scheduler.run([replay_of(further_run(template, store.entries, planned), schedule)])
 

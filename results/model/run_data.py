@@ -143,6 +143,9 @@ def _note_absent(data: RunData, path: Path, missing: list[str]) -> None:
 
     Both are optional, so the note appears only if the run did not finish.
     """
+    if data.model.run.get("start_failure"):  # which explains everything else that is missing
+        missing[:] = [f"The system did not start. {plain(data.model.run.get('trouble'), 1200)}"]
+        return
     if data.model.run.get("trouble"):
         missing.append(f"Harness error: {plain(data.model.run['trouble'], 600)}")
     if not data.model.statuses:

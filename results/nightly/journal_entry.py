@@ -179,6 +179,12 @@ def is_conclusive(conclusive_runs: int, total_runs: int, min_share: float = 0.5)
     return conclusive_runs > 0 and conclusive_runs >= min_share * total_runs
 
 
+def is_checked(runs: Iterable[JournalEntry]) -> bool:
+    """Returns True if enough of a cell's own runs tested it. A short schedule may no longer fit the cell."""
+    own = [run for run in runs if run.schedule is None]
+    return is_conclusive(sum(run.has_verdict and not run.build_failed for run in own), len(own))
+
+
 def format_counts(entries: Iterable[JournalEntry]) -> str:
     """Returns text such as "12 runs: 10 valid, 2 invalid". Canary runs are not counted."""
     counts = Counter(entry.outcome for entry in entries if not entry.canary)

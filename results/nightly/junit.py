@@ -14,7 +14,7 @@ from raftstorm.results.analysis.expected_patterns import split_pattern
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, groups_in
-from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts, is_conclusive
+from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts, is_checked, is_conclusive
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.reproductions import Reproduction
 from raftstorm.results.storage.plural import plural
@@ -56,8 +56,7 @@ def _add_case(suite: Element, cell: str, name: str, seconds: float = 0.0) -> Ele
 def _add_runs_case(suite: Element, cell: str, runs: Sequence[JournalEntry]) -> None:
     case = _add_case(suite, cell, "runs", sum(run.seconds for run in runs))
     reasons = [f"seed {run.seed}: {run.outcome}: {run.reason}" for run in runs if run.reason]
-    checked = sum(run.has_verdict and not run.build_failed for run in runs)
-    if is_conclusive(checked, len(runs)) or any(run.expected for run in runs):
+    if is_checked(runs) or any(run.expected for run in runs):
         SubElement(case, "system-out").text = clean("\n".join([format_counts(runs), *reasons]))
     else:
         message = f"too few runs were checked ({format_counts(runs)})"

@@ -11,7 +11,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from raftstorm.checkers.assertions import describe_uncovered
-from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, is_conclusive, run_id
+from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, is_checked, run_id
 from raftstorm.results.nightly.reproductions import Reproduction, find_reproduction
 from raftstorm.results.storage.errors import StoreError
 
@@ -90,7 +90,7 @@ class NightlyResult:
                 gaps.append(f"cell {cell} was not tested, because its system could not be built or started")
             elif any(run.expected for run in runs):
                 continue
-            elif not is_conclusive(sum(run.has_verdict for run in runs), len(runs)):
+            elif not is_checked(runs):
                 gaps.append(f"most runs of cell {cell} were inconclusive")
             elif cell in self.expectations:
                 gaps.append(f"the expected failure did not occur in cell {cell}")

@@ -15,6 +15,7 @@ from raftstorm.harness.nightly.git_checkout import relocate, temporary_checkout
 from raftstorm.harness.nightly.plan import Shard, plan_runs
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.provenance import identify_system
+from raftstorm.results.model.run_data import load_run
 from raftstorm.results.nightly.versions import version_key
 from tests.command import command
 from tests.end_to_end.processes import run
@@ -37,6 +38,7 @@ def test_a_failed_build_command_is_a_failure_with_its_log() -> None:
     assert (failure["failure"]["kind"], failure["of"]) == ("build-fails", 1)
     assert failure["text"].endswith("100 / no such target / exit code 2")
     assert (LATEST / failure["artifact"] / "nodes/build/build.log").read_text().startswith("1\n2\n")
+    assert load_run(LATEST / failure["artifact"]).missing[0].startswith("The system did not start. `seq 100;")
 
 
 @pytest.mark.docker

@@ -14,7 +14,7 @@ import pytest
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.nightly import artifacts
 from raftstorm.results.nightly.comparison import AbsentFailure, CurrentFailure
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision, ShortSchedule
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import JOURNAL, read_entries
 from raftstorm.results.nightly.regressions import Regression
@@ -282,3 +282,10 @@ def test_a_changed_image_with_the_same_commit_is_a_new_version(tmp_path: Path) -
     pulled = write_entries(tmp_path / "night-03", {"tested": tested("2", "x")})
     assert re.search("RARE .* aaaaaaa passed before", write_outputs(rebuilt, [first], []))
     assert re.search(f"NEW .* {'1' * 12}..{'2' * 12}", write_outputs(pulled, [first], []))
+
+
+def test_a_schedule_that_no_longer_runs_leaves_the_cell_checked(tmp_path: Path) -> None:
+    schedule = ShortSchedule(failure=STALE, text="", options={}, size="", failed=5, runs=5)
+    replay = {"failures": (), "outcome": Outcome.HARNESS, "schedule": schedule}
+    folder = write_entries(tmp_path / "night-01", {"failures": (), "outcome": Outcome.VALID}, replay, replay)
+    assert write_outputs(folder, [], []).startswith("No failures.")
