@@ -18,7 +18,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import accumulate, groupby
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
@@ -68,7 +68,7 @@ class LeaseTimes:
                 if self._is_early(_Change(renewal, witness, witness), ended):
                     self._report_renewal(findings, key, renewal, witness, stalls)
             renewals += sum(op.f == "renew" and op.outcome is EventType.OK for op in own)
-        counted = {"renewals": renewals} if renewals else {}
+        counted: dict[str, Any] = {"renewals": renewals} if renewals else {}
         return findings.result(self.name, GUARANTEE, operations=changes, lasts_s=self.lasts_s, **counted)
 
     def _is_early(self, change: _Change, releases: Iterable[Operation]) -> bool:
@@ -125,11 +125,15 @@ def _renewal_ends(operations: Sequence[Operation]) -> Iterator[tuple[Operation, 
             elif op.outcome is EventType.FAIL and op.completion is not None and op.completion.error == "not-held":
                 refused[token].append(op)
     given = sorted(filter(_is_grant, operations), key=lambda op: op.value) if last else []
-    earliest = list(accumulate(reversed(given), lambda one, other: min(one, other, key=completed_ns)))[::-1]
+    earliest = list(accumulate(reversed(given), _completed_first))[::-1]
     for token, renewal in last.items():
         later = bisect_left(given, token + 1, key=lambda op: op.value)
         if witnesses := [*refused[token], *earliest[later : later + 1]]:
             yield renewal, min(witnesses, key=completed_ns)
+
+
+def _completed_first(one: Operation, other: Operation) -> Operation:
+    return min(one, other, key=completed_ns)
 
 
 def _is_grant(op: Operation) -> bool:

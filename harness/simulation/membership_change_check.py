@@ -9,7 +9,7 @@ Abandoning a change is no excuse for never replicating to a healthy new member: 
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator
+from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from raftstorm.harness.simulation.cluster import SimulatedCluster
@@ -28,7 +28,7 @@ class _Wait(NamedTuple):
     """Something that must happen soon. Any change of `progress` restarts the wait."""
 
     what: str
-    progress: Hashable
+    progress: object
     timeouts: int
 
 
@@ -39,17 +39,18 @@ class MembershipChanges:
         self._members: frozenset[str] = frozenset()
         self._joining: dict[str, int] = {}
         """The members that this leader has added, and its last index then, until they have committed that entry."""
-        self._since_ns: dict[_Wait, int] = {}
+        self._since_ns: list[tuple[_Wait, int]] = []
 
     def check(self, leader: Machine | None) -> tuple[str, dict[str, Any]] | None:
         """Returns the description and details of a change that is overdue."""
-        before, self._since_ns, now = self._since_ns, {}, self._cluster.world.now()
+        before, self._since_ns, now = self._since_ns, [], self._cluster.world.now()
         if leader is None or leader.node is None:
             return None
         raft = leader.node.raft
         self._track_members(raft)
-        self._since_ns = {wait: before.get(wait, now) for wait in self._waits(leader, raft)}
-        for wait, since_ns in self._since_ns.items():
+        for wait in self._waits(leader, raft):
+            since_ns = next((since_ns for earlier, since_ns in before if earlier == wait), now)
+            self._since_ns.append((wait, since_ns))
             waited_s = (now - since_ns) / NS
             if waited_s > max(wait.timeouts * leader.config.election_timeout_s, MIN_LIMIT_S):
                 what = (
@@ -104,5 +105,5 @@ class MembershipChanges:
 
 
 def _is_changing(raft: RaftState) -> bool:
-    backlog = getattr(raft, "backlog", dict)()  # copies of older releases have no counters
+    backlog: dict[str, int] = getattr(raft, "backlog", dict)()  # copies of older releases have no counters
     return bool(raft.configuration.outgoing or backlog.get("membership changes"))
