@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from math import exp
 from typing import Any, Final
 
+from raftstorm.checkers.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.history import History
 from raftstorm.checkers.leadership import polled_groups
 from raftstorm.checkers.verdict import Verdict
@@ -138,6 +139,8 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recordin
     causes = [cause for cause in verdict.causes if not set(cause.anomalies).isdisjoint(positions)]
     # The first cause is about the failure itself. Later ones may be about another symptom of the same kind.
     blamed = frozenset(claim.fault for cause in causes[:1] for claim in cause.claims if claim.fault)
+    actions = (event.value for event in history.nemesis if event.fault in blamed and isinstance(event.value, dict))
+    blamed |= {value[TRIGGERED_BY] for value in actions if TRIGGERED_BY in value}  # a schedule has only the trigger
     times_ns = _times_of([verdict.anomalies[position] for position in positions], history)
     moments_s = [(time_ns - begins_ns) / NS for time_ns in times_ns if begins_ns <= time_ns <= ends_ns]
     tiers = _tiers(metadata)
