@@ -88,9 +88,12 @@ class MembershipChanges:
                 yield _Wait(
                     f"has added {name}, but has replicated nothing to it", (raft.term, positions[name]), JOIN_TIMEOUTS
                 )
-        if _is_changing(raft):
+        # Without one of its learners a change is abandoned, and an operator's retries would look like one long change.
+        has_learners = connected.keys() >= raft.configuration.learners
+        if raft.configuration.outgoing or (has_learners and _is_changing(raft)):
             # A learner that is still catching up may take any time. A leadership transfer suspends the change.
-            behind = tuple(positions[name] for name in sorted(self._joining) if name in positions)
+            learners = sorted(connected.keys() & raft.configuration.learners)
+            behind = [positions[name] for name in learners if connected[name].last_index < raft.commit]
             progress = raft.term, raft.configuration, behind, self._cluster.safety.transfers.get(raft.id)
             yield _Wait("has neither continued nor abandoned a membership change", progress, CHANGE_TIMEOUTS)
 
@@ -106,4 +109,4 @@ class MembershipChanges:
 
 def _is_changing(raft: RaftState) -> bool:
     backlog: dict[str, int] = getattr(raft, "backlog", dict)()  # copies of older releases have no counters
-    return bool(raft.configuration.outgoing or backlog.get("membership changes"))
+    return bool(backlog.get("membership changes"))

@@ -5,7 +5,7 @@ import pytest
 from raftstorm.harness.simulation.fault_injection import capabilities
 from raftstorm.node_image.raft.membership import Membership
 from raftstorm.node_image.raft.replication import Replication
-from tests.harness.simulation.clusters import follower, run, started
+from tests.harness.simulation.clusters import follower, lead, run, started
 from tests.harness.simulation.test_liveness import watched
 
 
@@ -47,3 +47,19 @@ def test_a_member_is_replaced_under_one_leader(monkeypatch, plant, text):
 
     run(cluster, replace())
     assert [text in each for each in found] == ([True] if plant else [])
+
+
+def test_retries_of_an_abandoned_change_are_not_one_stuck_change():
+    cluster = started(3)
+    found, offered, lost = watched(cluster), capabilities(cluster), [follower(cluster).name]
+
+    async def retry():
+        await offered.membership.remove("f1", lost)
+        await offered.processes.pause(lost)
+        while cluster.world.now() < 15e9:
+            await cluster.world.sleep(0.01)
+            cluster.ports[lead(cluster).name].submit({"op": "reconfigure", "voters": cluster.names}, lambda _: None)
+
+    run(cluster, retry())
+    assert lead(cluster).node.raft.configuration.learners == set(lost)
+    assert found == []
