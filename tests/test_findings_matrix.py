@@ -9,8 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.nightly.config import CELL_SETTINGS, read_config
-from raftstorm.harness.nightly.requirements import Requirements
+from raftstorm.harness.nightly.config import CELL_SETTINGS, Requirements, read_config
 from tests.paths import ROOT
 
 MATRIX = ROOT / "docs/internals/findings/matrix.toml"

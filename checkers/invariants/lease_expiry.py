@@ -60,17 +60,18 @@ class LeaseExpiry:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings, periods, observed = Findings(), _calm_periods(recording), 0
-        for key, operations in by_key(recording.history.operations).items() if periods else ():
-            budget.spend()
-            acquires = [op for op in operations if op.f in ("acquire", "renew")]
-            unknown = sorted(op.invoke.time for op in acquires if op.outcome not in (EventType.OK, EventType.FAIL))
-            for streak in _streaks(acquires, periods):
-                observed += 1
-                first, last = streak.refusals[0], streak.refusals[-1]
-                # An indeterminate acquire or renewal may take effect at any later time, and start a lease of its own.
-                leases = 1 + bisect_right(unknown, completed_ns(last))
-                if last.invoke.time - completed_ns(first) > leases * self.limit_s * 1e9:
-                    self._report(findings, key, streak)
+        if periods:
+            for key, operations in by_key(recording.history.operations).items():
+                budget.spend()
+                acquires = [op for op in operations if op.f in ("acquire", "renew")]
+                unknown = sorted(op.invoke.time for op in acquires if op.outcome not in (EventType.OK, EventType.FAIL))
+                for streak in _streaks(acquires, periods):
+                    observed += 1
+                    first, last = streak.refusals[0], streak.refusals[-1]
+                    # An indeterminate acquire or renewal may take effect at any later time, and start a lease of its own.
+                    leases = 1 + bisect_right(unknown, completed_ns(last))
+                    if last.invoke.time - completed_ns(first) > leases * self.limit_s * 1e9:
+                        self._report(findings, key, streak)
         result = findings.result(self.name, GUARANTEE, operations=observed, limit_s=self.limit_s)
         is_long_enough = any(period.end_ns - period.begin_ns > self.limit_s * 1e9 for period in periods)
         if not is_long_enough and _disturbances(recording):

@@ -54,20 +54,21 @@ class LeaseTimes:
         findings = Findings()
         changes = renewals = 0
         stalls = [window for window in windows(recording.history.nemesis) if window.effects & _STALLS]
-        for key, operations in by_key(recording.history.operations).items() if recording.history.timed else ():
-            budget.spend()
-            own = list(operations)
-            releases = _releases(own)
-            for change in _changes(own):
-                changes += 1
-                ended = (*releases.get(change.before.value, ()), *releases.get(None, ()))
-                if self._is_early(change, ended):
-                    self._report(findings, key, change)
-            for renewal, witness in _renewal_ends(own):
-                ended = (*releases.get(renewal.invoke.value, ()), *releases.get(None, ()))
-                if self._is_early(_Change(renewal, witness, witness), ended):
-                    self._report_renewal(findings, key, renewal, witness, stalls)
-            renewals += sum(op.f == "renew" and op.outcome is EventType.OK for op in own)
+        if recording.history.timed:
+            for key, operations in by_key(recording.history.operations).items():
+                budget.spend()
+                own = list(operations)
+                releases = _releases(own)
+                for change in _changes(own):
+                    changes += 1
+                    ended = (*releases.get(change.before.value, ()), *releases.get(None, ()))
+                    if self._is_early(change, ended):
+                        self._report(findings, key, change)
+                for renewal, witness in _renewal_ends(own):
+                    ended = (*releases.get(renewal.invoke.value, ()), *releases.get(None, ()))
+                    if self._is_early(_Change(renewal, witness, witness), ended):
+                        self._report_renewal(findings, key, renewal, witness, stalls)
+                renewals += sum(op.f == "renew" and op.outcome is EventType.OK for op in own)
         counted: dict[str, Any] = {"renewals": renewals} if renewals else {}
         return findings.result(self.name, GUARANTEE, operations=changes, lasts_s=self.lasts_s, **counted)
 

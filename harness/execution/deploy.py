@@ -6,7 +6,7 @@ The cluster is always torn down afterwards, unless `--keep` is given.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, closing
 from dataclasses import dataclass, replace
 from threading import Event
@@ -16,16 +16,17 @@ from raftstorm.checkers.fault_effects import Effect
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, StartFailed, WrongGuess
 from raftstorm.harness.execution import tcpdump
-from raftstorm.harness.execution.first_start import FirstStart
 from raftstorm.harness.execution.guesses import ClientProbes, corrected_plan, settled_plan
 from raftstorm.harness.execution.log_collection import collect_logs
 from raftstorm.harness.plugins.backend import Cluster, ClusterSpec
 from raftstorm.harness.plugins.fault import any_declares
-from raftstorm.harness.plugins.system import ListsPrerequisites, System
+from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.system import HasStartHooks, ListsPrerequisites, System, UsesAllNodes
 from raftstorm.harness.run.config import server_binary
 from raftstorm.harness.run.config.plan import Plan, optional_capabilities
 from raftstorm.harness.run.config.plugin_selection import ALL, resolve_faults
 from raftstorm.harness.run.progress import Display, Progress
+from raftstorm.harness.shell.server import node_pid, run_after_start
 from raftstorm.results.storage.store import RunFolder
 
 Phase = Callable[[str], AbstractContextManager[None]]
@@ -156,3 +157,40 @@ def _report_kept(cluster: Cluster, display: Display) -> None:
     display.echo("the cluster stays up (`raftstorm clean` removes it); to open a shell on each node:")
     for node in cluster.nodes:
         display.echo(f"  {node.name}: {cluster.shell_command(node)}    client port {node.host}:{node.port}")
+
+
+class FirstStart:
+    """Runs `setup_cluster` once, and then `after_start` for each server process."""
+
+    def __init__(self, system: System, client_nodes: Collection[str]) -> None:
+        self._system = system
+        self._client_nodes = client_nodes
+        self._seen: set[str] = set()
+        self._set_up = asyncio.Event()
+
+    async def on_start(self, node: Node, nodes: Sequence[Node]) -> None:
+        """Runs the hooks for a node whose server has just been started. Raises PluginError."""
+        repeated = node.name in self._seen
+        self._seen.add(node.name)
+        if isinstance(self._system, UsesAllNodes):
+            self._system.use_nodes(nodes)
+        if not isinstance(self._system, HasStartHooks) or node.name not in self._client_nodes:
+            return
+        clients = [each for each in nodes if each.name in self._client_nodes]
+        pid = await node_pid(self._system, node)
+        if node.name == clients[0].name and not repeated:
+            await self._system.setup_cluster(clients)
+            self._set_up.set()
+        await self._set_up.wait()
+        if pid is not None and pid == await node_pid(self._system, node):
+            await run_after_start(self._system, node, pid)
+
+    async def finish(self, nodes: Sequence[Node]) -> None:
+        """Runs the hooks for the nodes that the backend has not reported. Raises PluginError."""
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                for node in nodes:
+                    if node.name not in self._seen:
+                        tasks.create_task(self.on_start(node, nodes))
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from None

@@ -53,9 +53,10 @@ def corrected_plan(plan: Plan, services: Sequence[str]) -> Plan:
     if gone := [name for name in plan.node_names if name in scripted and name not in backend.node_names()]:
         raise BadInput(f"The schedule names {gone[0]}, which is no node: remove it there, or add it to --services.")
     limitations, faults = find_limitations(experiment, backend), experiment.nemesis
-    for keyword in (ALL, USUAL) if plan.script is None else ():  # the plan has only what the keyword stood for
-        if experiment.nemesis == resolve_faults([keyword], plan.backend, plan.limitations):
-            faults = resolve_faults([keyword], backend, limitations)
+    if plan.script is None:
+        for keyword in (ALL, USUAL):  # the plan has only what the keyword stood for
+            if experiment.nemesis == resolve_faults([keyword], plan.backend, plan.limitations):
+                faults = resolve_faults([keyword], backend, limitations)
     check_faults(kind_names(faults), experiment, backend, limitations)
     experiment = msgspec.structs.replace(experiment, nodes=backend.size, nemesis=faults)
     fresh = create_plan(experiment, plan.script, backend=backend)

@@ -5,20 +5,20 @@ from __future__ import annotations
 import time
 import traceback
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.fault_coverage import FaultCoverage
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.execution.batch.runner import BatchRunner, Executor, WorkerDied
 from raftstorm.harness.execution.in_memory_check import check_simulated, explained
-from raftstorm.harness.exploring.coverage_counts import coverage_counts, shortfalls
 from raftstorm.harness.exploring.real_search.reach import Reach
 from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.run.checking.verdict_json import serialize_anomalies
@@ -39,6 +39,7 @@ from raftstorm.results.storage.stored_verdict import StoredAnomaly
 
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated
+
 
 DEFAULTS: Final[Mapping[str, Any]] = {"cluster": "sim", "workload": "all", "time-limit": 20.0, "rate": 60.0}
 """Searches default to shorter runs with less load than `raftstorm run`, so that they cover more seeds."""
@@ -78,6 +79,43 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def failure(self) -> Failure:
         return failure("", StoredAnomaly(self.kind, self.text, self.checker, expected=self.expected), self.rule)
+
+
+# Extracts how much a run tested, so that a search can judge its coverage as a whole.
+#
+# A run is unknown if too few operations of some type succeeded, or if a kind of fault never took effect. Small runs
+# often are, although every checker examined all that they did. A search only needs enough of each in total.
+
+
+class _Count(NamedTuple):
+    name: str
+    reached: int
+    needed: int
+
+
+def coverage_counts(results: Sequence[Result]) -> dict[str, int]:
+    """Returns the number of successful operations of each type, and of effective faults of each kind."""
+    return {count.name: count.reached for result in results for count in _counts(result)}
+
+
+def shortfalls(results: Sequence[Result]) -> dict[str, int]:
+    """Returns the minimum of each count that is too low, or nothing if the run is unknown for another reason too."""
+    lacking = [
+        {count.name: count.needed for count in _counts(result) if count.reached < count.needed}
+        for result in results
+        if result.verdict is Verdict.UNKNOWN
+    ]
+    return {name: needed for each in lacking for name, needed in each.items()} if all(lacking) else {}
+
+
+def _counts(result: Result) -> Iterator[_Count]:
+    details = result.details
+    if "by_f" in details:
+        workload = result.checker.partition(":")[0]
+        for f, needed in details.get("minimum", {}).items():
+            yield _Count(f"{workload} {f}", details["by_f"].get(f, {}).get("ok", 0), needed)
+    if result.checker == FaultCoverage.name:
+        yield from (_Count(row["kind"], row["effective"], 1) for row in details.get("faults", ()))
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):

@@ -29,7 +29,6 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import Final
 
-from raftstorm.harness.nemesis.time_slots import Slot, Window
 from raftstorm.harness.plugins.fault import FaultKind
 
 
@@ -161,3 +160,31 @@ def _move(
     variant = rng.choice(companion.variants) if companion.variants else slot.variant
     moved_slot = replace(slot, begin_s=begin_s, end_s=end_s, variant=variant)
     return moved_slot, replace(anchor, end_s=window.clamp(max(anchor.end_s, until_s)))
+
+
+# The time spans from which fault schedules are built.
+
+
+@dataclass(frozen=True)
+class Slot:
+    """One scheduled fault."""
+
+    begin_s: float
+    end_s: float
+    kind: str
+    variant: str
+
+
+@dataclass(frozen=True)
+class Window:
+    """The part of a run in which faults may be active."""
+
+    begin_s: float
+    end_s: float
+
+    @property
+    def seconds(self) -> float:
+        return self.end_s - self.begin_s
+
+    def clamp(self, at_s: float) -> float:
+        return min(max(at_s, self.begin_s), self.end_s)

@@ -16,14 +16,14 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count
 from random import Random
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
+from raftstorm.checkers.events import NEMESIS, EventType
 from raftstorm.checkers.fault_coverage import affected_traffic
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.fault_effects import Effect, Effects
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.fault_arguments import EXACT, KEY, named_groups, select_group
-from raftstorm.harness.nemesis.history_logging import EventSink, LoggedAction
 from raftstorm.harness.nemesis.targets import choose_leader, without_leader
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, Finished, Injection, NoTarget, declared_by, stage_of
@@ -50,6 +50,69 @@ HEAL_BACKOFF_S: Final = 0.25
 """Doubles after each attempt. In total, it lets a server that another fault killed restart and report its clock."""
 MAX_HEAL_BACKOFF_S: Final = 1.0
 QUORUM_RECOVERING: Final = "a quorum was lost, and has not recovered yet"
+
+
+# Records the nemesis's actions in the history: an invocation beforehand, then a completion with the evidence.
+#
+# `ok` means that the effect was verified. `fail` means that there was no target or no effect, and that everything was
+# undone. `info` means that the harness lost control of a node, so the fault counts as active until it is healed.
+
+
+class EventSink(Protocol):
+    """The part of a recorder that the nemesis needs."""
+
+    def record(
+        self,
+        *,
+        process: int | str,
+        type: EventType,
+        f: str,
+        value: Any,
+        error: str | None = None,
+        fault: str | None = None,
+        evidence: Any = None,
+        effects: list[str] | None = None,
+    ) -> object: ...
+
+
+class LoggedAction:
+    """A nemesis action in the history.
+
+    Creating it records the invocation, and `ok`, `fail` or `info` records the completion."""
+
+    def __init__(
+        self,
+        sink: EventSink,
+        f: str,
+        value: dict[str, Any],
+        *,
+        fault: str | None = None,
+        effects: Effects | None = None,
+    ) -> None:
+        self._sink, self._f, self._value, self._fault = sink, f, value, fault
+        self._effects = None if effects is None else sorted(map(str, effects))
+        self._record(EventType.INVOKE)
+
+    def ok(self, evidence: Any) -> None:
+        self._record(EventType.OK, evidence=evidence)
+
+    def fail(self, error: str, evidence: Any = None) -> None:
+        self._record(EventType.FAIL, error=error, evidence=evidence)
+
+    def info(self, error: str, evidence: Any = None) -> None:
+        self._record(EventType.INFO, error=error, evidence=evidence)
+
+    def _record(self, type: EventType, *, error: str | None = None, evidence: Any = None) -> None:
+        self._sink.record(
+            process=NEMESIS,
+            type=type,
+            f=self._f,
+            value=self._value,
+            fault=self._fault,
+            error=error,
+            evidence=evidence,
+            effects=self._effects,
+        )
 
 
 @dataclass(frozen=True)

@@ -105,9 +105,10 @@ class Leadership:
     def group_statuses(self) -> dict[str, dict[str, Status | None]]:
         """Returns the status of each member in each group. It is None for a member that does not respond."""
         groups: dict[str, dict[str, Status | None]] = {}
-        for node, status in self._statuses().items() if self._memberships else ():
-            for name in self._memberships.get(node, ()):
-                groups.setdefault(name, {})[node] = (status.groups or {}).get(name) if status else None
+        if self._memberships:
+            for node, status in self._statuses().items():
+                for name in self._memberships.get(node, ()):
+                    groups.setdefault(name, {})[node] = (status.groups or {}).get(name) if status else None
         return dict(sorted(groups.items()))
 
     def groups(self) -> dict[str, Group]:

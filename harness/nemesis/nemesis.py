@@ -25,11 +25,10 @@ from raftstorm.harness.nemesis.commands import (
     check_command,
     check_kinds,
 )
-from raftstorm.harness.nemesis.fault_lifecycle import FaultContext, FaultLifecycle
-from raftstorm.harness.nemesis.history_logging import EventSink, LoggedAction
+from raftstorm.harness.nemesis.fault_lifecycle import EventSink, FaultContext, FaultLifecycle, LoggedAction
 from raftstorm.harness.nemesis.leadership import LEADER, Leadership
 from raftstorm.harness.nemesis.node_trigger import NodeTrigger
-from raftstorm.harness.nemesis.quorum_recovery import QuorumRecovery
+from raftstorm.harness.nemesis.targets import spares_quorum
 from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, NodeEvents
@@ -42,6 +41,9 @@ HEAL_DEADLINE_S: Final = 30.0
 HEAL_RETRY_INTERVAL_S: Final = 0.5
 EXTRA_FAULT_SUFFIXES: Final = "abcd"
 """The ids of the extra faults that may follow the idle fault f3 are f3a to f3d."""
+
+STABLE_LEADER_NS: Final = 1_500_000_000
+"""Long enough for waiting clients to get responses and for restarted nodes to catch up."""
 
 
 class CommandSource(Protocol):
@@ -247,3 +249,27 @@ def leader_of(statuses: Mapping[str, Status | None]) -> str | None:
     """Returns the leader of the highest term."""
     terms = {name: status.term for name, status in statuses.items() if status is not None and status.role == LEADER}
     return max(terms, key=lambda name: terms[name], default=None)
+
+
+class QuorumRecovery:
+    """Gives a cluster time to recover after faults have cost it its quorum.
+
+    Losing the quorum is intended. But with many kinds of fault, one is always waiting to take the next node that comes
+    back, so no leader is ever elected and the run tests nothing. Therefore, after a quorum is lost, no more nodes are
+    taken until a leader has been stable for a moment. Each role and each replication group has its own quorum."""
+
+    def __init__(self) -> None:
+        self._recovering = False
+        self._leader_since_ns: int | None = None
+
+    def needed(self, view: ClusterView, now_ns: int) -> bool:
+        """Updates the state from `view`, and returns True while the cluster is still recovering."""
+        if not spares_quorum(view.busy, view):
+            self._recovering, self._leader_since_ns = True, None
+        elif view.leader is None or not all(group.leaders for group in view.groups.values()):
+            self._leader_since_ns = None
+        elif self._leader_since_ns is None:
+            self._leader_since_ns = now_ns
+        elif now_ns - self._leader_since_ns >= STABLE_LEADER_NS:
+            self._recovering = False
+        return self._recovering

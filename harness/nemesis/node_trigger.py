@@ -19,8 +19,7 @@ from raftstorm.checkers.fault_coverage import NOT_FIRED, TRIGGERED_BY
 from raftstorm.harness.errors import BadInput, ControlError
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.fault_arguments import EXACT, STEPS
-from raftstorm.harness.nemesis.fault_lifecycle import FaultContext, FaultLifecycle
-from raftstorm.harness.nemesis.history_logging import LoggedAction
+from raftstorm.harness.nemesis.fault_lifecycle import FaultContext, FaultLifecycle, LoggedAction
 from raftstorm.harness.nemesis.trigger import parse_steps
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.node.capabilities import NodeEvent, NodeEvents
@@ -45,11 +44,12 @@ def action_kinds(triggers: Iterable[Mapping[str, Any] | None], *, simulated: boo
             raise BadInput(
                 "Random triggers need --cluster sim. On real nodes, give a trigger its 'steps' in a --schedule."
             )
-        for step in () if details is None else parse_steps(details):
-            if simulated and step.pattern is not None:
-                raise BadInput(f"Simulated nodes have no log, so a step cannot wait for {step.on!r}.")
-            if not simulated:
-                kinds.add(_action_kind(step))
+        if not (details is None):
+            for step in parse_steps(details):
+                if simulated and step.pattern is not None:
+                    raise BadInput(f"Simulated nodes have no log, so a step cannot wait for {step.on!r}.")
+                if not simulated:
+                    kinds.add(_action_kind(step))
     return sorted(kinds)
 
 
@@ -188,9 +188,10 @@ class NodeTrigger(FaultLifecycle):
 
     async def _thaw(self, event: NodeEvent) -> None:
         """Lets the server continue, unless another fault has paused it meanwhile or is about to crash it."""
-        for holder in self._faults.holders(event.node) if event.frozen else ():
-            if isinstance(holder, Action):
-                await holder.applied
+        if event.frozen:
+            for holder in self._faults.holders(event.node):
+                if isinstance(holder, Action):
+                    await holder.applied
         if not any(holder.is_pausing for holder in self._faults.holders(event.node)):
             await self._events.thaw(event)
 

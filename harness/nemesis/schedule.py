@@ -2,7 +2,7 @@
 
 A run starts and ends without faults, so that there is data to lose and time to recover. Each kind of fault has its own
 track, so different kinds overlap. Targets are chosen only when a fault begins, since the leader is unknown until then.
-fault_alignment.py aligns faults with each other, and load_shaping.py varies the load around partitions.
+fault_alignment.py aligns faults with each other. `load_changes` varies the load around partitions.
 
 In a swizzled schedule, after FoundationDB's "swizzle-clogging", each fault targets one node or link. Faults come in
 groups that begin in one order and end in another, which produces states that no single fault does.
@@ -12,16 +12,14 @@ With more than a few kinds, each is scheduled less often, because a cluster that
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate, pairwise
 from random import Random
 from typing import Final, NamedTuple
 
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load
-from raftstorm.harness.nemesis.fault_alignment import Coincidence, align_faults
-from raftstorm.harness.nemesis.load_shaping import load_changes
-from raftstorm.harness.nemesis.time_slots import Slot, Window
+from raftstorm.harness.nemesis.fault_alignment import Coincidence, Slot, Window, align_faults
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 from raftstorm.harness.plugins.fault import FaultKind, Variant, has_single_target, stage_of
 from raftstorm.harness.world import World
@@ -51,6 +49,19 @@ MAX_OVERLAP: Final = 3
 FEW_KINDS: Final = 4
 STAGE_SHARE: Final = 0.8
 """The part of a stage in which its faults begin. The rest tests the result, and lets delayed faults catch up."""
+
+LULL_PROBABILITY: Final = 0.6
+"""Applies to each partition that starts under the normal load."""
+BURST_FACTOR: Final = 10.0
+BURST_S: Final = (0.05, 0.15)
+LULL_FACTORS: Final = (0.0, 0.1)
+"""Multiples of the normal load, like `BURST_FACTOR`."""
+LULL_LEAD_S: Final = 0.1
+LULL_LAG_S: Final = (0.3, 1.0)
+"""How long a lull continues after the partition heals."""
+MAX_LULL_S: Final = 2.5
+MIN_GAP_S: Final = 1.0
+"""The minimum time between the end of a lull and the next shaped partition."""
 
 
 @dataclass(frozen=True)
@@ -255,3 +266,33 @@ async def play_schedule(world: World, schedule: Iterable[ScheduledCommand], put:
         if wait_s > 0:
             await world.sleep(wait_s)
         put(scheduled.command)
+
+
+# Varies the client load around partitions.
+#
+# Under steady load, an isolated node falls so far behind that it can never win an election, which hides many bugs. So
+# the load drops to zero just before a partition, keeping all logs equal. If the leader is isolated, a burst of requests
+# comes first: its log then ends with entries that no other node has, while the others do not get far ahead.
+
+
+class LoadChange(NamedTuple):
+    at_s: float
+    per_second: float
+
+
+def load_changes(rng: Random, partitions: Iterable[Slot], normal_rate: float, window: Window) -> Iterator[LoadChange]:
+    """Yields changes of the request rate: temporary reductions, each followed by a return to `normal_rate`."""
+    next_s = window.begin_s
+    for partition in sorted(partitions, key=lambda partition: partition.begin_s):
+        if partition.begin_s < next_s or rng.random() >= LULL_PROBABILITY:
+            continue
+        ends_s = window.clamp(min(partition.end_s + rng.uniform(*LULL_LAG_S), partition.begin_s + MAX_LULL_S))
+        if partition.variant == "isolate-leader":
+            yield LoadChange(partition.begin_s, BURST_FACTOR * normal_rate)
+            yield LoadChange(
+                min(partition.begin_s + rng.uniform(*BURST_S), ends_s), rng.choice(LULL_FACTORS) * normal_rate
+            )
+        else:
+            yield LoadChange(window.clamp(partition.begin_s - LULL_LEAD_S), 0.0)
+        yield LoadChange(ends_s, normal_rate)
+        next_s = ends_s + MIN_GAP_S

@@ -3,9 +3,8 @@
 config.py, matrix.py, plan.py      from the configuration file to a list of seeded runs
 session.py                         the phases of one invocation; start reading here
 scheduler.py, runners.py           which run starts next, and where
-simulated_run.py, real_run.py      execute one run; journal_entries.py creates its journal entry
+real_run.py      execute one run; journal_entries.py creates its journal entry
 shrinking.py, bisection.py         investigate failures; git_checkout.py builds earlier commits
-recheck.py                         decide whether earlier failures are fixed, or back
 confirm_performance_regression.py  confirm suspected performance regressions
 store.py, retention.py, shards.py  the result directory, its cleanup, and merging several
 """

@@ -74,13 +74,14 @@ class RunStore:
     def nightly_results(self) -> list[NightlyResult]:
         """Returns the readable nightly results, oldest first. Unchanged journals are cached."""
         read: dict[Path, tuple[object, NightlyResult]] = {}
-        for folder in sorted(self.nights.iterdir()) if self.nights.is_dir() else []:
-            if folder.is_symlink():  # `latest` would count the newest result twice
-                continue
-            with suppress(OSError, StoreError):
-                stamps = [_stamp(folder / name) for name in (JOURNAL, SHRUNK, PAIRS)]
-                known = self._nights.get(folder)
-                read[folder] = known if known and known[0] == stamps else (stamps, read_result(folder))
+        if self.nights.is_dir():
+            for folder in sorted(self.nights.iterdir()):
+                if folder.is_symlink():  # `latest` would count the newest result twice
+                    continue
+                with suppress(OSError, StoreError):
+                    stamps = [_stamp(folder / name) for name in (JOURNAL, SHRUNK, PAIRS)]
+                    known = self._nights.get(folder)
+                    read[folder] = known if known and known[0] == stamps else (stamps, read_result(folder))
         self._nights = read
         return sorted((nightly for _, nightly in read.values() if nightly.runs), key=lambda nightly: nightly.began)
 

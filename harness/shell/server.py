@@ -8,10 +8,9 @@ from typing import Any, Final
 
 from raftstorm.checkers.server_exits import ServerExit
 from raftstorm.harness.errors import ControlError, ServerEnded
-from raftstorm.harness.plugins.hooks import HasStartHooks
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.layout import Layout
-from raftstorm.harness.plugins.system import System
+from raftstorm.harness.plugins.system import HasStartHooks, System
 from raftstorm.harness.shell.assertion_files import output_environment, rotate_command
 
 START_TIMEOUT_S: Final = 60.0

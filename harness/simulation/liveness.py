@@ -9,20 +9,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from raftstorm.checkers.raft_invariants import describe_violation
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.interface import (
     LEADER,
     Node,
+    RaftState,
 )
-from raftstorm.harness.simulation.leadership_transfer_check import Transfers
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.harness.simulation.membership_change_check import MembershipChanges
 from raftstorm.harness.simulation.progress_check import Progress
 from raftstorm.harness.simulation.rules.node_state import has_quorum
-from raftstorm.harness.simulation.snapshot_catch_up_check import SnapshotCatchUp
 from raftstorm.harness.world.virtual import NS
 
 LOOK_S: Final = 0.1
@@ -34,6 +33,11 @@ HEARD_WITHIN: Final = 0.5
 """The fraction of an election timeout for which a node that heard a leader certainly refuses to vote."""
 DISTURBANCES: Final = 2
 """Non-voters must depose this many leaders. One case can be a message sent before the node was removed."""
+
+MARGIN_S: Final = 0.02
+
+WITHIN_S: Final = 3.0
+"""The lower limit of the deadline, because the leader notices only once the follower's disk lets it respond."""
 
 
 class Find(Protocol):
@@ -198,4 +202,89 @@ class LivenessMonitor:
         network = self._cluster.network
         return (
             not other.paused and network.is_open(machine.name, other.name) and network.is_open(other.name, machine.name)
+        )
+
+
+class Transfers:
+    """Checks that a leader abandons a failed leadership transfer and accepts commands again (dissertation, 3.10).
+
+    This needs no other node, so it must hold under any fault."""
+
+    def __init__(self, cluster: SimulatedCluster) -> None:
+        self._cluster = cluster
+
+    def check(self) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yields the description and details of each transfer that is overdue by its leader's clock."""
+        for name, (term, began) in self._cluster.safety.transfers.items():
+            machine = self._cluster.machines[name]
+            if machine.node is None or machine.paused:
+                continue
+            raft, now = machine.node.raft, machine.clocks().monotonic
+            if raft.role != LEADER or raft.term != term:
+                continue
+            implementation = self._cluster.implementation
+            limit_s = implementation.timing.transfer * machine.config.election_timeout_s + MARGIN_S
+            if now - began > limit_s and implementation.refuses_proposals(machine.node, now):
+                what = f"{name}, leading term {term}, has refused commands for {now - began:.1f} s during a transfer"
+                yield what, {"node": name, "term": term}
+
+
+class _Wait(NamedTuple):
+    since: int
+    chunks: int
+    """The number of snapshot messages that the leader had sent to the follower by then."""
+
+
+class SnapshotCatchUp:
+    """Checks that a follower which needs compacted entries is sent a snapshot (Raft paper, section 7)."""
+
+    def __init__(self, cluster: SimulatedCluster) -> None:
+        self._cluster = cluster
+        self._waits: dict[tuple[str, int, str], _Wait] = {}
+        """Keyed by leader, term and follower."""
+        self._reported = False
+
+    def check(self) -> tuple[str, dict[str, Any]] | None:
+        """Returns the description and details of the first violation, once."""
+        before, self._waits = self._waits, {}
+        leader = self._cluster.leader
+        if leader is None or leader.node is None or leader.paused:
+            return None
+        raft, now = leader.node.raft, self._cluster.world.now()
+        for machine, follower in self._lagging_followers(leader, raft):
+            chunks = self._cluster.safety.rules.snapshot_chunks.get((leader.name, machine.name), 0)
+            key = (leader.name, raft.term, machine.name)
+            wait = before.get(key)
+            self._waits[key] = wait = _Wait(now, chunks) if wait is None or wait.chunks < chunks else wait
+            longest_s = max(self._cluster.implementation.timing.snapshot * machine.config.election_timeout_s, WITHIN_S)
+            if now - wait.since > longest_s * NS and not self._reported:
+                self._reported = True
+                index = follower.last_index + 1
+                what = (
+                    f"{leader.name}, leading term {raft.term}, has discarded entry {index}, which {machine.name} needs "
+                    f"next, and has sent it no snapshot for {(now - wait.since) / NS:.1f} s"
+                )
+                details = {"term": raft.term, "index": index, "first_index": raft.first_index}
+                return what, {"node": leader.name, "follower": machine.name, **details}
+        return None
+
+    def _lagging_followers(self, leader: Machine, raft: RaftState) -> Iterator[tuple[Machine, RaftState]]:
+        """Yields the reachable members whose next entry the leader has compacted."""
+        if raft.first_index > 1:
+            for machine in self._cluster.running:
+                node = machine.node
+                if node is None or machine.paused or not node.started:
+                    continue
+                if not raft.configuration.has_voter(machine.name) and machine.name not in raft.configuration.learners:
+                    continue
+                if node.raft.last_index < raft.first_index - 1 and self._are_unimpaired(leader, machine):
+                    yield machine, node.raft
+
+    def _are_unimpaired(self, leader: Machine, follower: Machine) -> bool:
+        network = self._cluster.network
+        healthy = all(machine.speed == machine.normal_speed for machine in (leader, follower))
+        return (
+            healthy
+            and network.is_unimpaired(leader.name, follower.name)
+            and network.is_unimpaired(follower.name, leader.name)
         )

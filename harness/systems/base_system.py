@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from copy import copy
-from typing import Any, Self
+from typing import Any, Final, Self
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.node_logs import NodeLogs
@@ -16,10 +16,24 @@ from raftstorm.harness.plugins import unknown
 from raftstorm.harness.plugins.declarations import Parameter, declared_parameters, parse_settings, to_settings
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.bundle import pack
-from raftstorm.harness.plugins.system import READY, Bug, Definite, Indefinite, Session, Status, traits
+from raftstorm.harness.plugins.system import (
+    READY,
+    UNAVAILABLE,
+    Bug,
+    Definite,
+    Indefinite,
+    Refused,
+    Session,
+    Status,
+    traits,
+)
 from raftstorm.harness.shell.server import log_path, run_checked, server_pid
-from raftstorm.harness.systems.readiness import try_operation, unavailable
-from raftstorm.harness.world import World
+from raftstorm.harness.world import Disconnected, Unreachable, World
+
+KEY: Final = "raftstorm-probe"
+"""No workload uses this key."""
+LINGER_S: Final = 0.1
+"""Docker's port proxy accepts connections for a dead server too, but closes them within this time."""
 
 
 class BaseSystem(ABC):
@@ -119,3 +133,36 @@ def _check_patterns(label: str, patterns: object) -> None:
             re.compile(pattern)
         except re.error as error:
             raise BadInput(f"{label} has the invalid regular expression {pattern!r}: {error}.") from error
+
+
+# Finds out whether a node serves requests, for systems that do not report a status.
+
+
+async def try_operation(session: Any, mode: str) -> None:
+    """Performs one operation that does not affect any workload.
+
+    Raises Definite (no effect) or Indefinite (unknown outcome)."""
+    for name in ("read", "set_read", "counter_read", "published", "owners", "read_together"):
+        if hasattr(session, name):
+            await getattr(session, name)([KEY] if name == "read_together" else KEY, mode=mode, min_index=0)
+            return
+    for name, arguments in {"dequeue": [KEY], "generate": [], "acquire": [KEY]}.items():
+        if hasattr(session, name):
+            with suppress(Refused):
+                await getattr(session, name)(*arguments)
+            return
+    raise BadInput("The system has no operation that can test whether a node is ready: implement status().")
+
+
+async def unavailable(world: World, node: Node, detail: str) -> Status | None:
+    """Returns the status of a node whose probe failed, or None if its server is not even listening.
+
+    A server that restarts during a partition cannot serve requests, but the restart has succeeded.
+    """
+    try:
+        with closing(await world.connect(node.host, node.port, timeout_s=1.0)) as connection, suppress(TimeoutError):
+            async with world.timeout(LINGER_S):
+                await connection.receive_some()
+    except (Unreachable, Disconnected):
+        return None
+    return Status(id=node.name, role=UNAVAILABLE, detail=detail)

@@ -162,14 +162,15 @@ def stale_reads(verdict: StoredVerdict, model: RunModel) -> set[int]:
     for anomaly in verdict.anomalies:
         if anomaly.kind == "stale-read":
             stale |= {op.invoked for op in model.operations_at(anomaly.operations)[-1:] if op.f in READS}
-    for key in model.set_keys if verdict.anomalies else ():
-        on_key = model.on_key(key)
-        removed = {canonical(op.invoke.value) for op in on_key if op.f == "remove"}
-        done = [op for op in on_key if op.outcome is EventType.OK]
-        added = {canonical(op.invoke.value): op.returned for op in done if op.f == "add"}
-        for read in (op for op in done if op.f in READS and isinstance(op.value, list)):
-            if any(added[each] < read.invoked for each in added.keys() - removed - {*map(canonical, read.value)}):
-                stale.add(read.invoked)
+    if verdict.anomalies:
+        for key in model.set_keys:
+            on_key = model.on_key(key)
+            removed = {canonical(op.invoke.value) for op in on_key if op.f == "remove"}
+            done = [op for op in on_key if op.outcome is EventType.OK]
+            added = {canonical(op.invoke.value): op.returned for op in done if op.f == "add"}
+            for read in (op for op in done if op.f in READS and isinstance(op.value, list)):
+                if any(added[each] < read.invoked for each in added.keys() - removed - {*map(canonical, read.value)}):
+                    stale.add(read.invoked)
     return stale
 
 

@@ -3,31 +3,39 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
+from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
+from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.artifacts import collect_artifacts, portable_path
-from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, compare_results
+from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, compare_results, groups_in
 from raftstorm.results.nightly.html_summary import render_html
-from raftstorm.results.nightly.journal_entry import BUILD
+from raftstorm.results.nightly.journal_entry import BUILD, format_counts
 from raftstorm.results.nightly.junit import render_junit
-from raftstorm.results.nightly.markdown_summary import ISSUES, render_issues, render_markdown
 from raftstorm.results.nightly.reader import NightlyResult, read_result, read_results
 from raftstorm.results.nightly.text_summary import render_text
 from raftstorm.results.nightly.versions import commits_between
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.replay_command import replay_command
-from raftstorm.results.storage.sanitize import for_terminal, to_json
+from raftstorm.results.storage.sanitize import encodable, for_terminal, to_json
 from raftstorm.results.storage.store import make_folder, write_atomically
 
 FORMAT: Final = 1
 STEP_SUMMARY: Final = "GITHUB_STEP_SUMMARY"
+
+ISSUES: Final = "issues"
+MAX_DETAILED: Final = 20
+_MARKUP: Final = re.compile(r"[\\`*_\[\]<>|#~&$@]|:(?=//)")
 
 
 def write_outputs(
@@ -99,3 +107,79 @@ def _append_to_job_summary(markdown: bytes) -> None:
             file.write(markdown)
     except OSError as error:
         raise StoreError(f"{path} (from ${STEP_SUMMARY}) cannot be written: {error.strerror}.") from error
+
+
+# Renders summary.md, which CI systems show on the page of a job, and the text of an issue for each failure.
+
+
+def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
+    blocks = [f"## raftstorm nightly: {text_summary.headline(result, comparison)}", f"{format_counts(result.runs)}."]
+    if gaps := result.coverage_gaps():
+        blocks.append(f"**Not fully checked:** {_escape('; '.join(gaps))}.")
+    if uncovered := result.uncovered_assertions(MAX_DETAILED):
+        blocks.append(f"**Coverage:** {_escape(uncovered)}")
+    sections = (*text_summary.summary_rows(comparison), map(text_summary.reproduction_row, result.reproductions()))
+    if rows := [row for section in sections for row in section]:
+        table = [("Status", "What and where", "Result", "Origin"), ("---",) * 4, *rows]
+        blocks.append("\n".join(f"| {' | '.join(map(_escape, row))} |" for row in table))
+    if unmatched := text_summary.unmatched_patterns(comparison):
+        blocks.append(_escape(unmatched))
+    for failure in comparison.failures[:MAX_DETAILED]:
+        blocks += _failure_blocks(result, comparison, failure)
+    if skipped := text_summary.skip_reasons(result):
+        blocks += ["### Skipped cells", "\n".join(f"- {_escape(f'{cells}: {reason}')}" for cells, reason in skipped)]
+    if reasons := text_summary.inconclusive_reasons(result)[:MAX_DETAILED]:
+        items = (f"- {plural(count, 'run')} of {_escape(reason)}" for reason, count in reasons)
+        blocks += ["### Inconclusive runs", "\n".join(items)]
+    return _encode(blocks)
+
+
+def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], comparison: Comparison) -> dict[str, bytes]:
+    """Returns a file for each unexpected failure that occurred or was fixed, by its path in the result.
+
+    The name identifies the failure across nights, and the first line is the title of its issue."""
+    past = groups_in(run for each in earlier for run in each.conclusive)
+    files: dict[str, list[str]] = {}
+
+    def add(state: str, group: FailureGroup, blocks: Iterable[str]) -> None:
+        first = next((each for each in past if each.is_same(group)), group)  # the clearest symptom may vary
+        name = f"raftstorm-{sha256(repr(first.primary.group_key).encode()).hexdigest()[:10]}"
+        title = f"# {' '.join(text_summary.title(group.primary, comparison).split())} [{name}]"
+        files.setdefault(f"{ISSUES}/{state}/{name}.md", [title]).extend(blocks)
+
+    day = text_summary.format_day(result.began)
+    for failure, row in zip(comparison.failures, text_summary.summary_rows(comparison)[0], strict=True):
+        if not failure.expected:
+            where = f"On {day}, in {row.frequency} runs of {', '.join(failure.cells)}: {row.note}."
+            heading, *details = _failure_blocks(result, comparison, failure)
+            add("open", failure.group, [heading, _escape(where), *details])
+    for absent, row in zip(comparison.absent, text_summary.summary_rows(comparison)[1], strict=True):
+        if not absent.more and not absent.expected:
+            add("gone", FailureGroup((ObservedFailure(absent.failure, ""),)), [f"GONE on {day}: {row.frequency}."])
+    return {path: _encode(blocks) for path, blocks in files.items()}
+
+
+def _encode(blocks: Iterable[str]) -> bytes:
+    return encodable(for_terminal("\n\n".join(blocks)) + "\n").encode()
+
+
+def _failure_blocks(result: NightlyResult, comparison: Comparison, failure: CurrentFailure) -> Iterator[str]:
+    yield f"### {failure.status}: {_escape(text_summary.title(failure.failure, comparison))}"
+    facts = {
+        "Anomaly": failure.text if failure.text != failure.cause else None,
+        "Cause": failure.cause or "not determined",
+        "Evidence": text_summary.evidence(failure),
+        "Bisection": failure.bisection and text_summary.describe_bisection(failure.bisection),
+        "Shrunk to": failure.shrunk_size,
+        "Artifact": failure.artifact and str(portable_path(result.folder / failure.artifact)),
+    }
+    yield "\n".join(f"- **{label}:** {_escape(text)}" for label, text in facts.items() if text)
+    if location := text_summary.replay_location(failure):
+        yield f"Replay{location}:"
+    fence = "`" * max(3, 1 + max(map(len, re.findall("`+", failure.command)), default=0))
+    yield f"{fence}sh\n{failure.command}\n{fence}"
+
+
+def _escape(text: str) -> str:
+    """Makes text from the system under test safe to embed in one line of Markdown."""
+    return _MARKUP.sub(r"\\\g<0>", " ".join(text.split()))

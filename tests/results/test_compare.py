@@ -12,8 +12,8 @@ from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.compare import ComparedRun, Section, compare, load_compared_run
-from raftstorm.results.views.compare.fault_alignment import align_faults
 from raftstorm.results.views.compare.rows import Tone, metric_row
+from raftstorm.results.views.compare.sections import align_faults
 from tests.command import command
 from tests.results.fake_runs import make, write_hostile
 

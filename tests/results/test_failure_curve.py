@@ -10,7 +10,7 @@ import pytest
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.failure_curve import Curve, Point, Step, read_curve, render_curve, save_curve
 from raftstorm.results.views.report import render
-from raftstorm.results.views.report.failure_probability import probability_track
+from raftstorm.results.views.report.timeline_tracks import probability_track
 from tests.results.fake_runs import make
 
 BEFORE, AFTER = Point(3.804, 14, 30), Point(3.81, 30, 30)

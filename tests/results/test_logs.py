@@ -8,8 +8,7 @@ from raftstorm.results.model.fault_intervals import pair
 from raftstorm.results.model.logs.clocks import UNBOUNDED_NS, node_clock
 from raftstorm.results.model.logs.excerpts import Moment, read_excerpt
 from raftstorm.results.model.logs.files import log_files, unchecked_logs
-from raftstorm.results.model.logs.lines import place
-from raftstorm.results.model.logs.timestamps import find_timestamp
+from raftstorm.results.model.logs.lines import find_timestamp, place
 from tests.results.cause.story import fault
 
 S = 10**9

@@ -9,9 +9,8 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final
 
-from raftstorm.harness.backends.compose.project import read_project
+from raftstorm.harness.backends.compose.project import Project, read_project
 from raftstorm.harness.backends.compose.topology import doubtful_nodes, infer_topology, pin_selection
-from raftstorm.harness.backends.compose.upgrade import upgradable_nodes
 from raftstorm.harness.backends.docker.backend import DockerBackend
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.plugins.backend import DISK_CAPABILITIES, Cleanup, Cluster, ClusterSpec, Limitation, Row
@@ -154,3 +153,25 @@ class ComposeBackend(DockerBackend):
     @classmethod
     def clean(cls, *, force: bool, images: bool, inventory: str | None) -> Cleanup:
         return Cleanup()
+
+
+def upgradable_nodes(project: Project, topology: Topology, image: str) -> list[str]:
+    """Returns the nodes whose image has the new one's name, or else those that run the same image as the replicas.
+
+    Raises BadInput if that is ambiguous: a proxy must not be "upgraded" to the database behind it."""
+    services = [project.services[name] for name in project.nodes]
+    if named := [each.name for each in services if each.image and _short_name(each.image) == _short_name(image)]:
+        return named
+    sources = {each.name: each.image or repr(each.build) for each in services}
+    of_replicas = {source for name, source in sources.items() if name not in topology.supporting_nodes}
+    if len(of_replicas) > 1:
+        raise BadInput(
+            f"The nodes in {project.path} run several images, and none is named like {image}: tag it with the name of "
+            "the image that it replaces."
+        )
+    return [name for name, source in sources.items() if source in of_replicas]
+
+
+def _short_name(image: str) -> str:
+    """Returns "etcd" for "quay.io/coreos/etcd:v3.5.16"."""
+    return image.partition("@")[0].rpartition("/")[2].partition(":")[0]

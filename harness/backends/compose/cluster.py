@@ -12,7 +12,7 @@ from typing import Any, Final
 from docker.types import IPAMConfig, IPAMPool, Mount
 
 from raftstorm.harness.backends.clock_setup import NO_CLOCKS, ClockSetup
-from raftstorm.harness.backends.compose import clock_launcher
+from raftstorm.harness.backends.compose import server_process
 from raftstorm.harness.backends.compose.container import ContainerSpec, ServiceContainer, container_spec
 from raftstorm.harness.backends.compose.images import BUILD_REPOSITORY, Image, Upgrade, image_volumes
 from raftstorm.harness.backends.compose.observation import LONG_PATIENCE_S, Observer
@@ -183,11 +183,11 @@ class ComposeCluster(DockerCluster):
         if not self._skewed:
             return
         holder = await in_thread(lambda: self.client.images.get(self._image).attrs)
-        if reason := clock_launcher.why_unsupported({name: self._images[name] for name in self._project.nodes}, holder):
+        if reason := server_process.why_unsupported({name: self._images[name] for name in self._project.nodes}, holder):
             self._nodes = await self._clocks.unavailable(reason).install(self._nodes)
         else:
             await gather_all(
-                [run_checked(node, "prepare clock skew", clock_launcher.COPY_PLACEHOLDER) for node in self.nodes]
+                [run_checked(node, "prepare clock skew", server_process.COPY_PLACEHOLDER) for node in self.nodes]
             )
 
     @property
@@ -195,7 +195,7 @@ class ComposeCluster(DockerCluster):
         return all(node.layout.clock_skew for node in self.nodes)
 
     def _clock_volume(self, name: str) -> Mount:
-        return clock_launcher.shared_volume(self._resource_name(f"{name}-clock"), self._labels)
+        return server_process.shared_volume(self._resource_name(f"{name}-clock"), self._labels)
 
     def _assertions_volume(self, name: str) -> Mount:
         return Mount(IMAGE.assertions, self._resource_name(f"{name}-assertions"), labels=self._labels, no_copy=True)
@@ -266,7 +266,7 @@ class ComposeCluster(DockerCluster):
             spec.environment |= output_environment(IMAGE)
             spec.mounts.append(self._assertions_volume(name))
             if self._skewed:
-                spec.argv = list(clock_launcher.PLACEHOLDER_COMMAND)
+                spec.argv = list(server_process.PLACEHOLDER_COMMAND)
                 spec.mounts.append(self._clock_volume(name))
             return spec
         if service.restart_policy.on_failure:  # not "always", which would revive a leftover whenever the engine starts

@@ -24,8 +24,7 @@ from raftstorm.harness.backends.uncancellable_tasks import gather_all
 from raftstorm.harness.errors import WrongGuess
 from raftstorm.harness.plugins.backend import ClientProbe, ProbeResult
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.node_selection import Selector
-from raftstorm.harness.plugins.topology import Topology
+from raftstorm.harness.plugins.topology import Selector, Topology
 
 POLL_INTERVAL_S: Final = 0.25
 PATIENCE_S: Final = 5.0
@@ -109,9 +108,10 @@ class Observer:
         working, trials = self._working(), []
         for names in self._groups.values():
             searching = elsewhere and (self._fails(names) or not working)
-            for name in names if working.keys().isdisjoint(names) or searching else ():
-                ports = {self._guess.get(name), *(self.candidates.get(name, ()) if searching else ())}
-                trials += [(name, port) for port in self._sockets[name].listening if port in ports]
+            if working.keys().isdisjoint(names) or searching:
+                for name in names:
+                    ports = {self._guess.get(name), *(self.candidates.get(name, ()) if searching else ())}
+                    trials += [(name, port) for port in self._sockets[name].listening if port in ports]
         trials = [trial for trial in trials if self._results.get(trial) is not ProbeResult.WORKS]
         results = await asyncio.gather(*(self.probe(self._at(*trial)) for trial in trials))
         self._results |= zip(trials, results, strict=True)

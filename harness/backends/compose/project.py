@@ -6,11 +6,13 @@ import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
+from ipaddress import IPv4Address, IPv4Network, ip_network
 from pathlib import PurePosixPath
+from typing import Any, Final
 
-from raftstorm.harness.backends.compose.addresses import Subnet, plan_subnet
+import docker
+
 from raftstorm.harness.backends.compose.cli import resolve
-from raftstorm.harness.backends.compose.replicas import expand_replicas
 from raftstorm.harness.backends.compose.roles import UNREFERENCED, find_outsiders, group_services, needs
 from raftstorm.harness.backends.compose.service_definition import (
     Config,
@@ -19,9 +21,63 @@ from raftstorm.harness.backends.compose.service_definition import (
     outline_service,
     parse_service,
 )
-from raftstorm.harness.errors import BadInput
+from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.plugins import unknown
-from raftstorm.harness.plugins.node_selection import Selector, parse_selection
+from raftstorm.harness.plugins.topology import Selector, parse_selection
+
+MAX_REPLICAS: Final = 64
+
+
+# Static addresses. A run has one network, which takes over the subnet that the compose file's addresses are in.
+
+
+@dataclass(frozen=True)
+class Subnet:
+    network: IPv4Network
+    gateway: str
+    addresses: Mapping[str, str]
+    """An address for every service, because the engine could give away a static one before its owner has started."""
+
+    def check_free(self, client: docker.DockerClient, path: str) -> None:
+        """Raises CannotRun if one of the engine's networks overlaps this one."""
+        for network in client.api.networks():
+            for pool in (network.get("IPAM") or {}).get("Config") or ():
+                if pool.get("Subnet") and ip_network(pool["Subnet"], strict=False).overlaps(self.network):
+                    raise CannotRun(
+                        f"The static addresses in {path} need the subnet {self.network}, but the Docker network "
+                        f"{network['Name']} uses {pool['Subnet']}: stop the stack or run that owns it, or change "
+                        "the subnet."
+                    )
+
+
+def plan_subnet(path: str, config: Config, services: Mapping[str, Service]) -> Subnet | None:
+    """Returns the run's subnet, or None if no service has a static address. Raises BadInput."""
+    try:
+        fixed = {name: IPv4Address(service.address) for name, service in services.items() if service.address}
+        if not fixed:
+            return None
+        first = min(fixed.values())
+        definitions = [network or {} for network in (config.get("networks") or {}).values()]
+        pools = [pool for network in definitions for pool in (network.get("ipam") or {}).get("config") or ()]
+        # The subnet of an external network is not in the file.
+        pools = [*(pool for pool in pools if pool.get("subnet")), {"subnet": f"{first}/24"}]
+        pool = next(pool for pool in pools if first in ip_network(pool["subnet"], strict=False))
+        network = IPv4Network(pool["subnet"], strict=False)
+        free = (network[index] for index in range(network.num_addresses - 2, 0, -1))
+        free = (address for address in free if address not in fixed.values())
+        gateway = IPv4Address(pool.get("gateway") or (next(free) if network[1] in fixed.values() else network[1]))
+        free = (address for address in free if address != gateway)
+        addresses = {name: fixed.get(name) or next(free) for name, s in services.items() if not s.network_of}
+    except (ValueError, IndexError) as error:
+        raise BadInput(f"A static address or subnet in {path} is invalid: {error}.") from error
+    except StopIteration:
+        raise BadInput(f"The subnet {network} in {path} is too small for all services.") from None
+    for name, address in fixed.items():
+        if address not in network:
+            raise BadInput(f"Service {name} in {path} has the address {address}, but a run has one subnet, {network}.")
+        if [gateway, *fixed.values()].count(address) > 1:
+            raise BadInput(f"The address {address} of service {name} in {path} is used twice.")
+    return Subnet(network, str(gateway), {name: str(address) for name, address in addresses.items()})
 
 
 @dataclass(frozen=True)
@@ -197,3 +253,42 @@ def _check_order(path: str, services: Mapping[str, Service]) -> None:
         TopologicalSorter({name: service.depends_on for name, service in services.items()}).prepare()
     except CycleError as error:
         raise BadInput(f"The services in {path} depend on each other: {' -> '.join(error.args[1])}.") from error
+
+
+def expand_replicas(path: str, config: Config) -> tuple[dict[str, Config], dict[str, list[str]]]:
+    """Returns the containers of the enabled services, and their names by service. Raises BadInput.
+
+    The replicas of `db` are db-1, db-2 and so on. They also have the DNS names that Compose would give them."""
+    enabled = dict(sorted((config.get("services") or {}).items()))
+    names = {name: _replica_names(path, name, service) for name, service in enabled.items()}
+    project = config.get("name") or os.path.basename(os.path.dirname(os.path.abspath(path))).lower()
+    containers: dict[str, Config] = {}
+    for name, service in enabled.items():
+        for number, replica in enumerate(names[name], 1):
+            if replica != name and replica in enabled:
+                raise BadInput(f"A replica of {name} in {path} would have the name of the service {replica}.")
+            aliases = [name, *(separator.join((project, name, str(number))) for separator in "-_")]
+            links = [link.partition(":") for other in enabled.values() for link in other.get("links", ())]
+            aliases += [alias for target, _, alias in links if target == name and alias]
+            containers[replica] = {**service, **_references(service, names), "x-aliases": aliases}
+    return containers, names
+
+
+def _replica_names(path: str, name: str, service: Config) -> list[str]:
+    count = str(service.get("scale", (service.get("deploy") or {}).get("replicas", 1)))
+    if not count.isdecimal() or int(count) > MAX_REPLICAS:
+        raise BadInput(f"Service {name} in {path} has {count} replicas; the range is 0 to {MAX_REPLICAS}.")
+    return [name] if int(count) == 1 else [f"{name}-{number}" for number in range(1, int(count) + 1)]
+
+
+def _references(service: Config, names: dict[str, list[str]]) -> dict[str, Any]:
+    """Returns `depends_on`, including what other keys imply, and `network_mode`, in terms of containers."""
+    owner, declared = service.get("network_mode", "").partition("service:")[2], service.get("depends_on", {})
+    implied = [owner, *(link.partition(":")[0] for link in service.get("links", ()))]
+    settings: dict[str, Config] = {name: {} for name in [*implied, *declared] if name}
+    settings |= declared if isinstance(declared, dict) else {}
+    depends_on = {replica: setting for name, setting in settings.items() for replica in names.get(name, [name])}
+    if not owner:
+        return {"depends_on": depends_on}
+    [owner, *_] = names.get(owner) or [owner]
+    return {"depends_on": {owner: {}, **depends_on}, "network_mode": f"service:{owner}"}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shlex
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -11,11 +12,12 @@ from datetime import datetime
 from typing import Final
 
 import msgspec
+from docker.types import DriverConfig, Mount
 
 from raftstorm.checkers.server_exits import ServerExit
-from raftstorm.harness.backends.compose import clock_launcher, log_mirror
+from raftstorm.harness.backends.compose import log_mirror
 from raftstorm.harness.backends.compose.container import POLL_INTERVAL_S, ServiceContainer, container_spec
-from raftstorm.harness.backends.compose.images import Upgrade
+from raftstorm.harness.backends.compose.images import Image, Upgrade
 from raftstorm.harness.errors import CannotRun, ControlError, ServerEnded
 from raftstorm.harness.plugins.node import CommandResult, Node, RestartPolicy
 from raftstorm.harness.plugins.node.capabilities import Version
@@ -36,6 +38,10 @@ for pid in $({_LIST_PIDS}); do
     set -- ${{stat##*) }}
     [ "$2" = 0 ] && echo "$pid ${{20}}"
 done | sort -n -k2 | head -n 1 | tee {IMAGE.state}/{PID_FILE}"""
+
+_PLACEHOLDER: Final = f"{IMAGE.clock_directory}/sleep"
+PLACEHOLDER_COMMAND: Final = (_PLACEHOLDER, "120")
+COPY_PLACEHOLDER: Final = f"install -m 755 /bin/busybox {_PLACEHOLDER}"
 
 
 @contextmanager
@@ -95,7 +101,7 @@ class ContainerServer:
             raise ServerEnded(node.name, await self.log_tail())
         if self._skewed:
             command = container_spec(self._container.service, self._container.image, ()).argv
-            await clock_launcher.replace_placeholder(node, int(recorded[0]), command)
+            await replace_placeholder(node, int(recorded[0]), command)
         return int(recorded[0])
 
     @property
@@ -179,3 +185,34 @@ class ContainerServer:
             if time.monotonic() > deadline:
                 raise ControlError(f"Docker still lists {self._container.name} as running, but its process is gone.")
             await asyncio.sleep(POLL_INTERVAL_S)
+
+
+# Brings the clock launcher (harness/on_nodes/clock) to a service whose image may contain nothing but the server.
+#
+# The service's container starts a placeholder: a static program from a volume that it shares with its holder. The
+# launcher runs in the holder, attaches to the placeholder, and makes it exec the real entrypoint. That process already
+# has the service's user, environment, limits and files.
+
+
+def shared_volume(name: str, labels: Mapping[str, str]) -> Mount:
+    """Returns the mount for the clock launcher's directory.
+
+    The volume is in memory, so that reading the clock never waits for a disk."""
+    driver = DriverConfig("local", {"type": "tmpfs", "device": "tmpfs", "o": "size=8m,mode=0755"})
+    return Mount(IMAGE.clock_directory, name, labels=dict(labels), driver_config=driver, no_copy=True)
+
+
+def why_unsupported(images: Mapping[str, Image], holder: Image) -> str | None:
+    """Returns the reason why the clock launcher cannot be used with one of these services, or None if it can."""
+    for name, image in images.items():
+        if image["Architecture"] != holder["Architecture"]:
+            return f"the image of {name} is for {image['Architecture']}, but the engine runs {holder['Architecture']}"
+    return None
+
+
+async def replace_placeholder(node: Node, pid: int, command: Sequence[str]) -> None:
+    """Replaces the container's placeholder process with the real command, under the skewed clock.
+
+    Raises ControlError."""
+    adopt = shlex.join(node.layout.clock_command("adopt", str(pid), _PLACEHOLDER, *command))
+    await run_checked(node, "start the service", f"{adopt} || {{ kill -KILL {pid}; exit 1; }}")

@@ -10,8 +10,7 @@ from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.roles import needs, stem
 from raftstorm.harness.backends.compose.software import Tier, identify, repository
 from raftstorm.harness.plugins.node.layout import DeclaredPorts
-from raftstorm.harness.plugins.node_selection import Selector
-from raftstorm.harness.plugins.topology import Topology, TopologyNode
+from raftstorm.harness.plugins.topology import Selector, Topology, TopologyNode
 
 
 def infer_topology(project: Project, declared: DeclaredPorts) -> Topology:
@@ -140,9 +139,10 @@ def _client_port(own: Ports, siblings: Sequence[Ports], declared: Sequence[int])
     if listed := [port for port in declared if port in own.listed]:
         return listed[0], True
     # If the first node has the declared 7001 and this one has 7002 in its place, the ports differ by node.
-    for other in siblings if declared[0] not in own.configured else ():
-        if declared[0] in (*other.listed, *other.configured):
-            comparable = [port for port in own.candidates if port in own.listed or declared[0] in other.configured]
-            if instead := [port for port in comparable if not _evidence(other, port)]:
-                return instead[0], instead[0] in declared
+    if declared[0] not in own.configured:
+        for other in siblings:
+            if declared[0] in (*other.listed, *other.configured):
+                comparable = [port for port in own.candidates if port in own.listed or declared[0] in other.configured]
+                if instead := [port for port in comparable if not _evidence(other, port)]:
+                    return instead[0], instead[0] in declared
     return declared[0], True

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import compileall
+import errno
 import os
 import platform
 import shlex
+import socket
 import sys
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
+from random import SystemRandom
 from tempfile import TemporaryDirectory
 from typing import Final, get_args
 
@@ -20,7 +24,6 @@ from raftstorm.harness.backends.local import faulty_disk, run_directories
 from raftstorm.harness.backends.local.faulty_disk import LocalDisks
 from raftstorm.harness.backends.local.packet_faults import LocalPackets, LocalResets
 from raftstorm.harness.backends.local.partitions import RelayBarrier, RelayBypassDetector
-from raftstorm.harness.backends.local.ports import HOST, Ports
 from raftstorm.harness.backends.local.relay.connection import LINUX_SEND_TIMEOUT_S
 from raftstorm.harness.backends.local.relay.control_protocol import NodeConfig, SetSendTimeout, Start
 from raftstorm.harness.backends.local.relay_client import RelayClient, start_relay
@@ -44,6 +47,12 @@ _ALWAYS_PRESENT: Final = ("python3-msgpack",)
 _PROBES: Final = "127.83.0"
 _MEASUREMENTS: Final = "127.83.1"
 """The source addresses of link measurements. Servers connect from 127.0.0.1, so the relay can tell them apart."""
+
+HOST: Final = "127.0.0.1"
+_FIRST: Final = 10_000
+_EPHEMERAL: Final = Path("/proc/sys/net/ipv4/ip_local_port_range")
+_DEFAULT_EPHEMERAL: Final = 32_768
+_MAX_ATTEMPTS: Final = 1_000
 
 
 class LocalCluster(Cluster):
@@ -241,3 +250,53 @@ def _make_folders(layouts: Sequence[Layout], source: Path) -> None:
         for folder in layout.folders:
             Path(folder).mkdir(parents=True)
         (Path(layout.code) / source.name).symlink_to(source)
+
+
+# Reserves loopback ports so that they are still free when a killed server restarts.
+#
+# The ports lie below the ephemeral range, and the harness keeps them bound without listening. A server can still bind
+# them with SO_REUSEADDR.
+
+
+class Ports:
+    """The ports reserved by one run."""
+
+    def __init__(self) -> None:
+        self._bound: list[socket.socket] = []
+
+    def reserve(self) -> int:
+        """Reserves a free port. Raises CannotRun."""
+        random = SystemRandom()
+        end = _first_ephemeral()
+        for _ in range(_MAX_ATTEMPTS):
+            bound = _bind(random.randrange(_FIRST, end))
+            if bound is not None:
+                self._bound.append(bound)
+                port: int = bound.getsockname()[1]
+                return port
+        raise CannotRun(f"No port is free on {HOST} between {_FIRST} and {end}.")
+
+    def close(self) -> None:
+        for bound in self._bound:
+            bound.close()
+        self._bound.clear()
+
+
+def _bind(port: int) -> socket.socket | None:
+    bound = socket.socket()
+    try:
+        bound.bind((HOST, port))
+    except OSError as error:
+        bound.close()
+        if error.errno in (errno.EADDRINUSE, errno.EACCES):
+            return None
+        raise CannotRun(f"Cannot bind a port on {HOST}: {error.strerror}.") from error
+    # Set only after binding, so that the server can share the port but another run cannot.
+    bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    return bound
+
+
+def _first_ephemeral() -> int:
+    with suppress(OSError, ValueError):
+        return max(int(_EPHEMERAL.read_text("ascii").split()[0]), _FIRST + 1_000)
+    return _DEFAULT_EPHEMERAL

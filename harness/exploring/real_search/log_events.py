@@ -10,7 +10,7 @@ import re
 from collections.abc import Collection
 from typing import Final
 
-from raftstorm.results.model.logs.timestamps import find_timestamp
+from raftstorm.results.model.logs.lines import find_timestamp
 
 LOG: Final = "log "
 STATUS_EVENTS: Final = ("elected", "step-down")

@@ -18,11 +18,10 @@ from raftstorm.harness.execution.batch.local_executors import InlineExecutor
 from raftstorm.harness.execution.batch.progress import BatchProgress, TrialDisplay
 from raftstorm.harness.execution.batch.runner import BatchRunner
 from raftstorm.harness.execution.replay.planning import SCHEDULE
-from raftstorm.harness.exploring.coverage_counts import coverage_counts, shortfalls
 from raftstorm.harness.exploring.real_search.reach import measure
 from raftstorm.harness.exploring.real_search.summary import describe_run
 from raftstorm.harness.exploring.search_store import SearchStore
-from raftstorm.harness.exploring.trial import Outcome, findings_in, unknown_reasons
+from raftstorm.harness.exploring.trial import Outcome, coverage_counts, findings_in, shortfalls, unknown_reasons
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import override
 from raftstorm.harness.run.config.plan import Plan

@@ -20,7 +20,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
 
-from raftstorm.harness.on_nodes.maelstrom import PROTOCOL_ERROR, SEND_TIMEOUT_S, services
+from raftstorm.harness.on_nodes.maelstrom import PROTOCOL_ERROR, SEND_TIMEOUT_S
 
 Message = dict[str, Any]
 
@@ -39,6 +39,9 @@ INIT_CLIENT = "c0"
 _APPEND_ENTRIES = re.compile(r"append[-_]?entries(?:[-_]?req(?:uest)?)?", re.IGNORECASE)
 
 POLL_INTERVAL_S = 0.02
+
+NAMES = ("lin-kv", "seq-kv", "lww-kv", "lin-tso")
+Body = dict[str, Any]
 
 
 class Config(NamedTuple):
@@ -106,7 +109,7 @@ class Bridge:
             peer: Link(*address, self._initialized) for peer, address in config.peers.items() if peer != self._id
         }
         self._clients: dict[str, Callable[[Message], object]] = {}
-        self._services = services.Services(Path(config.state, "services.jsonl"))
+        self._services = Services(Path(config.state, "services.jsonl"))
         # A node that deduplicates requests must never see a client id again, even after a restart.
         with open(f"{config.state}/starts", "ab") as starts:
             self._client_numbers = count(starts.tell() * CLIENTS_PER_START + 1)
@@ -180,7 +183,7 @@ class Bridge:
         elif destination == self._id:
             if not self._stdin.is_closing():
                 self._stdin.write(_encode(message))
-        elif destination in services.NAMES:
+        elif destination in NAMES:
             response = {**self._services.handle(destination, body), "in_reply_to": body.get("msg_id")}
             self._route({"src": destination, "dest": message["src"], "body": response})
         elif destination in self._clients:
@@ -215,7 +218,7 @@ def _host_of(destination: str) -> str:
     """Returns the id of the node whose bridge delivers to a node, client or service."""
     if re.fullmatch(r"c[0-9]{3,}", destination):
         return f"n{int(destination[-2:])}"
-    return SERVICE_HOST if destination in services.NAMES else destination
+    return SERVICE_HOST if destination in NAMES else destination
 
 
 def _parse(line: bytes) -> Message | None:
@@ -267,3 +270,45 @@ def _is_stopped(pid: int) -> bool:
         return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2][:1] in (b"T", b"t")
     except OSError:
         return False
+
+
+class Services:
+    """The services that Maelstrom offers to nodes: three key-value stores and a timestamp oracle.
+
+    All are linearizable here, which the weaker ones allow. A journal keeps them intact when their host's node is
+    killed."""
+
+    def __init__(self, journal: Path) -> None:
+        self._journal = journal
+        journal.touch()
+        self._values: dict[str, Any] = {}
+        for line in journal.read_bytes().splitlines():
+            with suppress(ValueError):  # a record that a kill cut short was never acknowledged
+                self._values.update([json.loads(line)])
+
+    def handle(self, service: str, request: Body) -> Body:
+        """Returns the body of the response, without `in_reply_to`."""
+        kind, key = request.get("type"), json.dumps([service, request.get("key")], sort_keys=True)
+        if kind not in (("ts",) if service == "lin-tso" else ("read", "write", "cas")):
+            return _error(10, f"{service} does not support {kind}")
+        if kind == "ts":
+            self._set(key, self._values.get(key, -1) + 1)
+            return {"type": "ts_ok", "ts": self._values[key]}
+        if key not in self._values:
+            if kind == "read" or (kind == "cas" and not request.get("create_if_not_exists")):
+                return _error(20, "key does not exist")
+        elif kind == "read":
+            return {"type": "read_ok", "value": self._values[key]}
+        elif kind == "cas" and self._values[key] != request.get("from"):
+            return _error(22, f"current value {json.dumps(self._values[key])} is not {json.dumps(request.get('from'))}")
+        self._set(key, request.get("to" if kind == "cas" else "value"))
+        return {"type": f"{kind}_ok"}
+
+    def _set(self, key: str, value: Any) -> None:
+        with self._journal.open("a") as journal:
+            journal.write("\n" + json.dumps([key, value]))  # never on the line of an incomplete record
+        self._values[key] = value
+
+
+def _error(code: int, text: str) -> Body:
+    return {"type": "error", "code": code, "text": text}

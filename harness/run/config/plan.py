@@ -19,10 +19,9 @@ from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.plugins.backend import Backend, Limitation
 from raftstorm.harness.plugins.fault import FaultKind
-from raftstorm.harness.plugins.node_selection import parse_selection
 from raftstorm.harness.plugins.session import unsupported_capabilities
 from raftstorm.harness.plugins.system import System, traits
-from raftstorm.harness.plugins.topology import AssignsRoles, Topology, numbered_nodes
+from raftstorm.harness.plugins.topology import AssignsRoles, Topology, numbered_nodes, parse_selection
 from raftstorm.harness.plugins.workload import Workload
 from raftstorm.harness.run.config.clock_drift import clock_rates
 from raftstorm.harness.run.config.experiment import Experiment
@@ -126,9 +125,10 @@ def _trigger_actions(kinds: Mapping[str, FaultKind], script: Script | None, back
     if script is None:
         return action_kinds([None] * len(names), simulated=backend.simulated)
     triggers = [fault for fault in script.faults if fault.kind in names]
-    for fault in () if backend.simulated else triggers:
-        if sum(other.at_s <= fault.at_s < other.until_s for other in triggers) > MAX_ARMED:
-            raise BadInput(f"The schedule has more than {MAX_ARMED} triggers at {fault.at_s:g} s: remove some.")
+    if not (backend.simulated):
+        for fault in triggers:
+            if sum(other.at_s <= fault.at_s < other.until_s for other in triggers) > MAX_ARMED:
+                raise BadInput(f"The schedule has more than {MAX_ARMED} triggers at {fault.at_s:g} s: remove some.")
     return action_kinds([fault.exact for fault in triggers], simulated=backend.simulated)
 
 

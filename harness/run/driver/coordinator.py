@@ -30,10 +30,9 @@ from raftstorm.harness.nemesis.nemesis import HEAL_DEADLINE_S, Nemesis
 from raftstorm.harness.nemesis.schedule import ScheduledCommand, generate_schedule, play_schedule, splice_schedules
 from raftstorm.harness.plugins.fault import FaultKind, any_declares
 from raftstorm.harness.plugins.generator import Generator
-from raftstorm.harness.plugins.hooks import PreparesFinalReads
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
-from raftstorm.harness.plugins.system import ReportsState, Status, System, traits
+from raftstorm.harness.plugins.system import PreparesFinalReads, ReportsState, Status, System, traits
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.convergence import Convergence, convergent_mode

@@ -18,8 +18,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import Transactions
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Response
 from raftstorm.harness.systems.custom import operations
-from raftstorm.harness.systems.custom.client_thread import ClientThread, Outcome
-from raftstorm.harness.systems.custom.native_code import uses_native_code
+from raftstorm.harness.systems.custom.client_thread import ClientThread, Outcome, uses_native_code
 from raftstorm.harness.systems.request_guard import NO_HELLO, TIMEOUT
 from raftstorm.results.storage.masking import mask
 

@@ -12,9 +12,9 @@ import msgspec
 from raftstorm.harness.plugins.declarations import declared_operations
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import READY, Definite, Indefinite, Status
+from raftstorm.harness.systems.base_system import KEY, try_operation, unavailable
 from raftstorm.harness.systems.custom.operations import BadResult
 from raftstorm.harness.systems.custom.session import ClientErrors, ClientSession, NotConnected
-from raftstorm.harness.systems.readiness import KEY, try_operation, unavailable
 from raftstorm.harness.world import World
 
 PROBE_TIMEOUT_S: Final = 5.0

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import closing, suppress
 from copy import copy
 from dataclasses import fields
 from typing import Any, Final, Self
 
-from raftstorm.harness.errors import BadInput
+from raftstorm.harness.errors import BadInput, PluginError
 from raftstorm.harness.plugins.declarations import (
     Parameter,
     apply_parameters,
@@ -18,19 +19,22 @@ from raftstorm.harness.plugins.declarations import (
 )
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import supported_workloads
-from raftstorm.harness.plugins.system import Status, Traits
+from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Status, Traits
 from raftstorm.harness.shell.server import node_pid
 from raftstorm.harness.systems.base_system import BaseSystem
 from raftstorm.harness.systems.custom import operations
-from raftstorm.harness.systems.custom.hooks import run_hook
 from raftstorm.harness.systems.custom.membership import VARIANTS, ClientMembership, changes_members
+from raftstorm.harness.systems.custom.operations import describe_method
 from raftstorm.harness.systems.custom.session import ClientErrors, ClientSession, session_class
 from raftstorm.harness.systems.custom.status import PROBE_TIMEOUT_S, StatusPoller
+from raftstorm.harness.systems.request_guard import NO_HELLO
 from raftstorm.harness.world import World
 from raftstorm.old_names import adapt
 
 CLOSE_TIMEOUT_S: Final = 1.0
 PID_POLL_INTERVAL_S: Final = 0.5
+
+RETRY_INTERVAL_S: Final = 0.25
 
 
 class ClientSystem(BaseSystem):
@@ -140,3 +144,35 @@ class ClientSystem(BaseSystem):
         if world is not self._world:
             self._world, self._pollers = world, {}
             self._errors = ClientErrors(self._errors.client, nodes=self._errors.nodes)
+
+
+# Calls the hooks of a user's client, and repeats them until they succeed.
+#
+# A hook runs while its server starts, so early failures are normal. It may also be what makes the server listen, so it
+# runs even if `connect` has failed.
+
+
+async def run_hook(errors: ClientErrors, hook: str, nodes: Sequence[Node], timeout_s: float) -> None:
+    """Runs a hook, if the client has it, on the first node that does not reject it as a follower.
+
+    Raises PluginError at once for a programming error, and otherwise after `timeout_s`."""
+    if not hasattr(errors.client, hook):
+        return
+    index, problem = 0, f"{describe_method(getattr(errors.client, hook))} did not return"
+    with suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            while True:
+                node = nodes[index % len(nodes)]
+                try:
+                    with closing(ClientSession(errors, node, timeout_s=PROBE_TIMEOUT_S, session=hook)) as session:
+                        await session.call_hook(hook, timeout_s)
+                    return
+                except (Definite, Indefinite) as error:
+                    problem = (
+                        "connect() timed out" if str(error) == NO_HELLO else errors.describe(error.__cause__ or error)
+                    )
+                    index += isinstance(error, NotLeader)
+                except Exception as error:
+                    raise PluginError(f"The hook {hook}() failed on {node.name}: {errors.describe(error)}.") from error
+                await asyncio.sleep(RETRY_INTERVAL_S)
+    raise PluginError(f"The hook {hook}() did not succeed on {node.name} within {timeout_s:g} s: {problem}.")

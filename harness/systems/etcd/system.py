@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.checker import Checker
+from raftstorm.checkers.checker import Budget, Checker, Recording
+from raftstorm.checkers.node_logs import NodeLogs
+from raftstorm.checkers.verdict import Result
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.plugins.declarations import contributed_by, parameter
 from raftstorm.harness.plugins.node import Node
@@ -19,7 +22,6 @@ from raftstorm.harness.systems.base_system import TunableSystem
 from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.systems.etcd.connection import VERSION
 from raftstorm.harness.systems.etcd.key_operations import READ_MODES
-from raftstorm.harness.systems.etcd.log_checker import EtcdLogs
 from raftstorm.harness.systems.etcd.membership import EtcdMembership, EtcdReplacements, peer_url
 from raftstorm.harness.systems.etcd.requester import Requester
 from raftstorm.harness.systems.etcd.status import query_state, query_status
@@ -30,6 +32,9 @@ HEARTBEATS_PER_ELECTION: Final = 10
 CATCH_UP: Final = "snapshot-catchup-entries"
 CATCH_UP_KEYS: Final = ("SnapshotCatchUpEntries", "experimental-snapshot-catch-up-entries")
 """Its names in the configuration files of earlier versions. etcd ignores keys that it does not know."""
+
+REMOVED: Final = '"data-dir used by this member must be removed"'
+BEGINS: Final = '"starting an etcd server"'
 
 
 class EtcdSystem(TunableSystem):
@@ -151,6 +156,28 @@ def configuration(node: Node, nodes: Sequence[Node]) -> dict[str, Any]:
         "logger": "zap",
         "log-outputs": ["stderr"],
     }
+
+
+@dataclass(frozen=True)
+class EtcdLogs:
+    """Checks etcd's logs, ignoring what a server writes after it was removed from the cluster.
+
+    A removed server closes its store while still serving reads and may panic (etcd issues 14256 and 17223). Reporting
+    that known, harmless crash would hide other findings."""
+
+    name: str = NodeLogs.name
+
+    def check(self, recording: Recording, budget: Budget) -> Result:
+        logs = {node: "\n".join(_lines_while_member(log)) for node, log in recording.logs.items()}
+        return NodeLogs().check(replace(recording, logs=logs), budget)
+
+
+def _lines_while_member(log: str) -> Iterator[str]:
+    """Yields the log's lines, blanking those between a removal and the next start."""
+    removed = False
+    for line in log.split("\n"):
+        removed = (removed or REMOVED in line) and BEGINS not in line
+        yield "" if removed else line
 
 
 SYSTEM: Final = EtcdSystem()

@@ -29,8 +29,7 @@ from raftstorm.harness.plugins.system import (
     Status,
 )
 from raftstorm.harness.shell.server import start_server
-from raftstorm.harness.systems.base_system import BaseSystem
-from raftstorm.harness.systems.readiness import KEY
+from raftstorm.harness.systems.base_system import KEY, BaseSystem
 from raftstorm.harness.systems.request_guard import MALFORMED, RequestGuard
 from raftstorm.harness.world import Connection, World
 

@@ -2,14 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence, Set
+from collections.abc import Callable, Iterable, Iterator, Sequence, Set
 from typing import Final
 
 import msgspec
 
+from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.results.analysis.cause.circumstances import find_circumstance
-from raftstorm.results.analysis.cause.commonality import summarize
+from raftstorm.results.analysis.cause.circumstances import (
+    DEPOSED_LEADER,
+    LAGGING_NODE,
+    TWO_LEADERS,
+    Circumstance,
+    disagreement,
+    find_circumstance,
+    last_seen,
+    repeated_requests,
+)
 from raftstorm.results.analysis.cause.direct_violations import (
     CRASH,
     PROPERTIES,
@@ -18,8 +27,10 @@ from raftstorm.results.analysis.cause.direct_violations import (
     is_about_indexes,
     is_final_check,
 )
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, fault_claim, served_elsewhere
 from raftstorm.results.analysis.cause.elections import Elections
 from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.formatting import format_duration, format_time
 from raftstorm.results.analysis.cause.incorrect_responses import (
     ANSWERED,
     APPLIED,
@@ -27,7 +38,7 @@ from raftstorm.results.analysis.cause.incorrect_responses import (
     read_behind_client,
     read_index_ahead_of_state,
 )
-from raftstorm.results.analysis.cause.log_messages import unusual_lines
+from raftstorm.results.analysis.cause.log_messages import logged, unusual_lines
 from raftstorm.results.analysis.cause.lost_entries import Losses
 from raftstorm.results.analysis.cause.misapplied_commands import (
     aborted_but_applied,
@@ -36,9 +47,10 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
     executed_twice,
     response_of_another_command,
 )
+from raftstorm.results.analysis.cause.missed_writes import disappearance, find_miss, lost_additions
 from raftstorm.results.analysis.cause.stale_reads import HOLDS_ALL, deposed_leader, new_leader
-from raftstorm.results.analysis.cause.unexplained import unknown
-from raftstorm.results.storage.claims import Cause
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import (
     StoredAnomaly,
 )
@@ -65,6 +77,11 @@ _ASIDES: Final = ("last-seen", "returned", "missed")
 """These facts come from reads that no counterexample needs."""
 Found = dict[str, list[tuple[int, Cause]]]
 """Maps each invariant id to the positions and causes of the anomalies that it explains."""
+
+MAX_FAULTS: Final = 3
+
+Explained = Sequence[tuple[int, Circumstance]]
+"""Positions of anomalies, each with its circumstance."""
 
 
 def causes(records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int] = frozenset()) -> list[Cause]:
@@ -169,3 +186,138 @@ def _clearness(position: int, cause: Cause, anomaly: StoredAnomaly) -> tuple[int
     cited = {claim.operation for claim in cause.claims if claim.fact not in _ASIDES} - {None}
     missing = len(cited - {*operations}) if cited else 1
     return missing, is_about_indexes(anomaly) or not operations, len(operations), position
+
+
+def unknown(operations: Sequence[Operation], evidence: Evidence, kind: str = "") -> Cause:
+    """Describes an anomaly that nothing explains, listing the faults that were active during any of its operations."""
+    if not evidence.nodes:
+        return cause(UNKNOWN, [Claim(text="not known: the history alone does not show what the nodes did")])
+    sources = "the nodes' traces" if evidence.traces else "the history, faults and leader changes"
+    claims = [Claim(text=f"not known: {sources} do not explain it")]
+    if not operations:
+        return cause(UNKNOWN, claims)
+    last = max(operations, key=lambda operation: operation.invoked)
+    # An anomaly may consist of reads alone, though what went wrong is the write that they disagree about.
+    miss = find_miss(kind, operations, evidence)
+    if miss is None:
+        claims += _fault_claims([*operations, *repeated_requests(operations, evidence)], "these operations", evidence)
+    elif (period := disappearance(miss, evidence))[0] is miss.write:
+        claims += _fault_claims([*operations, miss.write], "these operations", evidence)
+    else:  # the write survived the faults before its last sighting
+        claims += [last_seen(period[0]), *_fault_claims(period, "that read and the first miss", evidence)]
+    claims += disagreement(miss, evidence) if miss else []
+    return cause(UNKNOWN, [*claims, *(() if evidence.traces else logged(last, evidence))])
+
+
+def _fault_claims(operations: Sequence[Operation], name: str, evidence: Evidence) -> Iterator[Claim]:
+    """Yields claims about the faults from the first of the operations to the last."""
+    for operation in sorted(operations, key=lambda each: -each.invoked):
+        node, end = operation.node, operation.done_ns
+        cut = None if node is None or served_elsewhere(operation, evidence) else evidence.isolation_at(node, end)
+        if cut is not None:
+            text = f". {node} served the {operation.f} while partitioned from {cut.majority}"
+            text += f", since {format_time(cut.since)}"
+            yield Claim(
+                text=text,
+                fact="cut-off",
+                node=node,
+                time=cut.since,
+                until=end,
+                fault=cut.fault or None,
+                operation=operation.invoked,
+            )
+            return
+    begin, end = min(each.invoke.time for each in operations), max(each.done_ns for each in operations)
+    if active := evidence.during(begin, end):
+        yield Claim(text=f". Faults during or between {name}: ")
+        for number, fault in enumerate(active[:MAX_FAULTS]):
+            yield fault_claim(f"{', ' if number else ''}{fault.name}", fault, evidence)
+        if len(active) > MAX_FAULTS:
+            yield Claim(text=f" and {len(active) - MAX_FAULTS} more")
+    else:
+        yield Claim(text=". No fault was active", fact="no-fault", time=begin, until=end)
+        yield _last_fault(evidence.during(0, begin), begin, evidence)
+
+
+def _last_fault(earlier: Sequence[Fault], time: int, evidence: Evidence) -> Claim:
+    if not earlier:
+        return Claim(text=", and none had been injected")
+    last = max(earlier, key=lambda fault: fault.to_ns(time))
+    return fault_claim(
+        f"; the last, {last.name}, ended {format_duration(time - last.to_ns(time))} earlier", last, evidence
+    )
+
+
+def summarize(
+    explained: Explained, records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
+) -> list[Cause]:
+    """Returns one cause for each circumstance: losses first, mere lag last, and otherwise by frequency.
+
+    `stale` has the event indexes of the stale reads."""
+    failovers = [{*found.nodes} for _, found in explained if found.id == DEPOSED_LEADER]
+    groups: dict[str, list[tuple[int, Circumstance]]] = {}
+    for position, found in explained:
+        # A deposed leader that goes on serving is also one of two leaders.
+        name = DEPOSED_LEADER if found.id == TWO_LEADERS and {*found.nodes} in failovers else found.id
+        groups.setdefault(name, []).append((position, found))
+
+    def order(name: str) -> tuple[bool, bool, int]:
+        return not any(found.is_loss for _, found in groups[name]), name == LAGGING_NODE, -len(groups[name])
+
+    return [_describe(name, groups[name], records, evidence, stale) for name in sorted(groups, key=order)]
+
+
+def _describe(
+    name: str, group: Explained, records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
+) -> Cause:
+    """Describes the clearest of the anomalies at the given positions, followed by what the others share with it."""
+    ordered = sorted(group, key=lambda each: _group_clearness(each[1], records[each[0]]))
+    clearest = ordered[0][1]
+    example = clearest.subject
+    # Checkers report only a few counterexamples, so the counts come from the whole history.
+    if clearest.is_loss:
+        shared = _shared(example, lost_additions(example, evidence), "lost-writes", "lost writes", "were acknowledged")
+    else:
+        own = [read for read in evidence.operations_at(stale) if read.node == example.node]
+        shared = _shared(example, own, "stale-reads", f"stale reads on {example.node}", "completed")
+    # The read that reveals a loss may come much later, and an election much earlier.
+    moments = [example.span_ns]
+    cited = {claim.fault for claim in clearest.claims if claim.fault}
+    moments += [(fault.from_ns, fault.to_ns(evidence.end_ns)) for fault in evidence.faults if fault.id in cited]
+    return msgspec.structs.replace(
+        cause(UNKNOWN, [*clearest.claims, *shared]),
+        anomalies=tuple(position for position, _ in ordered),
+        circumstance=name,
+        log_lines=unusual_lines(clearest.nodes, moments, evidence),
+    )
+
+
+def _group_clearness(found: Circumstance, anomaly: StoredAnomaly) -> tuple[bool | int, ...]:
+    """Prefers proven losses, values to log indexes, and small anomalies that contain the operation described."""
+    return (
+        not found.is_loss,
+        is_about_indexes(anomaly),
+        found.subject.outcome is not EventType.OK or found.subject.invoked not in anomaly.operations,
+        found.subject.node not in found.nodes[:1],
+        len(anomaly.operations),
+    )
+
+
+def _shared(example: Operation, operations: Sequence[Operation], fact: str, noun: str, verb: str) -> list[Claim]:
+    """Returns a claim about the operations that completed in one burst with the example, if it is one of them."""
+    bursts: list[list[Operation]] = []
+    for operation in sorted(operations, key=lambda each: each.done_ns):
+        if not bursts or operation.done_ns - bursts[-1][-1].done_ns > NEAR_NS:
+            bursts.append([])
+        bursts[-1].append(operation)
+    burst = next((each for each in bursts if example in each), [])
+    if len(burst) < 2:
+        return []
+    begin, end = burst[0].done_ns, burst[-1].done_ns
+    count = f"All {len(burst):,}" if len(bursts) == 1 else f"{len(burst):,} of {len(operations):,}"
+    node = example.node if len({op.node for op in burst}) == 1 else None
+    where = f" on {node}" if node and fact == "lost-writes" else ""
+    first, last = format_time(begin), format_time(end)
+    when = f"at {first}" if first == last else f"between {first} and {last}"
+    text = f". {count} {noun} {verb}{where} {when}"
+    return [Claim(text=text, fact=fact, count=len(burst), node=node, time=begin, until=end)]

@@ -16,7 +16,7 @@ import msgspec
 from raftstorm.checkers.history import Operation
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.model.logs.timestamps import WARNING, find_timestamp
+from raftstorm.results.model.logs.lines import WARNING, find_timestamp
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.untrusted_values import mapping, plain, shorten
 

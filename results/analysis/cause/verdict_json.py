@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
+from urllib.parse import quote
 
 import msgspec
 
@@ -17,6 +18,9 @@ from raftstorm.results.storage.stored_verdict import (
     AnyVerdict,
     decode_verdict,
 )
+
+AROUND_NS: Final = 50_000_000
+"""The margin shown before and after the claim."""
 
 
 def with_causes(verdict: Mapping[str, Any], evidence: Evidence) -> dict[str, Any]:
@@ -57,3 +61,24 @@ def find_causes(checked: AnyVerdict, evidence: Evidence) -> list[Cause]:
     except Exception as error:
         what = f"not known: the analysis failed with {type(error).__name__}: {error}"
         return [msgspec.structs.replace(cause(UNKNOWN, [Claim(text=what)]), anomalies=tuple(range(len(anomalies))))]
+
+
+# Builds the URL fragment that shows a claim's evidence in the report, such as t=61.70-61.82&op=9947&q=key:r8.
+
+
+def stretch(claim: Claim) -> tuple[int, int] | None:
+    """Returns the time range to show in nanoseconds, or None if the claim has no time."""
+    if claim.time is None:
+        return None
+    until = claim.time if claim.until is None else claim.until
+    return max(0, claim.time - AROUND_NS), max(until, claim.time) + AROUND_NS
+
+
+def address(claim: Claim) -> str:
+    """Returns the URL fragment for a claim's evidence, without "#". It is empty if the claim has no evidence."""
+    shown = stretch(claim)
+    parts = [] if shown is None else [f"t={shown[0] / 1e9:.3f}-{shown[1] / 1e9:.3f}"]
+    parts += [] if claim.operation is None else [f"op={claim.operation}"]
+    parts += [] if claim.key is None else [f"q=key:{quote(claim.key, safe='')}"]
+    parts += [] if claim.log_line is None else [f"log={quote(claim.node or '')}:{claim.log_line}"]
+    return "&".join(parts)

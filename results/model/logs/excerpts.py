@@ -78,9 +78,10 @@ def _select(
     timed = [line for line in place(sampled, clock).lines if line.time is not None]
     times = [*accumulate((line.time or 0 for line in timed), max)]
     anchors = {len(blocks) - 1: END_WEIGHT}
-    for time, weight in moments if timed else ():
-        position = timed[max(0, bisect_right(times, time) - 1)].number
-        anchors[position] = min(weight, anchors.get(position, weight))
+    if timed:
+        for time, weight in moments:
+            position = timed[max(0, bisect_right(times, time) - 1)].number
+            anchors[position] = min(weight, anchors.get(position, weight))
     ranks = _ranks(anchors, len(blocks), 1 + budget_bytes // BLOCK_BYTES)
     starts = [block.first_line for block in blocks]
     ranks |= {max(0, bisect_right(starts, line) - 1): 0 for line in (1, *quoted)}  # line 1 reveals the time zone

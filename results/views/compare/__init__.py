@@ -1,7 +1,6 @@
 """Compares two runs. The result is a list of sections with rows, which both the terminal and the web page display."""
 
-from raftstorm.results.views.compare.compared_run import ComparedRun, load_compared_run
 from raftstorm.results.views.compare.rows import Row
-from raftstorm.results.views.compare.sections import Section, compare
+from raftstorm.results.views.compare.sections import ComparedRun, Section, compare, load_compared_run
 
 __all__ = ["ComparedRun", "Row", "Section", "compare", "load_compared_run"]

@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from difflib import SequenceMatcher
 from typing import Any, Final, TypeVar
 
 import msgspec
 
+from raftstorm.checkers.events import NEMESIS, Event
 from raftstorm.results.analysis.failure_signature import failure_groups
 from raftstorm.results.analysis.metrics import THROUGHPUT, extract_metrics
-from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.model.fault_intervals import Fault, pair
+from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import documented_options
+from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import (
     Recovery,
+    StoredVerdict,
+    decode_verdict,
 )
 from raftstorm.results.storage.untrusted_values import mapping, option, plain
 from raftstorm.results.views.availability_text import (
@@ -21,9 +28,51 @@ from raftstorm.results.views.availability_text import (
     RECOVERY_DEFINITION,
     time_text,
 )
-from raftstorm.results.views.compare.compared_run import ComparedRun
-from raftstorm.results.views.compare.fault_alignment import align_faults
 from raftstorm.results.views.compare.rows import NOTHING, Row, Tone, metric_row, text_row
+
+_EVENTS: Final = msgspec.json.Decoder(Event)
+
+
+# Loads the parts of a run that are compared.
+
+
+@dataclass(frozen=True)
+class ComparedRun:
+    name: str
+    run: Mapping[str, Any]
+    """The content of run.json."""
+    verdict: StoredVerdict
+    faults: Sequence[Fault]
+    """The faults in injection order."""
+
+    @property
+    def why(self) -> str:
+        """The explanation of the run's failure, or an empty string."""
+        return plain(self.verdict.causes[0].text, 1200) if self.verdict.causes else ""
+
+
+def load_compared_run(folder: RunFolder) -> ComparedRun:
+    return ComparedRun(folder.name, folder.run(), decode_verdict(folder.verdict()), pair(_nemesis(folder)))
+
+
+def _nemesis(folder: RunFolder) -> Iterator[Event]:
+    """Decodes only the nemesis events, since the history may be long or still growing."""
+    mark = msgspec.json.encode(NEMESIS)
+    try:
+        with folder.history_path.open("rb") as file:
+            for line in file:
+                if mark in line:
+                    try:
+                        event = _EVENTS.decode(line)
+                    except msgspec.MsgspecError:
+                        continue
+                    if event.process == NEMESIS:
+                        yield event
+    except FileNotFoundError:
+        return
+    except OSError as error:
+        raise StoreError(f"{folder.history_path} cannot be read: {error.strerror}.") from error
+
 
 Sides = tuple[ComparedRun, ComparedRun]
 T = TypeVar("T")
@@ -33,6 +82,8 @@ _HEADINGS: Final = {
     "failover time": f"failover time ({FAILOVER_DEFINITION})",
     "first write after": f"recovery time ({RECOVERY_DEFINITION})",
 }
+
+Pair = tuple[Fault | None, Fault | None]
 
 
 class Section(msgspec.Struct, frozen=True):
@@ -180,3 +231,15 @@ def _describe_fault(fault: Fault | None, recovery: Mapping[str, Recovery]) -> st
     times = [f"{title} {time_text(ms)}" for name, title in RECOVERY[:2] if (ms := getattr(row, name)) is not None]
     when = ", ".join(part for part in (f"{fault.from_ns / 1e9:.1f}{until}", fault.targets) if part)
     return f"{when}: {', '.join(times)}" if times else when
+
+
+def align_faults(one: Sequence[Fault], other: Sequence[Fault]) -> Iterator[Pair]:
+    """Yields pairs of corresponding faults in order. A fault without a counterpart is paired with None."""
+    kinds, others = ([(fault.kind, fault.variant) for fault in side] for side in (one, other))
+    matcher = SequenceMatcher(None, kinds, others, autojunk=False)
+    at, to = 0, 0
+    for block in matcher.get_matching_blocks():
+        yield from ((fault, None) for fault in one[at : block.a])
+        yield from ((None, fault) for fault in other[to : block.b])
+        at, to = block.a + block.size, block.b + block.size
+        yield from zip(one[block.a : at], other[block.b : to], strict=True)

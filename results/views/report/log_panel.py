@@ -10,8 +10,7 @@ from typing import Any, Final, NamedTuple
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.logs.clocks import NS, UNBOUNDED_NS, Clock
 from raftstorm.results.model.logs.excerpts import LINE_COST, Moment, read_excerpt
-from raftstorm.results.model.logs.lines import DISORDER_NS, Line
-from raftstorm.results.model.logs.timestamps import WARNING
+from raftstorm.results.model.logs.lines import DISORDER_NS, WARNING, Line
 from raftstorm.results.model.run_data import Log, RunData
 from raftstorm.results.storage.claims import Cause
 from raftstorm.results.storage.untrusted_values import microseconds, plain

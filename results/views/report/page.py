@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from jinja2 import ChainableUndefined, Environment, FileSystemLoader
@@ -22,9 +23,11 @@ from markupsafe import Markup
 from raftstorm.checkers.events import LOAD, NOTE, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.raft_invariants import invariant_title
+from raftstorm.results.analysis.cause.verdict_json import address
 from raftstorm.results.analysis.read_consistency import modes, stale_reads
 from raftstorm.results.model.fault_intervals import Fault, kind_colours, note_text
 from raftstorm.results.model.run_data import RunData, from_history, load_run
+from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.recorded_cluster import recorded_backend, system_name
 from raftstorm.results.storage.replay_command import documented_options
@@ -57,11 +60,10 @@ from raftstorm.results.views.report.anomalies import (
     group_by_cause,
 )
 from raftstorm.results.views.report.anomaly_diagram import MAX_OPERATIONS, Scene, response_ns, window
-from raftstorm.results.views.report.cause_links import links
-from raftstorm.results.views.report.failure_probability import probability_track
 from raftstorm.results.views.report.history_columns import OUTCOME_NAMES, columns, fault_rows
 from raftstorm.results.views.report.log_panel import log_panel
 from raftstorm.results.views.report.messages import MessageDiagram, fault_bars, message_columns, read_messages
+from raftstorm.results.views.report.timeline_tracks import probability_track
 from raftstorm.results.views.report.violation_diagram import draw_violation
 from raftstorm.results.views.template_cache import TemplateCache
 
@@ -82,6 +84,9 @@ SCRIPTS: Final = (
     "messages_controls.js",
     "page.js",
 )
+
+MAX_CHARACTERS: Final = 1200
+_PUNCTUATION: Final = re.compile(r"^([\s,;:.]*)(.*?)([\s,;:]*)$", re.DOTALL)
 
 
 def render(run_folder: Path) -> Path:
@@ -321,3 +326,24 @@ def _assets() -> dict[str, Any]:
 
 def _hash(script: str) -> str:
     return base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()
+
+
+# Splits the explanation of a cause into text fragments that link to their evidence.
+
+
+class Link(NamedTuple):
+    """The text of a link, with the unlinked punctuation before and after it."""
+
+    before: str
+    text: str
+    after: str
+    address: str
+    """The URL fragment that shows the evidence, or an empty string."""
+
+
+def links(claims: Iterable[Claim]) -> Iterator[Link]:
+    for claim in claims:
+        match = _PUNCTUATION.match(plain(claim.text, MAX_CHARACTERS))
+        assert match is not None, "the pattern matches any text"
+        before, text, after = match.groups()
+        yield Link(before, text, after, address(claim))

@@ -11,6 +11,7 @@ from raftstorm.checkers.node_timelines import NodeTimeline
 from raftstorm.checkers.version_changes import initial_versions, version_changes
 from raftstorm.results.model.run_data import RunData
 from raftstorm.results.model.run_model import RunModel
+from raftstorm.results.storage.failure_curve import Curve
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.stored_verdict import (
     Phase,
@@ -30,9 +31,10 @@ def role_tracks(data: RunData) -> list[dict[str, Any]]:
     grouped = {plain(node, 40) for timelines in groups.values() for node in timelines}
     roles = {plain(node.get("name"), 40): node["role"] for node in data.nodes}
     tiers: dict[str, list[str]] = {}
-    for name in data.node_names if model.node_timelines else ():
-        if name not in grouped:
-            tiers.setdefault(roles.get(name, ""), []).append(name)
+    if model.node_timelines:
+        for name in data.node_names:
+            if name not in grouped:
+                tiers.setdefault(roles.get(name, ""), []).append(name)
     titled = len(tiers) + len(groups) > 1
     return [
         *(
@@ -102,3 +104,23 @@ def phases(recorded: Iterable[Phase]) -> list[dict[str, Any]]:
         for phase in recorded
         if phase.begin is not None and phase.end is not None
     ]
+
+
+# Converts the result of `raftstorm pinpoint` to a timeline track. Times are microseconds since the run began.
+
+
+def probability_track(curve: Curve | None) -> dict[str, Any] | None:
+    """Returns the timeline track of the failure probability, or None if it was not measured."""
+    if curve is None or not curve.points:
+        return None
+    step = curve.step
+    return {
+        "failure": plain(curve.failure, 200),
+        "answer": plain(curve.answer, 400),
+        "points": [[_us(point.at_s), point.came, point.tries] for point in curve.points],
+        "step": None if step is None else [_us(step.before.at_s), _us(step.after.at_s)],
+    }
+
+
+def _us(seconds: float) -> int:
+    return round(seconds * 1e6)

@@ -10,7 +10,7 @@ import pytest
 
 from raftstorm.checkers.server_exits import ServerExit
 from raftstorm.harness.backends.compose.service_definition import parse_service
-from raftstorm.harness.execution import watchdog
+from raftstorm.harness.execution import exit_watcher
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.world.real import RealWorld
 from tests.command import RUN_NAME
@@ -60,7 +60,7 @@ def count_restarts(config, code, *, held=lambda name: False, healing=False):
     async def watch():
         world = RealWorld(0)
         world.sleep = lambda seconds: asyncio.sleep(0)
-        dog = watchdog.Watchdog(world, None, held)
+        dog = exit_watcher.Watchdog(world, None, held)
         dog.healing = healing
         for _ in range(3):
             dog.on_down(node, ServerExit(node="n1", code=code, started=0, earliest=1, time=1, expected=True))

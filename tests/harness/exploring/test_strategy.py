@@ -12,11 +12,10 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Result, Verdict
-from raftstorm.harness.exploring.coverage_counts import shortfalls
 from raftstorm.harness.exploring.explorer import SearchTotals
 from raftstorm.harness.exploring.search_store import open_search
 from raftstorm.harness.exploring.strategy import Strategy, varied_options
-from raftstorm.harness.exploring.trial import Outcome, Trial, run_trial
+from raftstorm.harness.exploring.trial import Outcome, Trial, run_trial, shortfalls
 from raftstorm.harness.plugins.node.trigger_steps import FOCUSES
 from tests.command import command
 from tests.harness.exploring.helpers import experiment, outcome

@@ -10,7 +10,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.nemesis.commands import load_kinds
-from raftstorm.harness.nemesis.quorum_recovery import QuorumRecovery
+from raftstorm.harness.nemesis.nemesis import QuorumRecovery
 from raftstorm.harness.plugins.fault import ClusterView, NoTarget, all_variants
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
 from raftstorm.harness.run.config.loading import read_plan

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftstorm.harness.nemesis.quorum_recovery import STABLE_LEADER_NS, QuorumRecovery
+from raftstorm.harness.nemesis.nemesis import STABLE_LEADER_NS, QuorumRecovery
 from raftstorm.harness.plugins.fault import ClusterView
 
 FIVE = ("n1", "n2", "n3", "n4", "n5")

@@ -14,10 +14,9 @@ import msgspec
 import pytest
 
 from raftstorm.harness.nightly import session
-from raftstorm.harness.nightly.config import read_config
+from raftstorm.harness.nightly.config import Requirements, read_config
 from raftstorm.harness.nightly.journal_entries import verdict_entry
 from raftstorm.harness.nightly.plan import PlannedRun, Shard, plan_runs
-from raftstorm.harness.nightly.requirements import Requirements
 from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.outputs import write_outputs

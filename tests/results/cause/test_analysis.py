@@ -18,8 +18,7 @@ from raftstorm.results.analysis.cause import (
 )
 from raftstorm.results.analysis.cause.direct_violations import PROPERTIES
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.evidence_links import address
-from raftstorm.results.analysis.cause.verdict_json import find_causes, with_causes
+from raftstorm.results.analysis.cause.verdict_json import address, find_causes, with_causes
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.summary import summary
 from tests.paths import manual_page

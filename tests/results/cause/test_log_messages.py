@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from raftstorm.checkers.events import Event
+from raftstorm.results.analysis.cause.analysis import unknown
 from raftstorm.results.analysis.cause.log_messages import unusual_lines
-from raftstorm.results.analysis.cause.unexplained import unknown
 from tests.results.cause.story import done, fault, story
 
 BASE_NS = 1_700_000_000 * 10**9

@@ -111,8 +111,9 @@ def _project_files(path: Path) -> Iterator[Path]:
     is_results = any(os.path.exists(path / LATEST / name) for name in ("run.json", "plan.json"))
     if os.path.lexists(path) and path.name != ".git" and not is_results and not os.path.exists(path / "pyvenv.cfg"):
         yield path
-        for child in path.iterdir() if path.is_dir() and not path.is_symlink() else ():
-            yield from _project_files(child)
+        if path.is_dir() and not path.is_symlink():
+            for child in path.iterdir():
+                yield from _project_files(child)
 
 
 def _unpack_project(data: bytes, root: Path) -> dict[str, Any]:

@@ -5,9 +5,9 @@ import io
 
 import pytest
 
+from raftstorm.harness.backends.compose.backend import upgradable_nodes
 from raftstorm.harness.backends.compose.images import Upgrade
 from raftstorm.harness.backends.compose.topology import infer_topology
-from raftstorm.harness.backends.compose.upgrade import upgradable_nodes
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.node.capabilities import Version
 from raftstorm.harness.plugins.node.layout import DeclaredPorts

@@ -12,7 +12,7 @@ from shutil import which
 
 import pytest
 
-from raftstorm.harness.backends.local.ports import HOST, Ports
+from raftstorm.harness.backends.local.cluster import HOST, Ports
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Definite, Indefinite, Response
 from raftstorm.harness.systems.etcd import wire

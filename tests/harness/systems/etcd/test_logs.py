@@ -6,7 +6,7 @@ import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import History
-from raftstorm.harness.systems.etcd.log_checker import EtcdLogs
+from raftstorm.harness.systems.etcd.system import EtcdLogs
 
 BEGINS = '{"level":"info","msg":"starting an etcd server"}'
 REMOVED = '{"level":"warn","msg":"data-dir used by this member must be removed"}'

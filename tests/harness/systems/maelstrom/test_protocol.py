@@ -7,8 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from raftstorm.harness.on_nodes.maelstrom.bridge import Link
-from raftstorm.harness.on_nodes.maelstrom.services import Services
+from raftstorm.harness.on_nodes.maelstrom.bridge import Link, Services
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader
 from raftstorm.harness.systems.maelstrom.system import key_number, to_exception
 

@@ -17,8 +17,7 @@ from raftstorm.harness.plugins.system import ReplicaSummary, Status
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.run.driver.replica_comparison import compare_states, keep_first_conflict
 from raftstorm.harness.systems.nats import SYNCED, SYSTEM
-from raftstorm.harness.systems.nats.message_store import parse_blocks
-from raftstorm.harness.systems.nats.system import configuration
+from raftstorm.harness.systems.nats.system import configuration, parse_blocks
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.end_to_end.processes import run
 from tests.harness.systems.nats.fake import SILENCE, FakeNats, Reply, node, record
