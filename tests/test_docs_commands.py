@@ -60,6 +60,7 @@ def test_commands_are_found() -> None:
     assert any("--workload register,leases --concurrency 2n" in line for line in shown)
 
 
+@pytest.mark.processes
 def test_the_tutorials_sample_output_is_exact(tmp_path: Path) -> None:
     blocks = FENCED.findall(manual_page("exploring.md").read_text("utf-8"))
     [block] = [block for _, block in blocks if block.startswith("$ raftstorm run")]
@@ -70,6 +71,7 @@ def test_the_tutorials_sample_output_is_exact(tmp_path: Path) -> None:
     assert process.stdout.splitlines()[: len(shown)] == shown
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("page", "before", "prints"),
     [

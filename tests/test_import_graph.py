@@ -9,6 +9,8 @@ import pytest
 
 from tests.paths import ROOT
 
+pytestmark = pytest.mark.heavy
+
 PACKAGES = ("checkers", "results", "harness", "workloads")
 
 

@@ -162,6 +162,7 @@ def compared_in_sources():
     return {path.relative_to(ROOT).as_posix(): scanners[path.suffix](path.read_text()) for path in paths}
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("rule", RULES.values(), ids=RULES)
 def test_names_are_compared_only_by_their_owners(rule):
     violations = [

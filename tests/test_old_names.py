@@ -82,6 +82,7 @@ def test_keyword_arguments(module):
     assert module.Log(limit=1, timeout=2).timeout == 1
 
 
+@pytest.mark.heavy
 def test_every_moved_module_is_imported_once():
     for old, new in MOVED.items():
         assert import_module(f"raftstorm.{old}") is import_module(f"raftstorm.{new}")

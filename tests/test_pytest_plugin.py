@@ -15,6 +15,8 @@ import pytest
 
 from tests.paths import manual_page
 
+pytestmark = pytest.mark.processes
+
 PAGE = manual_page("testing.md")
 DEADLINE_S = 60.0
 

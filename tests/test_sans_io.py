@@ -83,6 +83,7 @@ def forbidden_imports(path: Path, forbidden: set[str]) -> list[str]:
     ]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("location", SANS_IO_HARNESS)
 def test_harness_uses_world_for_time_randomness_and_network(location: str) -> None:
     assert [line for path in sources(location) for line in forbidden_imports(path, IO_MODULES)] == []
@@ -94,6 +95,7 @@ def test_node_does_no_io(location: str) -> None:
     assert [line for path in sources(location) for line in forbidden_imports(path, forbidden)] == []
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("location", ["checkers"])
 def test_checkers_do_no_io(location: str) -> None:
     forbidden = IO_MODULES | {"os", "subprocess", "tempfile", "shutil", "signal"}

@@ -19,6 +19,8 @@ from raftstorm.harness.nightly import store as nightly_store
 from raftstorm.results.storage.store import DEFAULT_ROOT
 from tests.paths import ROOT
 
+pytestmark = pytest.mark.processes
+
 FAULT = ROOT / "tests" / "released" / "version_0_1_0" / "fault_plug_in.py"
 PACKAGES = ("checkers", "harness", "node_image", "results", "workloads")
 

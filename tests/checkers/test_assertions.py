@@ -35,6 +35,7 @@ def only(text, *words):
     return "".join(line for line in text.splitlines(keepends=True) if all(word in line for word in words))
 
 
+@pytest.mark.processes
 def test_each_failed_assertion_is_one_anomaly_with_its_location(written):
     result = check_assertions([Output("n2", 1, written), Output("n1", 2, written), Output("n2", 3, written)])
     assert result.verdict is Verdict.INVALID
@@ -45,12 +46,14 @@ def test_each_failed_assertion_is_one_anomaly_with_its_location(written):
     )
 
 
+@pytest.mark.processes
 def test_coverage(written):
     assert check_assertions([Output("n1", 1, written)]).details["warnings"] == [
         '3 of 7 assertions never held: always "skipped", reachable "cold", sometimes "never".'
     ]
 
 
+@pytest.mark.processes
 def test_one_start_of_one_node_covers_an_assertion(written):
     never = Output("n1", 1, only(written, '"late"', '"condition": false'))
     once = Output("n2", 2, only(written, '"late"', '"condition": true'))
@@ -59,6 +62,7 @@ def test_one_start_of_one_node_covers_an_assertion(written):
     assert not check_assertions([once, never]).details["warnings"]
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("damage", "verdict"),
     [

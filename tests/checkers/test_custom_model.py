@@ -52,6 +52,7 @@ def brute_force(calls: list[Call]) -> bool:
     return False
 
 
+@pytest.mark.heavy
 def test_verdicts_and_counterexamples_match_brute_force() -> None:
     rng, valid = random.Random(1), 0
     for _ in range(200):
@@ -152,6 +153,7 @@ BRANCHING_STEPS = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("enter", BRANCHING_STEPS.values(), ids=BRANCHING_STEPS)
 def test_every_branch_on_an_unknown_output_is_followed(enter) -> None:
     model = SimpleNamespace(

@@ -56,6 +56,7 @@ def test_evidence(shape: str, begin: dict[str, Any], end: dict[str, Any], expect
     )
 
 
+@pytest.mark.heavy
 def test_node_that_does_not_verify_its_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The flipped bit is harmless here, so only the evidence shows that the node did not notice it."""
     monkeypatch.setattr(Disk, "_flip", lambda self, name, byte, bit: Damage(name, byte, b"", Corruption.BIT_FLIP))

@@ -102,6 +102,7 @@ def padded(some: list[Event]) -> bytes:
     return b"".join(map(encode, [first, *some[1:]]))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(8))
 def test_large_and_small_histories_decode_alike(seed: int) -> None:
     some = [msgspec.structs.replace(event, index=at) for at, event in enumerate(events(seed))]
@@ -113,6 +114,7 @@ def test_large_and_small_histories_decode_alike(seed: int) -> None:
     assert latencies(Operations.paired(large.events)) == latencies(small.operations)
 
 
+@pytest.mark.heavy
 def test_a_bad_line_of_a_large_history_is_named() -> None:
     some = [Event(index=at, time=0, process=at, type=EventType.INVOKE, f="read", value=None) for at in range(10)]
     data = padded(some[:9])

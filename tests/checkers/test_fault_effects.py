@@ -77,6 +77,7 @@ def crash_the_leader(kind, folder):
     return [event for event in events if event.process == NEMESIS], results
 
 
+@pytest.mark.heavy
 def test_a_plugin_fault_that_crashes_servers_is_treated_like_kill(add_fault, tmp_path):
     add_fault('effects = ["stops-process"]')
     events, results = crash_the_leader("segfault", tmp_path)
@@ -88,6 +89,7 @@ def test_a_plugin_fault_that_crashes_servers_is_treated_like_kill(add_fault, tmp
     assert kind_colours(pair(events))["segfault"] == kind_colours(pair(kill_events))["kill"]
 
 
+@pytest.mark.heavy
 def test_a_fault_that_declares_nothing_runs_and_the_result_says_what_was_not_checked(add_fault, tmp_path):
     add_fault("")
     events, results = crash_the_leader("segfault", tmp_path)

@@ -25,6 +25,7 @@ def test_round_trip() -> None:
     assert [(op.process, op.returned) for op in history.operations] == [(0, 1), (1, PENDING)]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("size", range(len(GOOD) + 1))
 def test_a_truncated_history_is_read_up_to_the_cut(size: int) -> None:
     """A last line that lacks only its newline is kept."""

@@ -141,6 +141,7 @@ BRUTE_FORCE: Final[dict[str, Callable[[Random], tuple[list[Op], bool]]]] = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("model", BRUTE_FORCE)
 def test_against_brute_force(model: str) -> None:
     rights: list[bool] = []

@@ -7,6 +7,8 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from raftstorm.checkers.jit import compiled
 from tests.paths import ROOT
 
@@ -33,6 +35,7 @@ print(compiled(double)(21), len(kept()))
 """Compiles with a full disk, a healthy one and a truncated cache entry. Each decoration rereads the cache."""
 
 
+@pytest.mark.heavy
 def test_without_a_cache_directory() -> None:
     """A function without a source file has no cache directory."""
     names: dict[str, Any] = {}
@@ -40,6 +43,7 @@ def test_without_a_cache_directory() -> None:
     assert compiled(names["double"])(21) == 42
 
 
+@pytest.mark.processes
 def test_full_and_corrupt_caches(tmp_path: Path) -> None:
     """Runs in a subprocess, so that the file size limit affects nothing else."""
     script, kept = tmp_path / "script.py", tmp_path / "kept"

@@ -20,6 +20,8 @@ from tests.checkers.transactions.test_exact import NO_FORCED_ORDER, SKEW
 from tests.workloads.runs import OPTIONS, Run
 from tests.workloads.test_objects import WRONG, name
 
+pytestmark = pytest.mark.heavy
+
 MAX_POLLS = 60
 
 

@@ -39,6 +39,7 @@ def grown(seed: int) -> tuple[Cluster, Random]:
     return cluster, rng
 
 
+@pytest.mark.heavy
 def test_correct_nodes() -> None:
     restarts = 0
     for seed in SEEDS:
@@ -61,6 +62,7 @@ def was_there(before: Sequence[Line], last: Line) -> bool:
     return False
 
 
+@pytest.mark.heavy
 def test_lost_durable_entries() -> None:
     lost = 0
     for seed in SEEDS:
@@ -84,6 +86,7 @@ def removed_behind_a_snapshot(cluster: Cluster) -> tuple[Node, list[Any]] | None
     return None
 
 
+@pytest.mark.heavy
 def test_truncated_entries_reappear() -> None:
     caught = revived = 0
     for seed in range(100):
@@ -101,6 +104,7 @@ def test_truncated_entries_reappear() -> None:
     assert caught > 0.4 * revived > 10  # the rest needs a line that shows which term replaced them
 
 
+@pytest.mark.heavy
 def test_configuration_differs_from_the_log() -> None:
     caught = 0
     for seed in SEEDS:

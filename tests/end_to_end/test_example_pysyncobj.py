@@ -25,6 +25,8 @@ from raftstorm.harness.world.real import RealWorld
 from tests.end_to_end import processes
 from tests.paths import ROOT
 
+pytestmark = pytest.mark.processes
+
 EXAMPLE = ROOT / "docs/examples/pysyncobj"
 CURRENT = EXAMPLE / "raftstorm_pysyncobj" / "__init__.py"
 RELEASED = ROOT / "tests" / "released" / "version_0_1_0" / "system_plug_in.py"

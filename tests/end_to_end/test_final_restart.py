@@ -13,7 +13,10 @@ from raftstorm.harness.run.driver.final_restart import wants_final_restart
 from tests.end_to_end.processes import run
 from tests.harness.simulation.test_changed_node import copied
 
-pytestmark = pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux"),
+]
 
 EMPTY_ENTRIES = "entries=[Entry(each.term, each.index, type(each.kind).NOOP, b'') for each in recovered.entries]"
 

@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.processes
+
 OPTIONS = "--cluster sim --nodes 3 --seed 1 --bug forget-vote --workload register --rate 40"
 TEST_MODULE = """
 import pytest

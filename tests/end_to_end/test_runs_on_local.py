@@ -24,7 +24,10 @@ from raftstorm.harness.backends.local.run_processes import run_processes
 from tests.command import command
 from tests.end_to_end.processes import ROOT, finish, lines, run, start, wait
 
-pytestmark = pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux"),
+]
 
 LOCAL = ["--cluster", "local", "--nodes", "3", "--rate", "60"]
 Here = Callable[..., tuple[int, str, str]]

@@ -16,7 +16,10 @@ from tests.end_to_end import versioned_server
 from tests.end_to_end.processes import run, run_extended
 from tests.end_to_end.versioned_server import write_version
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux"),
+]
 OPTIONS = {"system": "system.py", "cluster": "local", "nodes": 2, "server": "v1", "upgrade-to": "v2"}
 
 

@@ -13,6 +13,8 @@ import pytest
 from tests.harness.live.time_travel.simulator_driver import player
 from tests.harness.live.time_travel.test_rewind import descendants, wait_gone
 
+pytestmark = pytest.mark.processes
+
 SITECUSTOMIZE = """
 import ctypes, importlib.metadata, os, sys
 

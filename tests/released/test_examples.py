@@ -14,6 +14,8 @@ import pytest
 from tests.command import RUN_NAME, command
 from tests.released.conftest import releases_with
 
+pytestmark = pytest.mark.processes
+
 ENTRY_POINTS = """
 [raftstorm.workloads]
 my-counters = workload_plug_in:WORKLOAD

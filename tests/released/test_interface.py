@@ -55,6 +55,7 @@ def test_entry_points(stored: Path, released: Any) -> None:
     assert removed(released, {group: entry_points(group=group).names for group in released}) == []
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("stored", "command", "fields"),
     [
@@ -71,6 +72,7 @@ def test_json_fields(stored: Path, command: str, fields: list[str]) -> None:
     assert missing == set()
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("command", "digest"),
     [
@@ -84,17 +86,20 @@ def test_a_seed_gives_the_same_history(command: str, digest: str) -> None:
     assert describe.history_digest(command) == digest
 
 
+@pytest.mark.processes
 @recorded("routes")
 def test_routes(stored: Path, released: Any) -> None:
     assert describe.route_types(list(released)) == released
 
 
+@pytest.mark.processes
 @recorded("control")
 def test_control_protocol(stored: Path, released: Any) -> None:
     current = describe.control_fields()
     assert removed(released, current) == []
 
 
+@pytest.mark.processes
 @recorded("python")
 def test_python_imports_outside_the_checkout(stored: Path, released: Any) -> None:
     program = "".join(f"from {module} import {', '.join(names)}\n" for module, names in released.items())
@@ -102,6 +107,7 @@ def test_python_imports_outside_the_checkout(stored: Path, released: Any) -> Non
     assert process.returncode == 0, process.stderr
 
 
+@pytest.mark.processes
 @releases_with("manual.json")
 def test_modules_that_the_manual_named_keep_their_functions_and_classes(stored: Path) -> None:
     """Runs outside the checkout, where the first release's top-level names resolve as they do for a user."""
@@ -160,6 +166,7 @@ def incompatibility(name: str, signature: str) -> str | None:
     return f"({signature}) became ({' '.join(new.values())})"
 
 
+@pytest.mark.heavy
 @recorded("api")
 def test_python_classes_members_and_keywords(stored: Path, released: Any) -> None:
     problems = [f"{name}: {why}" for name, signature in released.items() if (why := incompatibility(name, signature))]

@@ -62,6 +62,7 @@ def check(capsys: pytest.CaptureFixture[str], name: str = "valid") -> tuple[int,
     return code, output
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("name", "code"), [("valid", 0), ("invalid", 1), ("local", 0)])
 def test_unknown_members_change_no_verdict(
     stored: Path, name: str, code: int, capsys: pytest.CaptureFixture[str]
@@ -78,6 +79,7 @@ def test_unknown_members_change_no_verdict(
         assert command(subcommand, name, *RESULTS) == 0
 
 
+@pytest.mark.heavy
 def test_a_run_json_with_fewer_members(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = stored / "runs" / "valid" / "run.json"
     original = path.read_text()
@@ -90,6 +92,7 @@ def test_a_run_json_with_fewer_members(stored: Path, capsys: pytest.CaptureFixtu
         path.write_text(original)
 
 
+@pytest.mark.heavy
 def test_a_simulation_with_fewer_members(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = stored / "runs" / "invalid" / "run.json"
     original = path.read_text()
@@ -99,6 +102,7 @@ def test_a_simulation_with_fewer_members(stored: Path, capsys: pytest.CaptureFix
         path.write_text(original)
 
 
+@pytest.mark.heavy
 def test_a_history_with_fewer_members(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     for name, code in (("valid", 0), ("invalid", 1)):
         change(
@@ -124,6 +128,7 @@ def content(folder: Path) -> dict[Path, bytes]:
     return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file() and ".index" not in path.parts}
 
 
+@pytest.mark.heavy
 def test_a_run_of_a_newer_format(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     change(stored / "runs" / "valid" / "run.json", lambda run: run.update(format=1_000, version="7.8.9"))
     before = content(stored)

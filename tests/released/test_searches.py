@@ -24,6 +24,7 @@ def test_a_hunt_of_another_version_resumes(stored: Path) -> None:
     assert command(*HUNT, "--store", "hunt.jsonl") == 0
 
 
+@pytest.mark.heavy
 def test_a_hunt_keeps_the_workloads_that_it_had(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A hunt over all workloads does not pick up workloads that were added later."""
     change_first(stored / "hunt.jsonl", options=json.loads(first_line(stored))["options"] | {"workload": ["set"]})
@@ -50,6 +51,7 @@ def test_a_newer_format_is_refused(stored: Path, capsys: pytest.CaptureFixture[s
         assert "was written by raftstorm 7.8.9" in err
 
 
+@pytest.mark.heavy
 def test_a_new_search_records_its_format(stored: Path) -> None:
     assert command("explore", "--runs", "1", "--jobs", "1", "--time-limit", "2", "--name", "new") in (0, 2)
     assert json.loads(Path("results/explore/new/explore.json").read_text())["format"] == 2

@@ -28,6 +28,7 @@ def digest(run):
     return hashlib.sha256(json.dumps(fields).encode()).hexdigest()[:12]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", DIGESTS)
 def test_the_history_is_unchanged(seed, tmp_path):
     assert digest(raftstorm.run(**OPTIONS, seed=seed, simulator_version=1, results=str(tmp_path))) == DIGESTS[seed]

@@ -33,6 +33,7 @@ def last_line(capsys: pytest.CaptureFixture[str]) -> Any:
     return json.loads(capsys.readouterr().out.splitlines()[-1])
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", RUNS)
 def test_a_run_keeps_its_verdict(stored: Path, name: str, capsys: pytest.CaptureFixture[str]) -> None:
     before = json.loads((stored / "runs" / name / "verdict.json").read_text())
@@ -46,6 +47,7 @@ def test_a_run_keeps_its_verdict(stored: Path, name: str, capsys: pytest.Capture
     assert {row["checker"]: row["verdict"] for row in before["checkers"]}.items() <= verdicts.items()
 
 
+@pytest.mark.heavy
 def test_runs_are_listed_shown_exported_and_written_as_schedules(
     stored: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -62,11 +64,13 @@ def test_runs_are_listed_shown_exported_and_written_as_schedules(
         assert command("schedule", name, "--results", "runs", "--operations", "--out", f"{name}.toml") == 0
 
 
+@pytest.mark.heavy
 def test_a_schedule_is_played(stored: Path) -> None:
     options = ["--schedule", "schedule.toml", "--workload", "register", "--nodes", "3", "--time-limit", "7"]
     assert command("run", "--cluster", "sim", "--seed", "1", "--name", "again", *options) == 0
 
 
+@pytest.mark.heavy
 def test_searches_and_hunts_resume(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert command("explore", "--resume", "search", "--runs", "1", "--jobs", "1", "--json") == 0
     capsys.readouterr()
@@ -86,6 +90,7 @@ def test_an_inventory_is_read(stored: Path, monkeypatch: pytest.MonkeyPatch) -> 
     assert [host.port for host in hosts] == [22, 22, 2222]
 
 
+@pytest.mark.processes
 @releases_with("node")
 def test_a_node_recovers_from_its_data(stored: Path) -> None:
     """The node recovers from a snapshot and a log, and serves a client that speaks the released protocol."""
@@ -147,6 +152,7 @@ def test_comments_are_read_and_searched(stored: Path, capsys: pytest.CaptureFixt
     assert [row["run"] for row in last_line(capsys)] == ["invalid"]
 
 
+@pytest.mark.processes
 @releases_with("runs/live")
 def test_a_live_run_reopens_with_the_same_operations(stored: Path) -> None:
     assert command("check", "live", "--results", "runs") == 0
@@ -163,6 +169,7 @@ def test_a_live_run_reopens_with_the_same_operations(stored: Path) -> None:
     assert after == before
 
 
+@pytest.mark.processes
 @releases_with("nights")
 def test_failures_of_earlier_nightly_runs_stay_known(stored: Path) -> None:
     assert command("nightly", "night.toml", "--results", "nights") == 1
@@ -173,6 +180,7 @@ def test_failures_of_earlier_nightly_runs_stay_known(stored: Path) -> None:
     assert field_paths(released) <= field_paths(summary)
 
 
+@pytest.mark.heavy
 @releases_with("runs/live")
 @pytest.mark.parametrize("name", ["valid", "invalid", "live"])
 def test_a_simulated_run_replays_with_the_same_history(stored: Path, name: str) -> None:
@@ -180,6 +188,7 @@ def test_a_simulated_run_replays_with_the_same_history(stored: Path, name: str) 
     assert client_events(stored / "runs" / "again") == client_events(stored / "runs" / name)
 
 
+@pytest.mark.heavy
 @releases_with("runs/triggers")
 def test_triggers_replay_and_fire_from_their_schedule(stored: Path) -> None:
     assert command("replay", "triggers", "--results", "runs", "--name", "again") == 0

@@ -56,6 +56,7 @@ def say_many(run: Path, who: int) -> None:
         add_comment(run, f"{number} " + "long " * 1000, by=f"p{who}")
 
 
+@pytest.mark.processes
 def test_concurrent_writers_lose_nothing(tmp_path: Path) -> None:
     with multiprocessing.get_context("fork").Pool(4) as pool:
         pool.starmap(say_many, [(tmp_path, who) for who in range(4)], chunksize=1)

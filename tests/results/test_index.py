@@ -71,6 +71,7 @@ def names(root: Path, **filters: Any) -> str:
         return "".join(run.name for run in index.runs(Filters(**filters)))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("filters", "found"),
     [
@@ -262,6 +263,7 @@ def use_it(root: Path, number: int) -> list[bool]:
     return seen
 
 
+@pytest.mark.processes
 def test_concurrent_use_during_corruption(root: Path) -> None:
     with multiprocessing.get_context("fork").Pool(3) as pool:
         seen = pool.starmap(use_it, [(root, number) for number in range(3)], chunksize=1)

@@ -91,6 +91,7 @@ def test_claims_demand_only_the_declared_level(steps, failed, level, kinds) -> N
     assert first_violated(claims, load(*steps, failed=failed)) == (level, kinds)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("workload", "bug", "level"),
     [(claims, None, None), (claims, "old-ranges", "serializable"), (append, "keeps-refused", "read-committed")],
@@ -113,6 +114,7 @@ def test_the_summary_names_the_strongest_level(tmp_path: Path, capsys: pytest.Ca
     assert command("check", str(path), "--expect", "serialisable") == 3
 
 
+@pytest.mark.heavy
 def test_a_run_stores_its_level_and_can_be_checked_at_another(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -139,6 +141,7 @@ def test_an_unused_level_is_noted(tmp_path: Path, capsys: pytest.CaptureFixture[
     assert "causal did not apply" in json.loads(capsys.readouterr().out)["remark"]
 
 
+@pytest.mark.processes
 def test_a_client_class_declares_the_default_level(tmp_path: Path) -> None:
     compose = tmp_path / "compose.yml"
     compose.write_text("services:\n  db:\n    image: db\n    ports: ['5432']\n")

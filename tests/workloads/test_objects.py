@@ -64,6 +64,7 @@ def mode(read_mode: str) -> WorkloadOptions:
     return WorkloadOptions(read_mode=read_mode, keys=3, ops_per_key=60, call_timeout_s=1.0)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("crashes", [False, True], ids=["calm", "crashes"])
 @pytest.mark.parametrize("workload", ALL, ids=name)
 def test_a_good_system_is_valid(workload: Workload, crashes: bool, tmp_path: Path) -> None:
@@ -73,6 +74,7 @@ def test_a_good_system_is_valid(workload: Workload, crashes: bool, tmp_path: Pat
     assert not any(other.owns(op) for other in ALL if other is not workload for op in run.history.operations)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("read_mode", ["sequential", "stale"])
 @pytest.mark.parametrize("workload", [SET, COUNTER, BANK, SESSIONS], ids=name)
 def test_weak_reads_may_be_stale(workload: Workload, read_mode: str, tmp_path: Path) -> None:
@@ -80,6 +82,7 @@ def test_weak_reads_may_be_stale(workload: Workload, read_mode: str, tmp_path: P
     assert set(run.verdicts().values()) == {Verdict.VALID}, [(r.checker, r.reason) for r in run.results.values()]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("workload", "checker"), [(SET, "set-full"), (COUNTER, "counter-bounds")], ids=name)
 def test_weak_reads_checked_as_linearizable_are_invalid(workload: Workload, checker: str, tmp_path: Path) -> None:
     options = replace(mode("stale"), check_reads_as="linearizable")
@@ -134,6 +137,7 @@ WRONG: list[tuple[Workload, str, Sequence[str]]] = [
 ]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("workload", "bug", "checkers"), WRONG, ids=name)
 def test_a_buggy_system_is_invalid(workload: Workload, bug: str, checkers: Sequence[str], tmp_path: Path) -> None:
     results = Run(workload, tmp_path, bug=bug, seconds=1.2).results
@@ -147,6 +151,7 @@ def test_too_few_operations_are_inconclusive(workload: Workload, tmp_path: Path)
     assert Run(workload, tmp_path, seconds=0.02).verdicts()["statistics"] is Verdict.UNKNOWN
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("workload", ALL, ids=name)
 def test_a_single_process_issues_every_operation(workload: Workload, tmp_path: Path) -> None:
     run = Run(workload, tmp_path, processes=1, seconds=5.0)
@@ -160,6 +165,7 @@ def outcomes(run: Run) -> Counter[tuple[str, EventType]]:
     return Counter((op.f, op.outcome) for op in run.history.operations)
 
 
+@pytest.mark.heavy
 def test_locks_are_contended_and_change_hands(tmp_path: Path) -> None:
     run = Run(LOCK, tmp_path, seconds=8.0)
     counts = outcomes(run)
@@ -175,6 +181,7 @@ def leases(tmp_path_factory: pytest.TempPathFactory) -> Run:
     return Run(LEASES, tmp_path_factory.mktemp("leases"), seconds=8.0)
 
 
+@pytest.mark.heavy
 def test_leases_expire_while_held(leases: Run) -> None:
     assert leases.results["fenced-locks"].details["overlapping_beliefs"] > 10
     reported = Counter(op.completion.error for op in leases.history.operations if op.f == "release" and op.completion)
@@ -182,6 +189,7 @@ def test_leases_expire_while_held(leases: Run) -> None:
     assert reported[None] > 50
 
 
+@pytest.mark.heavy
 def test_early_lease_expiry_is_detected(leases: Run) -> None:
     [_, times, _] = LEASES.own_checkers(WorkloadOptions())
     result = times.check(Recording(leases.history), Budget())
@@ -189,6 +197,7 @@ def test_early_lease_expiry_is_detected(leases: Run) -> None:
     assert LEASES.own_checkers(WorkloadOptions(lease_share=None)) == LEASES.own_checkers(WorkloadOptions())[:1]
 
 
+@pytest.mark.heavy
 def test_a_mutex_is_held_for_a_while_and_ends_with_its_holder(tmp_path: Path) -> None:
     run = Run(MUTEX, tmp_path, crashes=True, seconds=8.0)
     locks = {op.value: op for op in run.history.operations if op.f == "acquire" and op.outcome is EventType.OK}
@@ -201,6 +210,7 @@ def test_a_mutex_is_held_for_a_while_and_ends_with_its_holder(tmp_path: Path) ->
     assert not [op for op in releases if op.process != locks[op.invoke.value].process], "the next one holds nothing"
 
 
+@pytest.mark.heavy
 def test_a_lock_in_an_unknown_state_is_retired(tmp_path: Path) -> None:
     run = Run(LOCK, tmp_path, crashes=True, seconds=8.0)
     unknown = {op.key for op in run.history.operations if op.outcome is EventType.INFO}
@@ -219,6 +229,7 @@ def test_queues_fill_and_are_drained(tmp_path: Path) -> None:
     assert outcomes(run)["drain", EventType.OK] == len(run.keys)
 
 
+@pytest.mark.heavy
 def test_transfers_fail_on_insufficient_funds(tmp_path: Path) -> None:
     run = Run(BANK, tmp_path, seconds=8.0)
     errors = {op.completion.error for op in run.history.operations if op.outcome is EventType.FAIL and op.completion}
@@ -230,6 +241,7 @@ def transactions(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPa
     return Run(request.param, tmp_path_factory.mktemp("transactions"), seconds=5.0)
 
 
+@pytest.mark.heavy
 def test_transactions_write_unique_values_and_retire_keys(transactions: Run) -> None:
     run = transactions
     all_steps = [step for op in run.history.operations for step in without_conditions(op.invoke.value)]
@@ -251,6 +263,7 @@ def test_failed_writes_do_not_retire_keys(workload: Workload, tmp_path: Path) ->
     }
 
 
+@pytest.mark.heavy
 def test_some_transactions_are_refused_after_they_have_written(transactions: Run) -> None:
     operations = transactions.history.operations
     refused = [op for op in operations if len(without_conditions(op.invoke.value)) < len(op.invoke.value)]

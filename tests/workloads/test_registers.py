@@ -27,6 +27,7 @@ SEQUENTIAL = ["linearizable-writes", "sequential-by-index", "sequential-by-value
 STALE = ["linearizable-writes", "no-invented-values", "stale-by-index", "read-consistency", "statistics"]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("crashes", [False, True], ids=["calm", "crashes"])
 @pytest.mark.parametrize(
     ("workload", "mode", "checkers"),
@@ -48,6 +49,7 @@ def test_a_good_system_is_valid(
     assert all(map(workload.owns, run.history.operations))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("workload", "bug", "checker"),
     [
@@ -68,6 +70,7 @@ def test_a_buggy_system_is_invalid(workload: Workload, bug: str, checker: str, t
     assert result.anomalies
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("workload", [REGISTER, FOLLOWER_READS], ids=lambda workload: workload.name)
 def test_stale_reads_checked_as_linearizable_are_invalid(workload: Workload, tmp_path: Path) -> None:
     run = Run(workload, tmp_path, options=replace(options_for("stale"), check_reads_as="linearizable"))
@@ -94,17 +97,20 @@ def follower_reads(tmp_path_factory: pytest.TempPathFactory) -> Run:
     return Run(FOLLOWER_READS, tmp_path_factory.mktemp("follower-reads"), seconds=5.0, crashes=True)
 
 
+@pytest.mark.heavy
 def test_shares_of_reads_writes_and_compare_and_sets(register: Run) -> None:
     main = Counter(op.f for op in register.history.operations if op.invoke.time < register.final_from)
     shares = {f: round(count / main.total(), 2) for f, count in main.items()}
     assert shares == pytest.approx({"read": 0.5, "write": 0.35, "cas": 0.15}, abs=0.03)
 
 
+@pytest.mark.heavy
 def test_compare_and_sets_match_often_and_not_always(register: Run) -> None:
     matched = [op.matched for op in register.history.operations if op.f == "cas" and op.outcome is EventType.OK]
     assert 0.5 < sum(matched) / len(matched) < 0.95
 
 
+@pytest.mark.heavy
 def test_values_never_repeat_within_a_key(register: Run) -> None:
     written: dict[str | None, list[int]] = defaultdict(list)
     for op in register.history.operations:
@@ -113,6 +119,7 @@ def test_values_never_repeat_within_a_key(register: Run) -> None:
     assert all(len(values) == len(set(values)) for values in written.values())
 
 
+@pytest.mark.heavy
 def test_keys_are_retired_and_replaced(register: Run) -> None:
     main = Counter(op.key for op in register.history.operations if op.invoke.time < register.final_from)
     assert set(register.keys) == {f"r{number}" for number in range(len(main))}
@@ -120,17 +127,20 @@ def test_keys_are_retired_and_replaced(register: Run) -> None:
     assert sum(count < OPTIONS.ops_per_key for count in main.values()) <= OPTIONS.keys
 
 
+@pytest.mark.heavy
 def test_every_node_serves_every_key(register: Run) -> None:
     used = {(op.key, op.completion.node) for op in register.history.operations if op.completion is not None}
     assert {(key, node.name) for key in register.keys[:-3] for node in NODES} <= used
 
 
+@pytest.mark.heavy
 def test_a_process_keeps_to_its_node(register: Run) -> None:
     for op in register.history.operations:
         assert op.completion is not None
         assert op.completion.node == NODES[op.process % 3].name
 
 
+@pytest.mark.heavy
 def test_final_reads_ask_every_node_for_every_key_in_use(register: Run) -> None:
     final = [op for op in register.history.operations if op.invoke.time >= register.final_from]
     assert {op.f for op in final} == {"read"}
@@ -177,6 +187,7 @@ def test_crashes_leave_unknown_writes_and_failed_reads(follower_reads: Run) -> N
     assert sessions == {(process, f"c-{process}") for process, _ in sessions}
 
 
+@pytest.mark.heavy
 def test_one_seed_one_history(tmp_path: Path) -> None:
     def bytes_of(seed: int, name: str) -> bytes:
         folder = tmp_path / name

@@ -27,6 +27,8 @@ from tests.checkers.consistency.brute_force import BruteForce
 from tests.checkers.consistency.histories import random_history
 from tests.seeded_random import randoms
 
+pytestmark = pytest.mark.heavy
+
 SHAPES = {
     "no compare-and-sets": {"cas": 0.0},
     "compare-and-sets": {"cas": 0.2},

@@ -117,6 +117,7 @@ def against_every_order(rng: Random) -> None:
     assert (check(LongFork(), mutated).verdict is not Verdict.INVALID) is explained(reads, inserts)
 
 
+@pytest.mark.heavy
 @settings(max_examples=100)
 @given(randoms)
 def test_against_every_order(rng: Random) -> None:

@@ -45,6 +45,8 @@ from tests.checkers.invariants.histories import call, check, history, info, simu
 from tests.checkers.invariants.test_exactly_once import Log
 from tests.checkers.invariants.test_unique_ids import generated
 
+pytestmark = pytest.mark.heavy
+
 Events = list[Event]
 
 

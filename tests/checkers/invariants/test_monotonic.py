@@ -136,6 +136,7 @@ def against_every_order(rng: Random) -> None:
         assert (check(checker, mutated).verdict is not Verdict.INVALID) is explained(reads, order)
 
 
+@pytest.mark.heavy
 @settings(max_examples=100)
 @given(randoms)
 def test_against_every_order(rng: Random) -> None:

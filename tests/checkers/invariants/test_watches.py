@@ -222,6 +222,7 @@ def store(rng: Random) -> list[Any]:
     return [*steps, caught_up(1, *start, *(event for event in log if event[0] >= oldest))]
 
 
+@pytest.mark.heavy
 @settings(max_examples=100)
 @given(randoms)
 def test_a_correct_store_with_compaction_has_no_anomaly(rng: Random) -> None:

@@ -37,6 +37,8 @@ from tests.checkers.linearizability.brute_force import linearizable
 from tests.checkers.linearizability.histories import Shape, Simulation
 from tests.seeded_random import randoms
 
+pytestmark = pytest.mark.heavy
+
 SHAPES = {
     "distinct": Shape(),
     "distinct, wrong": Shape(wrong=0.25),

@@ -82,6 +82,7 @@ def test_a_timeout_affects_only_its_key() -> None:
     assert invalid.verdict is Verdict.INVALID
 
 
+@pytest.mark.heavy
 def test_a_long_history_with_repeating_values_is_quick() -> None:
     shape = Shape(min_operations=3000, max_operations=3000, distinct=False)
     operations = Simulation(random.Random(7), shape).run().operations

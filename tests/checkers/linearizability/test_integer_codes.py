@@ -49,6 +49,7 @@ def columnar(events: Sequence[Event], change: Callable[[Any], Any]) -> Operation
     return Operations.paired(lines)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("change", VALUES)
 @pytest.mark.parametrize("seed", range(60))
 def test_arrays_and_objects_give_the_same_verdict(seed: int, change: Callable[[Any], Any]) -> None:

@@ -59,6 +59,7 @@ def one_by_one(events: Sequence[Event], initial: Any) -> Any:
     return merge_key_results("linearizable", {key: check_short(some, initial, Budget()) for key, some in keys.items()})
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(120))
 def test_batched_and_separate_checks_agree(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng = random.Random(seed)

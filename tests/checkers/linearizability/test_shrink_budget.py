@@ -20,6 +20,7 @@ from raftstorm.old_names.validators.register_counterexample import core_flaw
 REPEATING = ("5 values", "2 values", "5 values, mostly compare-and-sets", "100 values, 10 unknown", "string appends")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("kind", REPEATING)
 def test_counterexamples_are_minimal(kind: str) -> None:
     shown = [check_counterexample(kind, operations=200, seed=seed) for seed in range(12)]

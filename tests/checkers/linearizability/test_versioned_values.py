@@ -159,6 +159,7 @@ def response(operations: Sequence[Operation]) -> Any:
         return str(error)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(200))
 def test_a_table_has_versions_where_its_operations_do(seed: int) -> None:
     rng = random.Random(seed)

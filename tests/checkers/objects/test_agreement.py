@@ -60,6 +60,7 @@ SHAPES = {
 shapes = pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
 
 
+@pytest.mark.heavy
 @shapes
 @given(rng=randoms)
 @settings(max_examples=10)
@@ -109,6 +110,7 @@ LONGER = {
 longer = pytest.mark.parametrize("shape", LONGER.values(), ids=LONGER.keys())
 
 
+@pytest.mark.heavy
 @longer
 def test_truncated_counterexamples_are_valid(shape: Shape, monkeypatch: pytest.MonkeyPatch) -> None:
     check_with_cuts(shape, 12, monkeypatch)

@@ -129,6 +129,7 @@ def test_library_errors_are_one_sentence() -> None:
         check(history([(0, "add", "x", "x", 0, 1)]), "counter")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
 @given(rng=randoms)
 @settings(max_examples=10)
@@ -183,6 +184,7 @@ LONG = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("shape", LONG.values(), ids=LONG.keys())
 @pytest.mark.parametrize("seed", range(2))
 def test_long_histories_with_unknown_operations(shape: Shape, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:

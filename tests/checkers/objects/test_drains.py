@@ -52,6 +52,7 @@ def simulate(seed: int, model: str, size: int, *, repeats: bool = False, faults:
     return History(events).operations
 
 
+@pytest.mark.heavy
 @queues
 @pytest.mark.parametrize("repeats", [False, True])
 @pytest.mark.parametrize("seeds", [100, pytest.param(1_500, marks=pytest.mark.slow)])

@@ -17,6 +17,7 @@ def one_after_another(*steps: tuple[str, Any, Any]) -> list[Row]:
     ]
 
 
+@pytest.mark.heavy
 def test_long_history_shrinks_to_one_element() -> None:
     steps: list[tuple[str, Any, Any]] = []
     inside: list[int] = []

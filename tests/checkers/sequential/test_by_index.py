@@ -230,6 +230,7 @@ def test_agrees_with_every_placement_on_many_seeds(recorded: History) -> None:
     assert (result.verdict is Verdict.VALID) == brute_force(list(recorded.operations))
 
 
+@pytest.mark.heavy
 @settings(max_examples=1000)
 @given(claimed_histories())
 def test_agrees_with_every_placement(recorded: History) -> None:

@@ -104,6 +104,7 @@ def test_repeated_values_are_unknown_not_guessed() -> None:
     assert result.reason is not None
 
 
+@pytest.mark.heavy
 @settings(max_examples=600)
 @given(small_histories)
 def test_agrees_with_every_interleaving(recorded: History) -> None:
@@ -122,6 +123,7 @@ def test_agrees_with_every_interleaving_on_many_seeds(recorded: History) -> None
     assert SequentialByValue().check(Recording(recorded), Budget()).verdict is expected
 
 
+@pytest.mark.heavy
 @settings(max_examples=300)
 @given(small_histories)
 def test_saturation_refutes_only_what_is_refutable(recorded: History) -> None:

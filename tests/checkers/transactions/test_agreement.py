@@ -15,6 +15,8 @@ from tests.checkers.transactions.serial_oracle import explained
 from tests.checkers.transactions.simulated_databases import LEVELS, Shape, shapes, simulate
 from tests.seeded_random import randoms
 
+pytestmark = pytest.mark.heavy
+
 SERIAL = {"serializable": "", "strong-session-serializable": "process", "strict-serializable": "realtime"}
 """Model -> the order that its serial orders respect."""
 WRITES = ("append", "w")

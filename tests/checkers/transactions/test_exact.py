@@ -94,6 +94,7 @@ def compare(write: str, level: str, seeds: range) -> None:
     assert min(verdicts[True], verdicts[False]) >= len(seeds) // 20
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("write", CHECKS)
 @pytest.mark.parametrize("level", ATOMIC_LEVELS)
 def test_verdicts_equal_brute_force(write: str, level: str) -> None:
@@ -107,6 +108,7 @@ def test_verdicts_equal_brute_force_on_many_seeds(write: str, level: str) -> Non
     compare(write, level, range(80, 700))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("write", CHECKS)
 def test_proven_verdicts_equal_adyas_definitions(write: str) -> None:
     """Covers read committed, and histories with failed transactions and corrupted reads."""
@@ -122,6 +124,7 @@ def test_proven_verdicts_equal_adyas_definitions(write: str) -> None:
     assert min(verdicts[Verdict.VALID], verdicts[Verdict.INVALID]) > 40
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("level", [name for name, level in LEVELS.items() if not level.polynomial])
 def test_search_with_and_without_inference_equals_brute_force(level: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Bypasses the dependency graph, which would otherwise catch most violations first."""
@@ -205,6 +208,7 @@ def test_search_without_inference_is_unknown_if_inconclusive(monkeypatch: pytest
     )
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("write", CHECKS)
 def test_strongest_levels_equal_brute_force(write: str) -> None:
     seen = set()

@@ -43,6 +43,7 @@ def summary(result: Result) -> tuple[Any, ...]:
     return result.verdict, result.details["anomalies"], [len(each.operations) for each in result.anomalies]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("write", ["append", "w"])
 def test_compiled_and_interpreted_loops_agree(write: str, monkeypatch: pytest.MonkeyPatch) -> None:
     recorded = [random_history(random.Random(seed), write, txns=30) for seed in range(25)]
@@ -161,6 +162,7 @@ def other_processes(recorded: History, rng: random.Random) -> History:
     return History([rebuilt(event, process=int(event.process) * 3 + 5) for event in recorded.events])
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("write", ["append", "w"])
 @pytest.mark.parametrize("change", [dropped, renamed, shifted, other_processes])
 @given(rng=randoms)
@@ -172,6 +174,7 @@ def test_irrelevant_changes_preserve_the_verdict(
     assert summary(check(change(recorded, rng), write)) == summary(check(recorded, write))
 
 
+@pytest.mark.heavy
 @given(rng=randoms)
 @settings(max_examples=25)
 def test_removing_reads_rules_out_no_more_levels(rng: random.Random) -> None:

@@ -19,6 +19,8 @@ from tests.checkers.transactions.histories import Txn, history
 from tests.checkers.transactions.simulated_databases import LEVELS as DATABASES
 from tests.checkers.transactions.simulated_databases import Shape, simulate
 
+pytestmark = pytest.mark.heavy
+
 Write = tuple[str, str, int]
 WRITES = ("append", "w")
 MAX_WRITES = 6

@@ -55,6 +55,7 @@ def rename(txns: list[Txn], new) -> list[Txn]:
     return [replace(txn, steps=[[f, key, convert(key, value)] for f, key, value in txn.steps]) for txn in txns]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("write", CHECKS)
 def test_retries_after_an_abort_are_decided_exactly(write: str) -> None:
     verdicts = Counter[bool]()
@@ -67,6 +68,7 @@ def test_retries_after_an_abort_are_decided_exactly(write: str) -> None:
     assert min(verdicts[True], verdicts[False]) > 15
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("write", CHECKS)
 def test_an_ambiguous_key_never_gives_a_wrong_verdict_or_hides_the_other_keys(write: str) -> None:
     verdicts = Counter[Verdict]()
@@ -81,6 +83,7 @@ def test_an_ambiguous_key_never_gives_a_wrong_verdict_or_hides_the_other_keys(wr
     assert min(verdicts[verdict] for verdict in Verdict) > 5
 
 
+@pytest.mark.heavy
 def test_an_initial_value_behaves_like_null() -> None:
     for seed in range(40):
         txns, level = generate(seed, "w"), LEVELS[seed % len(LEVELS)]

@@ -129,6 +129,7 @@ REGISTERS = [
 ]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("text", "anomalies"), LISTS)
 def test_lists(text: str, anomalies: dict[str, int]) -> None:
     result = check_lists(parse(text))
@@ -136,6 +137,7 @@ def test_lists(text: str, anomalies: dict[str, int]) -> None:
     assert result.verdict is (Verdict.INVALID if anomalies else Verdict.VALID)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("text", "anomalies"), REGISTERS)
 def test_registers(text: str, anomalies: dict[str, int]) -> None:
     result = check_registers(parse(text))
@@ -191,6 +193,7 @@ EACH_LEVEL = [
 ]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("text", "valid", "invalid", "unknown"), EACH_LEVEL)
 def test_each_level(text: str, valid: str, invalid: str, unknown: str) -> None:
     """Checks lists, and also registers where they reveal the same anomaly."""

@@ -51,6 +51,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", str(folder)], check=True)
 
 
+@pytest.mark.processes
 def test_results_disk_is_full(tmp_path: Path, name: str, small_disk: Path, capsys: pytest.CaptureFixture[str]) -> None:
     arguments = ["--cluster", "local", "--nodes", "3", "--time-limit", "30", "--rate", "1000", "--name", name]
     code, out, err = run(tmp_path, "run", *arguments, "--results", str(small_disk))

@@ -23,6 +23,8 @@ from raftstorm.harness.plugins.node.capabilities import Capabilities
 from tests.end_to_end.conformance import checks
 from tests.end_to_end.conformance.sites import BACKENDS, Check, Site, on_local, on_one_local
 
+pytestmark = pytest.mark.processes
+
 EXTRA_CHECKS: dict[str, tuple[Check, ...]] = {
     "network": (checks.cuts_add_up, checks.cuts_may_begin_at_once, checks.one_way_is_one_way),
     "processes": (

@@ -121,16 +121,19 @@ async def check_jumps(server: Server, faults: ShellClocks) -> None:
     assert (await faults.verify_healed()).effective
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("kind", COMPILERS)
 def test_wall_clock_jumps_and_monotonic_clock_stays(build: Callable[[str], str], kind: str) -> None:
     with_server([build(kind)], check_jumps)
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(not JEMALLOC, reason="jemalloc is not installed (Debian: libjemalloc2)")
 def test_a_program_with_jemalloc_starts(build: Callable[[str], str]) -> None:
     with_server(["env", f"LD_PRELOAD={JEMALLOC[0]}", build("glibc")], check_jumps)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     "script",
     [
@@ -144,6 +147,7 @@ def test_entrypoint_scripts_are_followed(build: Callable[[str], str], script: st
     with_server(["sh", "-c", script, build("static")], check_jumps)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("kind", ["glibc", "musl"])
 def test_timed_waits_keep_their_length(build: Callable[[str], str], kind: str) -> None:
     async def check(server: Server, faults: ShellClocks) -> None:
@@ -156,6 +160,7 @@ def test_timed_waits_keep_their_length(build: Callable[[str], str], kind: str) -
     with_server([build(kind)], check)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("kind", "preloaded"), [("glibc", platform.machine() == "x86_64"), ("static", False)])
 def test_skew_survives_a_restart(build: Callable[[str], str], kind: str, preloaded: bool) -> None:
     async def check(server: Server, faults: ShellClocks) -> None:
@@ -171,6 +176,7 @@ def test_skew_survives_a_restart(build: Callable[[str], str], kind: str, preload
     with_server([build(kind)], check)
 
 
+@pytest.mark.processes
 def test_a_traced_script_can_be_paused(build: Callable[[str], str]) -> None:
     async def check(server: Server, faults: ShellClocks) -> None:
         pid = await server.start()
@@ -180,6 +186,7 @@ def test_a_traced_script_can_be_paused(build: Callable[[str], str]) -> None:
     with_server(["sh", "-c", '"$0" "$1"; true', build("static")], check)
 
 
+@pytest.mark.processes
 def test_helper_processes_are_no_evidence(build: Callable[[str], str]) -> None:
     async def check(server: Server, faults: ShellClocks) -> None:
         await signal(server.node, pid := await server.start(), "STOP", STOPPED)
@@ -192,6 +199,7 @@ def test_helper_processes_are_no_evidence(build: Callable[[str], str]) -> None:
     with_server(["sh", "-c", script, build("static")], check)
 
 
+@pytest.mark.processes
 def test_a_fault_can_end_while_the_server_starts(build: Callable[[str], str], monkeypatch: pytest.MonkeyPatch) -> None:
     async def check(server: Server, faults: ShellClocks) -> None:
         assert (await faults.shift("fault", {"n1": 5})).effective
@@ -206,6 +214,7 @@ def test_a_fault_can_end_while_the_server_starts(build: Callable[[str], str], mo
         with_server([build("static")], check)
 
 
+@pytest.mark.processes
 def test_nothing_is_injected_without_clock_faults(build: Callable[[str], str]) -> None:
     async def check(server: Server, faults: ShellClocks) -> None:
         pid = await server.start()
@@ -215,6 +224,7 @@ def test_nothing_is_injected_without_clock_faults(build: Callable[[str], str]) -
     with_server([build("glibc")], check, ClockSetup(None))
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("source", ["package", "distribution"])
 def test_libfaketime_keeps_sleep_working(source: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> float:
@@ -234,6 +244,7 @@ def test_the_packaged_library_is_not_used_on_other_machines() -> None:
     assert packaged_library("riscv64") is None
 
 
+@pytest.mark.processes
 def test_unsupported_machine_is_reported_before_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     async def method(setup: ClockSetup) -> str | None:
         async with local_node(setup) as node:

@@ -17,6 +17,7 @@ def test_this_process_is_alive() -> None:
     assert alive(owner())
 
 
+@pytest.mark.processes
 def test_another_process_is_alive_until_it_is_gone() -> None:
     with subprocess.Popen([sys.executable, "-c", OTHER], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         assert process.stdout is not None

@@ -96,6 +96,7 @@ async def client_port_bypasses(first: Node, second: Node, network: Network) -> N
     assert f"n1 is connected to n2 at {host}:{port}" in evidence.details["bypass"][0]
 
 
+@pytest.mark.processes
 def test_local(name: str) -> None:
     on(
         LocalCluster(name, NAMES, ports=NODE_PORTS),
@@ -121,6 +122,7 @@ def test_ssh(name: str, node_image: str, tmp_path: Path) -> None:
         on(cluster, extra_ports_work, client_port_bypasses)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("source", "message"),
     [(STAY_CONNECTED, "without the relay"), (GREET, "undeclared port"), (UDP, "UDP port")],
@@ -151,6 +153,7 @@ SYSTEM = Direct()
 """
 
 
+@pytest.mark.processes
 def test_run_with_a_bypassed_partition_is_unknown(tmp_path: Path, name: str) -> None:
     (tmp_path / "direct.py").write_text(BYPASSING_SYSTEM)
     (tmp_path / "cut.toml").write_text('[[fault]]\nkind = "partition"\nvariant = "isolate-leader"\nat = 0.5\nfor = 1\n')

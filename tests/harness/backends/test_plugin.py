@@ -45,6 +45,7 @@ def bare(tmp_path, monkeypatch):
     install(code, "raftstorm.backends", "bare", "bare_backend:Maintained", tmp_path / "site", monkeypatch)
 
 
+@pytest.mark.processes
 @pytest.mark.usefixtures("bare")
 @pytest.mark.parametrize("cluster", ["bare", "sim"])
 def test_faults_hit_a_node_that_clients_do_not_use(cluster, tmp_path):
@@ -110,6 +111,7 @@ def test_recorded_backend(run, expected):
     assert recorded_backend(run) == RecordedBackend(*expected)
 
 
+@pytest.mark.processes
 def test_a_simulation_loads_no_other_backend_and_checking_loads_none(tmp_path):
     def loaded(statement):
         program = f"import sys, raftstorm\n{statement}\nprint(*sys.modules)"

@@ -165,6 +165,7 @@ def test_a_report_that_cannot_be_written(capsys: pytest.CaptureFixture[str]) -> 
     assert "no/such/folder.html cannot be written" in err.splitlines()[-1]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("text", "arguments", "sentence"),
     [
@@ -282,6 +283,7 @@ def test_wall_clock_times_give_a_small_report(tmp_path: Path) -> None:
     assert page.stat().st_size < 10_000_000
 
 
+@pytest.mark.heavy
 def test_backward_timestamps_get_a_remark(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     lines = OURS.splitlines()
     for copies in (1, 12_000):

@@ -16,6 +16,7 @@ def found(results: Path) -> dict[str, doctor.Row]:
     return {row.item: row for row in examine(results=results)}
 
 
+@pytest.mark.processes
 def test_a_missing_engine_does_not_stop_other_checks(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent/docker.sock")
     rows = found(tmp_path / "not" / "yet")

@@ -66,6 +66,7 @@ def test_an_unusable_results_directory(capsys: pytest.CaptureFixture[str], tmp_p
     assert "file/runs cannot be written" in capsys.readouterr().err
 
 
+@pytest.mark.processes
 def test_no_engine(tmp_path: Path) -> None:
     """Runs in a subprocess, because docker-py leaks a socket when no engine responds."""
     program = [sys.executable, "-c", "from raftstorm.harness.cli import main; main()", "run", "--cluster", "docker"]
@@ -77,6 +78,7 @@ def test_no_engine(tmp_path: Path) -> None:
     assert not list(tmp_path.glob("results/runs/*"))
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(not Path("/proc/self/task").exists(), reason="threads are counted in /proc")
 def test_numpy_starts_no_blas_threads(tmp_path: Path) -> None:
     """Idle BLAS threads spin and take CPU time from the nodes."""
@@ -142,6 +144,7 @@ def test_an_interrupted_series(
     ]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_an_interrupted_simulation_reports_its_progress(
     number: int, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
@@ -217,6 +220,7 @@ def empty_read(index: int, mode: str | None) -> str:
     return "".join(json.dumps(event) + "\n" for event in events)
 
 
+@pytest.mark.processes
 def test_a_broken_pipe_does_not_exit_as_valid(tmp_path: Path) -> None:
     (tmp_path / "history.jsonl").write_text(INVOKE + OK)
     program = [sys.executable, "-c", "from raftstorm.harness.cli import main; main()", "check", "history.jsonl"]

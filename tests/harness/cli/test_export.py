@@ -11,7 +11,7 @@ import pytest
 from raftstorm.checkers.verdict import Verdict
 from tests.command import command
 
-pytestmark = pytest.mark.usefixtures("in_tmp_path")
+pytestmark = [pytest.mark.heavy, pytest.mark.usefixtures("in_tmp_path")]
 CODES = {Verdict.VALID: 0, Verdict.INVALID: 1, Verdict.UNKNOWN: 2}
 
 

@@ -23,6 +23,7 @@ def loaded_by(*arguments: str) -> set[str]:
     return set(done.stderr.splitlines()[-1].split())
 
 
+@pytest.mark.processes
 def test_help_imports_no_command() -> None:
     assert not loaded_by("--help").intersection(ONLY_FOR_WORK)
 

@@ -24,6 +24,7 @@ FOR_OTHER_WORK = (
 )
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("text", "model"), [(EDN, "register"), (KV, "kv"), (OURS, "cas-register")])
 def test_a_short_check_imports_few_modules(text: str, model: str, tmp_path: Path) -> None:
     path = tmp_path / "history"

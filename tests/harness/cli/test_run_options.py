@@ -86,6 +86,7 @@ def test_a_nightly_cell_takes_both_names_and_durations(tmp_path):
     assert (experiment.time_limit, experiment.longest_gap, experiment.least_served) == (60, 2, 50)
 
 
+@pytest.mark.heavy
 def test_the_python_api_takes_both_names_and_durations(tmp_path):
     run = raftstorm.run(
         cluster="sim", seed=1, nemesis="none", rate=20, time_limit="1s", check_timeout="1m", longest_gap=9,

@@ -14,6 +14,8 @@ from raftstorm.harness.run.stored_code import Origin, require_trusted, sign
 from tests.command import command
 from tests.paths import ROOT
 
+pytestmark = pytest.mark.processes
+
 CODE = "open('marker', 'w').close()\nraise SystemExit\n"
 FIELDS = {
     "system": "theirs/code.py",

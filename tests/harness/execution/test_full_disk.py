@@ -33,6 +33,7 @@ def fill(monkeypatch: pytest.MonkeyPatch, *files: str) -> None:
 FOUND = ("--bug", "forget-vote", "--nemesis", "restart", "--nemesis-interval", "1")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("bug", "code"), [((), 2), (FOUND, 1)])
 @pytest.mark.parametrize("file", ["history.jsonl", "run.json", "verdict.json"])
 def test_run_on_a_full_disk(
@@ -48,12 +49,14 @@ def test_run_on_a_full_disk(
     assert not [*Path("results").rglob("*.part")]
 
 
+@pytest.mark.heavy
 def test_the_python_function_raises(monkeypatch: pytest.MonkeyPatch) -> None:
     fill(monkeypatch, "history.jsonl")
     with pytest.raises(CannotRun, match="No space left on device"):
         raftstorm.run(cluster="sim", time_limit=1, nemesis="none")
 
 
+@pytest.mark.heavy
 def test_check_on_a_full_disk(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     assert command(*SMALL, "--seed", "1") == 0
     before = RunFolder(Path("results/runs/one")).verdict()

@@ -24,6 +24,7 @@ DictionaryClient.after_start = lambda self: print(file=open("starts", "a"))
 """
 
 
+@pytest.mark.processes
 @local
 def test_a_declared_exit_is_restarted_and_is_no_anomaly(tmp_path):
     write_system(tmp_path, server=ON_WRITE.format("os._exit(7)"), client=FENCES)
@@ -36,6 +37,7 @@ def test_a_declared_exit_is_restarted_and_is_no_anomaly(tmp_path):
     assert (tmp_path / "starts").read_text() == "\n\n"
 
 
+@pytest.mark.processes
 @local
 def test_another_exit_code_is_still_a_crash(tmp_path):
     write_system(tmp_path, server=ON_WRITE.format("os._exit(8)"), client=FENCES)

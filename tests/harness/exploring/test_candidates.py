@@ -43,6 +43,7 @@ def candidate(variant, base=None):
     return Candidate(variant.experiment, 0, variant.script, goal=NEVER, shared=shared)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("options", [{}, {"node_command": adapter()}], ids=["bundled", "external"])
 def test_a_resumed_candidate_equals_one_that_runs_from_the_start(options):
     base = scenario(**options)
@@ -59,6 +60,7 @@ def test_a_resumed_candidate_equals_one_that_runs_from_the_start(options):
     assert [each is checkpoints[0] for each in checkpoints] == [True, True, False][: len(checkpoints)]
 
 
+@pytest.mark.processes
 def test_a_checkpoint_that_dies_is_replaced():
     base = scenario()
     shorter = candidate(base.with_operations(base.script.operations[:-3]), base)
@@ -69,6 +71,7 @@ def test_a_checkpoint_that_dies_is_replaced():
     assert run_candidate(shorter).digest == digest
 
 
+@pytest.mark.heavy
 def test_a_candidate_ends_after_the_final_reads_if_it_has_missed_its_goal():
     base = scenario()
     missed, complete = run_candidate(candidate(base)), run_trial(Trial(base.experiment, script=base.script))

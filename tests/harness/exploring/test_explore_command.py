@@ -59,6 +59,7 @@ def test_failure_is_stored_as_a_run(capsys: pytest.CaptureFixture[str]) -> None:
     assert folder.report_path.exists()
 
 
+@pytest.mark.heavy
 def test_printed_shrink_command_works(capsys: pytest.CaptureFixture[str]) -> None:
     options = ("--nodes", "3", "--nemesis", "kill", "--nemesis-interval", "1", "--workload", "register", "--jobs", "1")
     assert command("explore", "--bug", "forget-vote", *options, "--time-limit", "4", "--seed", "1", "--runs", "5") == 1
@@ -66,6 +67,7 @@ def test_printed_shrink_command_works(capsys: pytest.CaptureFixture[str]) -> Non
     assert command(*shlex.split(printed), "--jobs", "1") == 0
 
 
+@pytest.mark.heavy
 def test_clean_search_can_be_resumed(capsys: pytest.CaptureFixture[str]) -> None:
     assert explore(*SMALL, "--runs", "2", "--seed", "5", "--name", "quiet") == 0
     assert "VALID: no failures in 2 conclusive runs" in capsys.readouterr().out
@@ -75,6 +77,7 @@ def test_clean_search_can_be_resumed(capsys: pytest.CaptureFixture[str]) -> None
     assert output["verdict"] == "valid"
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("option", "output"), [("--blind", False), ("--learn", True)])
 def test_learn_option_has_no_effect(option: str, output: bool, capsys: pytest.CaptureFixture[str]) -> None:
     assert explore(*SMALL, option, "--runs", "2", "--seed", "5", "--name", "kept") == 0
@@ -83,6 +86,7 @@ def test_learn_option_has_no_effect(option: str, output: bool, capsys: pytest.Ca
     assert [(outcome.seed, outcome.fork) for outcome in outcomes] == [(5, ()), (6, ())]
 
 
+@pytest.mark.heavy
 def test_search_with_forks_resumes_with_the_next_seed(capsys: pytest.CaptureFixture[str]) -> None:
     """The stored search has seeds 1 to 9, and three forks."""
     shutil.copytree(LEARNED, "learned")
@@ -94,6 +98,7 @@ def test_search_with_forks_resumes_with_the_next_seed(capsys: pytest.CaptureFixt
     assert [(outcome.number, outcome.seed, outcome.fork) for outcome in now[12:]] == [(12, 10, ()), (13, 11, ())]
 
 
+@pytest.mark.processes
 def test_worker_processes_give_the_same_outcomes() -> None:
     trials = [Trial(experiment(seed=seed, nodes=3, time_limit=2, nemesis="none"), seed) for seed in (1, 2)]
 

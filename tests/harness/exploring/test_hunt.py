@@ -117,6 +117,7 @@ def hunt_command(*arguments: str) -> int:
     return command("bugs", "hunt", *arguments)
 
 
+@pytest.mark.heavy
 def test_simulated_bug_and_control(capsys: pytest.CaptureFixture[str]) -> None:
     arguments = (
         "short-majority",
@@ -211,6 +212,7 @@ def test_interrupted_docker_run_ends_the_hunt(
     assert "interrupted: " in capsys.readouterr().err
 
 
+@pytest.mark.heavy
 def test_simulator_only_bugs_are_skipped_on_docker(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -33,6 +33,7 @@ def test_operators() -> None:
     ]
 
 
+@pytest.mark.heavy
 def test_sample_is_seeded_and_its_mutants_are_valid_code() -> None:
     root = shipped_source()
     sample = draw_sample(root, 1, 50)
@@ -49,12 +50,14 @@ def commit_mutant(replacement: str | None) -> Mutant:
     return Mutant(call.file, call.function, call.line, call.column, "", call.original, replacement or call.original)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("replacement", "status"), [(None, "survived"), ("1 / 0", "found")])
 def test_result(replacement: str | None, status: str) -> None:
     result = search_mutant(shipped_source(), commit_mutant(replacement), seeds=[])
     assert (result.status, result.runs) == (status, 0)
 
 
+@pytest.mark.processes
 def test_mutant_that_refuses_valid_settings_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(search, "FAULT_FREE", {**search.FAULT_FREE, "node-settings": "max_inflight=1"})
     mutant = next(each for each in find_mutants(shipped_source()) if each.replacement == "(min(limits) <= 1)")
@@ -62,6 +65,7 @@ def test_mutant_that_refuses_valid_settings_is_found(monkeypatch: pytest.MonkeyP
     assert (result.status, result.rule) == ("found", "settings")
 
 
+@pytest.mark.processes
 def test_hang_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(search, "RUN_CPU_LIMIT_S", 0.2)
     assert search_mutant(shipped_source(), commit_mutant("any(iter(int, 1))"), seeds=[]).status == "hang"

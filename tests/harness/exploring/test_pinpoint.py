@@ -41,6 +41,7 @@ def pinpointed(capsys: pytest.CaptureFixture[str], run: Path, *options: str) -> 
     return curve
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("at_s", [0.2, 1.5, 3.3])
 def test_forking_mid_run_equals_the_fork_option(at_s: float) -> None:
     """This covers active faults, future faults, and faults that end simultaneously."""
@@ -63,6 +64,7 @@ def restarted(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return failing_run(tmp_path_factory.mktemp("restarted"), *RESTARTED)
 
 
+@pytest.mark.processes
 def test_decisive_fault_is_found(restarted: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (restart_s,) = (
         event["time"] / 1e9
@@ -76,6 +78,7 @@ def test_decisive_fault_is_found(restarted: Path, capsys: pytest.CaptureFixture[
     assert curve.step.events == (f"restart storm-all on n1, n2, n3 began ({restart_s:.3f} s)",)
 
 
+@pytest.mark.processes
 def test_inevitable_failure_has_no_step(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Scheduled faults occur in every fork."""
     schedule = tmp_path / "story.toml"
@@ -86,6 +89,7 @@ def test_inevitable_failure_has_no_step(tmp_path: Path, capsys: pytest.CaptureFi
     assert curve.answer.startswith("No decisive moment: the failure was inevitable from the start")
 
 
+@pytest.mark.processes
 def test_random_failure_has_no_step(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Two clients get the same log index if their requests overlap, which depends on a millisecond of latency."""
     run = failing_run(tmp_path, *CALM, "--bug", "cas-at-proposal", "--nemesis", "none", "--seed", "1")
@@ -105,6 +109,7 @@ main()
 """Runs the command without the five-second delay before progress is shown."""
 
 
+@pytest.mark.processes
 def test_interrupt_keeps_partial_results(restarted: Path, tmp_path: Path) -> None:
     run = tmp_path / "it"
     shutil.copytree(restarted, run, ignore=shutil.ignore_patterns("pinpoint.json"))
@@ -159,6 +164,7 @@ def test_unsuitable_runs_are_refused(
     assert message.format(run=run) in refused(capsys, run)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("version", "message"),
     [("0.0.9", "raftstorm 0.0.9 recorded it"), (None, "raftstorm or one of its dependencies")],

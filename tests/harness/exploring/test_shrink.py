@@ -122,6 +122,7 @@ def test_final_checks_remain_if_only_they_fail() -> None:
     assert small.experiment.final_restart is None
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", [2, 3, 6, 8, 9, 10, 14, 15])
 def test_script_repeats_a_random_run(seed: int) -> None:
     """These seeds have refused membership changes, retries, restart storms and triggers."""
@@ -226,10 +227,12 @@ def fails_when_scripted(seed: int) -> bool:
     return not failure.failures.isdisjoint(each.failure for each in again.findings)
 
 
+@pytest.mark.heavy
 def test_valid_run_is_not_captured() -> None:
     assert capture_failing_run(create_plan(experiment(time_limit=2, nemesis="none"))) is None
 
 
+@pytest.mark.heavy
 @pytest.mark.usefixtures("in_tmp_path")
 def test_shrunk_run_is_reproducible(capsys: pytest.CaptureFixture[str]) -> None:
     tried, _ = first_finding(bug="forget-vote", time_limit=3, swarm=False)
@@ -252,6 +255,7 @@ def test_shrunk_run_is_reproducible(capsys: pytest.CaptureFixture[str]) -> None:
     assert again["digest"] == folder.run()["simulation"]["digest"]
 
 
+@pytest.mark.heavy
 @pytest.mark.usefixtures("in_tmp_path")
 def test_runs_that_cannot_be_shrunk(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     folder = Path("results/runs/other")

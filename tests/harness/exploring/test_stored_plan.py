@@ -15,6 +15,7 @@ SYSTEM = "from raftstorm.harness.systems.raft.system import RaftSystem\n\n\nclas
 RUN = ("run", "--cluster", "sim", "--nodes", "3", "--seed", "1", "--bug", "short-majority", "--name", "it")
 
 
+@pytest.mark.heavy
 def test_a_system_in_a_file_must_be_named_again(capsys):
     Path("mine.py").write_text(SYSTEM)
     assert command(*RUN, "--system", "mine.py") == 1

@@ -73,6 +73,7 @@ def test_a_search_does_not_depend_on_workers_or_interruptions() -> None:
     assert search(range(41, 80), journal) == whole[41:]
 
 
+@pytest.mark.heavy
 def test_small_runs_are_conclusive_together() -> None:
     small = [
         run_trial(
@@ -108,6 +109,7 @@ def test_other_runs_do_not_make_up_for_a_checker_timeout() -> None:
     assert not shortfalls([few, Result(checker="register: linearizable", verdict=Verdict.UNKNOWN)])
 
 
+@pytest.mark.heavy
 def test_the_command_of_a_hunt_repeats_its_run(capsys: pytest.CaptureFixture[str]) -> None:
     command("bugs", "hunt", "never-sync", "--runs-per-bug", "1", "--jobs", "1", "--json", "--store", "hunt.jsonl")
     printed = json.loads(capsys.readouterr().out.splitlines()[-1])["bugs"][0]["command"]
@@ -116,6 +118,7 @@ def test_the_command_of_a_hunt_repeats_its_run(capsys: pytest.CaptureFixture[str
     assert digest in Path("hunt.jsonl").read_text()
 
 
+@pytest.mark.heavy
 def test_a_search_of_an_earlier_release_keeps_its_options() -> None:
     shutil.copytree(ROOT / "tests" / "released" / "version_0_2_0" / "search", "old")
     assert command("explore", "--resume", "old", "--runs", "1", "--jobs", "1") == 0

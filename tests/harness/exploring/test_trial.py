@@ -27,6 +27,7 @@ def test_failure_is_deterministic() -> None:
     assert pickle.loads(pickle.dumps(again)) == again
 
 
+@pytest.mark.heavy
 def test_unknown_verdict_has_no_findings() -> None:
     outcome = run_trial(Trial(experiment(rate=1, time_limit=2, nemesis="none")))
     assert outcome.verdict is Verdict.UNKNOWN
@@ -45,6 +46,7 @@ def test_harness_error_is_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "by us" in (outcome.error or "")
 
 
+@pytest.mark.heavy
 def test_fork_keeps_the_earlier_history() -> None:
     plain, forked = (simulate(create_plan(experiment(time_limit=3, fork=fork))) for fork in ((), ("1.5:1",)))
     common = sum(1 for one, other in zip(plain.history, forked.history, strict=False) if one == other)

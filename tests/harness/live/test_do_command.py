@@ -22,6 +22,8 @@ from tests.command import command
 from tests.end_to_end.cleanup.machine import processes_of
 from tests.end_to_end.processes import finish, lines, run, start, wait
 
+pytestmark = pytest.mark.processes
+
 CLUSTER = ["--nodes", "3", "--rate", "100"]
 ENOUGH = 300
 """Enough operations to include the compare-and-sets that a verdict needs."""

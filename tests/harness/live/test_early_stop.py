@@ -11,6 +11,7 @@ from raftstorm.harness.run.driver.coordinator import Coordinator
 from raftstorm.harness.simulation.simulate import Simulation
 
 
+@pytest.mark.heavy
 def test_it_has_no_main_phase(monkeypatch: pytest.MonkeyPatch) -> None:
     run = Coordinator.run
 

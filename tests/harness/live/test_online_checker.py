@@ -49,6 +49,7 @@ def check_prefixes(history: bytes, workload: str, rounds: int) -> tuple[list[dic
     return [each for each in found if each is not None], tail
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_no_prefix_of_a_valid_history_has_an_anomaly(tmp_path, monkeypatch, workload):
     monkeypatch.setattr(online_checker, "IDLE_EVENTS", 100)
@@ -56,6 +57,7 @@ def test_no_prefix_of_a_valid_history_has_an_anomaly(tmp_path, monkeypatch, work
     assert found == []
 
 
+@pytest.mark.heavy
 def test_idle_registers_are_dropped(tmp_path, monkeypatch):
     monkeypatch.setattr(online_checker, "IDLE_EVENTS", 200)
     history = recorded(tmp_path, "register", seconds=8.0)
@@ -64,6 +66,7 @@ def test_idle_registers_are_dropped(tmp_path, monkeypatch):
     assert 0 < len(tail.events) < history.count(b"\n") / 2
 
 
+@pytest.mark.heavy
 def test_an_anomaly_is_found_before_the_end(tmp_path):
     history = recorded(tmp_path, "register", bug="stale-reads")
     found, _ = check_prefixes(history[: len(history) // 2], "register", 5)
@@ -77,6 +80,7 @@ async def begun(name: str) -> None:
         await asyncio.sleep(0.02)
 
 
+@pytest.mark.processes
 def test_the_subprocess_publishes_anomalies(tmp_path):
     history = recorded(tmp_path, "register", bug="stale-reads")
     folder = RunFolder(tmp_path / "watched")
@@ -97,6 +101,7 @@ def test_the_subprocess_publishes_anomalies(tmp_path):
     assert folder.log_path.read_text() == ""
 
 
+@pytest.mark.heavy
 def test_cancelling_ends_the_subprocess(tmp_path):
     folder = RunFolder(tmp_path / "over")
     folder.path.mkdir()

@@ -161,6 +161,7 @@ def test_the_screen_shows_all_panels(tmp_path):
     run_screen(tmp_path, body)
 
 
+@pytest.mark.heavy
 def test_function_keys_send_commands(tmp_path):
     async def body(screen: ScreenDriver) -> None:
         screen.emit("status", status=status())
@@ -176,6 +177,7 @@ def test_function_keys_send_commands(tmp_path):
     run_screen(tmp_path, body)
 
 
+@pytest.mark.heavy
 def test_typed_text_is_never_a_shortcut(tmp_path):
     async def body(screen: ScreenDriver) -> None:
         await screen.pilot.press(*"look", "enter", *"kpuUnsbq ", "escape", "k", "escape", *"> ok?", "enter")
@@ -184,6 +186,7 @@ def test_typed_text_is_never_a_shortcut(tmp_path):
     run_screen(tmp_path, body)
 
 
+@pytest.mark.heavy
 def test_a_slow_fault_shows_progress(tmp_path):
     async def body(screen: ScreenDriver) -> None:
         applied = asyncio.Event()
@@ -201,6 +204,7 @@ def test_a_slow_fault_shows_progress(tmp_path):
     run_screen(tmp_path, body)
 
 
+@pytest.mark.heavy
 def test_commands_are_completed_and_remembered(tmp_path):
     async def body(screen: ScreenDriver) -> None:
         screen.emit("status", status=status(faults=[fault("h7", "n3 killed")]))
@@ -220,6 +224,7 @@ def test_commands_are_completed_and_remembered(tmp_path):
     run_screen(tmp_path, body)
 
 
+@pytest.mark.heavy
 def test_simulator_shortcuts_and_rewinding(tmp_path, monkeypatch):
     monkeypatch.setitem(WORDS, "verbs", [*WORDS["verbs"], "run", "step", "back"])
 
@@ -302,6 +307,7 @@ def test_the_log_rewraps_on_resize(tmp_path):
     run_screen(tmp_path, body, (160, 24))
 
 
+@pytest.mark.heavy
 def test_the_prompt_stays_visible(tmp_path):
     async def body(screen: ScreenDriver) -> None:
         now = status(faults=[fault(f"h{number}", "x" * 300) for number in range(12)])
@@ -330,6 +336,7 @@ def test_missing_fields_are_blank(tmp_path):
     run_screen(tmp_path, body)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("size", [(40, 12), (200, 60)])
 def test_other_terminal_sizes(tmp_path, size):
     async def body(screen: ScreenDriver) -> None:

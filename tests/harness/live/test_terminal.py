@@ -20,6 +20,8 @@ import pytest
 from tests.end_to_end.cleanup.machine import processes_of
 from tests.end_to_end.processes import DEADLINE_S, ROOT, wait
 
+pytestmark = pytest.mark.processes
+
 F10 = b"\x1b[21~"
 
 

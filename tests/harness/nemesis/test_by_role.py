@@ -55,6 +55,7 @@ def test_isolation_cuts_the_links_to_every_role(variant, side):
     assert plans("partition", variant)[0].links == links(side, set(VIEW.nodes) - set(side))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_variant_for_a_role_has_a_target(kind):
     for variant in all_variants(KINDS[kind]):
@@ -112,6 +113,7 @@ class WithArbiter(RaftSystem):
         return [*nodes[:-1], msgspec.structs.replace(nodes[-1], role="arbiter", clients=False)]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("faults", [None, 'variant = "one@arbiter"', 'nodes = ["arbiter"]'])
 def test_a_run_kills_only_the_chosen_role(faults, tmp_path):
     (schedule := tmp_path / "kill.toml").write_text(f'[[fault]]\nat = 1\nfor = 0.3\nkind = "kill"\n{faults}\n')

@@ -34,6 +34,8 @@ from raftstorm.harness.systems.raft.system import config_path
 from tests.end_to_end.conformance.checks import every_variant, offers
 from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, on_one_local, verified
 
+pytestmark = pytest.mark.processes
+
 UNAVAILABLE_REASON = faulty_disk.unavailable_reason()
 needs_faulty_disks = pytest.mark.skipif(
     UNAVAILABLE_REASON is not None, reason=f"no disks that can fail: {UNAVAILABLE_REASON}"

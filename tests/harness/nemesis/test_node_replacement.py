@@ -78,6 +78,7 @@ def verified(evidence: Evidence) -> Evidence:
     return evidence
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("who", ["a follower", "the leader"])
 def test_empty_replacement_catches_up(who: str) -> None:
     cluster = started(5, snapshot_every_entries=20, trailing_entries=2)
@@ -125,6 +126,7 @@ def test_data_is_kept_if_the_removal_fails() -> None:
     assert cluster.safety.violation is None
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(12))
 def test_replacing_every_node_under_load(seed: int) -> None:
     """No committed write is lost, although every disk is wiped."""

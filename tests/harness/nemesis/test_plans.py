@@ -55,6 +55,7 @@ def test_plans_target_only_free_nodes(view: ClusterView, seed: int, what: tuple[
         assert view.leader in injection.targets
 
 
+@pytest.mark.heavy
 @given(views(), st.integers())
 def test_plans_are_deterministic(view: ClusterView, seed: int) -> None:
     for kind in KINDS:
@@ -166,6 +167,7 @@ def test_offsets_range_from_milliseconds_to_minutes() -> None:
     assert 0.75 < sum(seconds > 1.0 for seconds in drawn) / len(drawn) < 0.95
 
 
+@pytest.mark.heavy
 @given(st.dictionaries(st.text("abc", min_size=1), st.integers(1, 4), min_size=1), st.integers(1, 5), st.integers())
 def test_weighted_shuffle_follows_the_weights(weights: dict[str, int], rounds: int, seed: int) -> None:
     shuffle = WeightedShuffle({name: Variant(weight) for name, weight in weights.items()}, Random(seed))

@@ -47,6 +47,7 @@ def ends(schedule: list[ScheduledCommand]) -> dict[str, float]:
     return {timed.command.fault: timed.at_s for timed in schedule if isinstance(timed.command, End)}
 
 
+@pytest.mark.heavy
 @given(st.integers(), requested_kinds, st.floats(1, 400), st.floats(0.5, 60))
 def test_every_schedule(seed: int, kinds: dict[str, FaultKind], limit_s: float, interval_s: float) -> None:
     schedule = generate_schedule(Random(seed), kinds, time_limit_s=limit_s, interval_s=interval_s)
@@ -194,6 +195,7 @@ def test_unknown_kind_suggests_the_closest_name() -> None:
         load_kinds(["partition", "clok"])
 
 
+@pytest.mark.heavy
 @given(st.integers(), requested_kinds, st.floats(1, 400), st.floats(0.5, 60))
 def test_every_swizzled_schedule(seed: int, kinds: dict[str, FaultKind], limit_s: float, interval_s: float) -> None:
     schedule = generate_schedule(Random(seed), kinds, time_limit_s=limit_s, interval_s=interval_s, shape=SWIZZLED)
@@ -250,6 +252,7 @@ def test_more_kinds_make_each_rarer() -> None:
     assert [rarity_of(kinds) for kinds in (1, 4, 6, 12)] == [1.0, 1.0, 1.5, 3.0]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("shape", SHAPES)
 def test_more_kinds_do_not_add_concurrent_faults(shape: str) -> None:
     """Otherwise twelve kinds would hold every node nearly all the time."""

@@ -70,6 +70,7 @@ class Brief(ShellFault):
     inject = 'kill -0 "$PID"'
 
 
+@pytest.mark.processes
 @on_two_processors
 def test_example_pins_and_unpins_servers(one_processor: FaultKind, on_site: Callable[[Check], None]) -> None:
     async def check(site: Site) -> None:
@@ -85,6 +86,7 @@ def test_example_pins_and_unpins_servers(one_processor: FaultKind, on_site: Call
     on_site(check)
 
 
+@pytest.mark.processes
 @on_two_processors
 @pytest.mark.usefixtures("one_processor")
 def test_example_works_in_a_complete_run(
@@ -111,6 +113,7 @@ def test_example_works_in_a_complete_run(
     assert "run" not in verdicts, "it was healed"
 
 
+@pytest.mark.processes
 @on_linux
 def test_command_variables_and_exit_codes(on_site: Callable[[Check], None]) -> None:
     async def check(site: Site) -> None:

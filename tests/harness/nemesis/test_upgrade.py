@@ -38,6 +38,7 @@ class FakeUpgrades:
         return Evidence(effective=True)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(10))
 def test_every_node_is_upgraded_once_and_then_downgraded_once(seed):
     world, kinds = VirtualWorld(seed), load_kinds(["partition", "kill", "pause", "upgrade", "downgrade"])

@@ -26,6 +26,7 @@ def test_range_is_as_narrow_as_skipped_commits_allow() -> None:
             assert [*narrow_range(commits, verdicts.get, suspects)][-1] == (good, bad)
 
 
+@pytest.mark.processes
 def test_bug_in_one_of_eight_commits_is_found() -> None:
     good = create_repository(runs=2, nemesis="none", nodes=5)
     run_nightly(1, 0)
@@ -45,6 +46,7 @@ def test_bug_in_one_of_eight_commits_is_found() -> None:
     assert (git("rev-parse", "HEAD"), git("status", "--short", "node")) == (commits[-1], "")
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("cluster", "code"),
     [("sim", "def ("), ("sim", "import no_such_module"), ("local", "def ("), ("local", "import no_such_module")],

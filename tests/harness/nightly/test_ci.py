@@ -15,7 +15,7 @@ from tests.command import command
 from tests.harness.nightly.repository import LATEST
 from tests.harness.nightly.workflow import RECIPES, install_tools
 
-pytestmark = pytest.mark.usefixtures("in_tmp_path")
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]
 
 CELL = """
 [[cell]]

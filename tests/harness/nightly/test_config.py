@@ -34,6 +34,7 @@ MATRIX = '["register", ["bank", "set"]]'
 READS, DEEP, CANARY = "[[cell]] 1 (line", "[[cell]] 2 (line", "[canary] (line 17)"
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("file", sorted((ROOT / ".ci").glob("*.toml")), ids=lambda file: file.name)
 def test_project_configurations_are_valid(file: Path) -> None:
     cells = read_config(str(file)).cells
@@ -51,6 +52,7 @@ def write_config(text: str) -> str:
     return "night.toml"
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("prefix", "selected"),
     [

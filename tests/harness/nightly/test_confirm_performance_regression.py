@@ -8,7 +8,7 @@ import pytest
 
 from tests.harness.nightly.repository import LATEST, commit, create_repository, edit, run_nightly
 
-pytestmark = pytest.mark.usefixtures("in_tmp_path")
+pytestmark = [pytest.mark.heavy, pytest.mark.usefixtures("in_tmp_path")]
 
 
 def test_extra_syncs_are_a_latency_regression() -> None:

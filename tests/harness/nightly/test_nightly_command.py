@@ -19,7 +19,7 @@ from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_i
 from raftstorm.results.nightly.reader import read_entries
 from tests.command import command
 
-pytestmark = pytest.mark.usefixtures("in_tmp_path")
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]
 
 SIMULATED = """
 [[cell]]

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from raftstorm.harness.nightly.notify import notify
+
+pytestmark = pytest.mark.processes
 
 
 def test_command_receives_the_summary(tmp_path: Path) -> None:

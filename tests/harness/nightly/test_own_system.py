@@ -23,7 +23,7 @@ from tests.harness.backends.compose.conftest import compose_installed  # noqa: F
 from tests.harness.nightly.repository import LATEST
 from tests.harness.nightly.small_server import change, create_compose, create_local
 
-pytestmark = pytest.mark.usefixtures("in_tmp_path")
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]
 
 
 def only_failure():

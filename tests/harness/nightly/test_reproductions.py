@@ -69,6 +69,7 @@ def junit_case(cell: str, name: str) -> ElementTree.Element:
 PAIR = cell("bug", 'expected = "stale read"\ntolerated = ["lost write"]', runs=3) + cell("bug.control")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("kinds", "exit_code"),
     [
@@ -142,6 +143,7 @@ def test_missed_failure_is_in_every_output(runners, capsys) -> None:
 OLD = cell("old", """requires = { "echo '<b>v3.5.16'" = "3.5.1" }\nnode-command = "./missing\"""")
 
 
+@pytest.mark.processes
 def test_skipped_cell_is_in_every_output(runners, capsys) -> None:
     assert nightly(OLD + cell("here", 'requires = { "echo v3.5.16" = "3.5" }'), "--json") == 0
     assert runners.started == [("here", 0)]
@@ -156,6 +158,7 @@ def test_skipped_cell_is_in_every_output(runners, capsys) -> None:
     assert r"printed: \<b\>v3.5.16" in (LATEST / "summary.md").read_text()
 
 
+@pytest.mark.processes
 def test_result_is_inconclusive_if_every_cell_is_skipped(runners) -> None:
     assert nightly(OLD) == 2
 
@@ -165,6 +168,7 @@ def test_missing_program_is_an_error_unless_the_cell_requires_it(runners) -> Non
     assert nightly(missing + cell("b")) == 3
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("command", "version", "reason"),
     [
@@ -180,12 +184,14 @@ def test_requirement(command, version, reason) -> None:
     assert Requirements(Path()).unmet({command: version}) == reason
 
 
+@pytest.mark.processes
 def test_missing_program_is_reported_with_its_directory() -> None:
     Path("findings").mkdir()
     reason = Requirements(Path("findings")).unmet({"programs/etcd --version": "3.5"})
     assert reason.startswith("`programs/etcd --version` failed in findings: programs/etcd: ")
 
 
+@pytest.mark.heavy
 def test_selected_cells_are_remembered_and_others_are_not_loaded(runners, capsys) -> None:
     text = cell("a") + cell("a.control") + cell("b", 'system = "missing.py"')
     assert nightly(text, "--cell", "a") == 0

@@ -79,6 +79,7 @@ def project(in_tmp_path, monkeypatch) -> Project:
     return project
 
 
+@pytest.mark.heavy
 def test_failures_of_one_commit_are_bisected_once_and_merged(project: Project) -> None:
     bugs = {"logs-match": (2, 0), "same-state": (4, 1)}
     commits = [project.commit(bugs if number >= 2 else {}) for number in range(8)]
@@ -100,6 +101,7 @@ def test_failures_of_one_commit_are_bisected_once_and_merged(project: Project) -
     assert project.night() == ["GONE 3 of 4"]
 
 
+@pytest.mark.heavy
 def test_a_bisection_that_runs_out_of_time_continues_on_later_nights(project: Project, monkeypatch) -> None:
     """Time passes only while older commits are tested, and a night has enough for three of their runs."""
 
@@ -119,6 +121,7 @@ def test_a_bisection_that_runs_out_of_time_continues_on_later_nights(project: Pr
     assert max(Counter(project.probed).values()) == 4, "no run is repeated"
 
 
+@pytest.mark.heavy
 def test_a_range_with_a_broken_commit_says_why_it_remains(project: Project) -> None:
     broken = project.commit(SYNTAX_ERROR)
     project.commit({"logs-match": (1, 0)})
@@ -127,6 +130,7 @@ def test_a_range_with_a_broken_commit_says_why_it_remains(project: Project) -> N
     assert f"{broken[:7]} cannot be tested: invalid syntax" in project.summary
 
 
+@pytest.mark.heavy
 def test_a_changed_image_is_not_called_an_old_failure(project: Project, monkeypatch) -> None:
     """Every commit gets today's image, so the one that passed yesterday fails too."""
     identify, run = plan.identify_system, project.run
@@ -154,6 +158,7 @@ def test_a_fixed_syntax_error_is_gone_at_once(project: Project) -> None:
     assert project.night(runs=1) == []
 
 
+@pytest.mark.heavy
 def test_a_rare_failure_is_replayed_until_it_is_fixed(project: Project) -> None:
     rare = {"logs-match": (2**31, 2)}
     project.commit(rare)
@@ -175,6 +180,7 @@ def test_a_change_that_only_moves_a_failure_to_other_seeds_is_no_fix(project: Pr
     assert row.startswith("KNOWN")
 
 
+@pytest.mark.heavy
 def test_a_failure_that_comes_back_starts_again(project: Project) -> None:
     project.commit({"logs-match": (2, 0)})
     assert project.night() == ["NEW 2 of 4"]

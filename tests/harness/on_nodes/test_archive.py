@@ -16,6 +16,7 @@ from tests.test_sans_io import imports
 HERE = Path(on_nodes.__file__).parent
 
 
+@pytest.mark.processes
 def test_it_runs_without_anything_installed(tmp_path: Path) -> None:
     program = tmp_path / "packets.pyz"
     program.write_bytes(archive("packets"))

@@ -31,12 +31,14 @@ def run(tmp_path, text, offset=0, **overrides):
     )
 
 
+@pytest.mark.processes
 def test_a_matching_line_stops_every_process_of_the_server(tmp_path, servers):
     found = run(tmp_path, b"vote 1\n\xff vote\nvote 2\r\nvote 3\r\n", 7, skip=1, list_pids=f"echo {servers[1]}")
     assert (found["line"], found["pids"]) == ("vote 3", servers)
     assert all(os.WIFSTOPPED(os.waitpid(pid, os.WUNTRACED)[1]) for pid in servers)
 
 
+@pytest.mark.processes
 def test_a_reused_pid_is_left_alone(tmp_path, servers):
     (tmp_path / "pid").write_text(f"{servers[0]} 1\n")
     assert run(tmp_path, b"vote\n")["pids"] == []

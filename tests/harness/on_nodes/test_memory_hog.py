@@ -55,6 +55,7 @@ def test_oom_order_is_server_then_allocator(
         assert badness(mine, added, limit) > badness(other, 0, limit)
 
 
+@pytest.mark.processes
 def test_allocation_stops_when_the_server_is_gone(monkeypatch: pytest.MonkeyPatch) -> None:
     """The test kills the server before the third step, since no memory limit applies here."""
     requested: list[int] = []
@@ -74,6 +75,7 @@ def test_allocation_stops_when_the_server_is_gone(monkeypatch: pytest.MonkeyPatc
     assert requested[1] > requested[2]
 
 
+@pytest.mark.processes
 def test_it_waits_until_every_thread_of_the_server_has_stopped() -> None:
     code = "import threading, time; threading.Thread(target=time.sleep, args=(600,)).start(); print(1, flush=True)"
     with subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE) as server:
@@ -88,6 +90,7 @@ def test_it_waits_until_every_thread_of_the_server_has_stopped() -> None:
             server.kill()
 
 
+@pytest.mark.processes
 def test_waiting_for_the_stop_times_out() -> None:
     with subprocess.Popen(["sleep", "600"]) as server:
         try:
@@ -98,6 +101,7 @@ def test_waiting_for_the_stop_times_out() -> None:
             server.kill()
 
 
+@pytest.mark.processes
 def test_a_server_that_is_gone() -> None:
     with subprocess.Popen(["true"]) as server:
         server.wait()

@@ -48,6 +48,7 @@ def test_configuration_order() -> None:
     assert bodies[2] == bytes.fromhex("090002000000ffff02000000")
 
 
+@pytest.mark.processes
 def test_a_queue_in_a_user_namespace() -> None:
     """Nodes of a rootless engine must work without the privileged socket options."""
     inside = ["unshare", "--user", "--map-root-user", "--net"]

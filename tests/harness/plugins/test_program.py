@@ -27,6 +27,7 @@ def test_a_history_is_checked(tmp_path: Path) -> None:
     assert raftstorm.check(STALE.replace(b":value 0", b":value 1"), "register").verdict is Verdict.VALID
 
 
+@pytest.mark.heavy
 @pytest.mark.usefixtures("in_tmp_path")
 def test_a_run_is_made_and_read() -> None:
     """It also works in a thread, where signal handlers cannot be installed."""
@@ -44,6 +45,7 @@ def test_what_cannot_work_raises() -> None:
         raftstorm.run(cluster="sim", workload="registre")
 
 
+@pytest.mark.processes
 def test_importing_it_imports_nothing_of_ours() -> None:
     code = "import raftstorm, sys; print([name for name in sys.modules if name.startswith('raftstorm.')])"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

@@ -64,6 +64,7 @@ def test_every_workload_is_listed():
     assert set(plugins.names("workload")) == {*READABLE, *NOTHING_TO_READ}
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", READABLE)
 def test_one_node_that_serves_late_is_enough(monkeypatch, name):
     run = Run(monkeypatch, [name], lambda node, seconds: node == "n3" and seconds > 8)
@@ -72,6 +73,7 @@ def test_one_node_that_serves_late_is_enough(monkeypatch, name):
         assert run_checker(checker, Recording(run.history), Budget(), lambda: 0.0).verdict is not Verdict.INVALID
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", READABLE)
 def test_writes_stay_unread_if_no_node_serves(monkeypatch, name):
     run = Run(monkeypatch, [name], lambda node, seconds: False)

@@ -81,6 +81,7 @@ os.kill(os.getpid(), signal.SIGKILL)
 """
 
 
+@pytest.mark.processes
 def test_what_was_recorded_survives_a_kill(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
     ended = subprocess.run([sys.executable, "-c", KILLED, str(path)], timeout=60, check=False)

@@ -82,6 +82,7 @@ def play(folder: Path, seed: int, script: Script | None = None) -> Played:
     return Played(decode(path.read_bytes()), begins_ns, ends_ns)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(3))
 def test_a_random_run_is_replayed_exactly(seed: int, tmp_path: Path) -> None:
     first = play(tmp_path, seed).script()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
 from raftstorm.harness.live.control_server import ControlServer
@@ -12,6 +13,8 @@ from tests.browser import opened, steady
 from tests.harness.serve.serving import Served, served
 from tests.results.fake_runs import make
 from tests.results.test_index import STALE, write
+
+pytestmark = pytest.mark.heavy
 
 REPORT = """<!doctype html><html><head><meta charset="utf-8">
 <meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">

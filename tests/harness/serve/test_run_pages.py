@@ -17,6 +17,7 @@ def listed(page: str) -> list[str]:
     return re.findall(r'<a href="runs/([^"]*)/">', page)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("query", "found"),
     [

@@ -20,6 +20,7 @@ from tests.command import command
 PROGRAM = [sys.executable, "-c", "from raftstorm.harness.cli import main; main()", "serve", "--port", "0"]
 
 
+@pytest.mark.processes
 def test_it_serves_until_ctrl_c(runs: Path) -> None:
     with subprocess.Popen([*PROGRAM, "--results", str(runs)], stdout=subprocess.PIPE, text=True) as server:
         assert server.stdout is not None

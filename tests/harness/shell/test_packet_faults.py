@@ -50,6 +50,7 @@ def failure_reason(evidence: Evidence) -> str:
     return str(evidence.reason)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("impairment", IMPAIRMENTS.values(), ids=IMPAIRMENTS)
 def test_injection_and_healing_are_verified(impairment: Impairment) -> None:
     site = Site()
@@ -133,6 +134,7 @@ def test_failed_measurement_does_not_verify_healing() -> None:
     do(site, work)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("order", list(permutations(["f1", "f2", "f3"])))
 def test_faults_on_one_link_are_lifted_in_any_order(order: tuple[str, ...]) -> None:
     site = Site()

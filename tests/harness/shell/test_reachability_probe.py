@@ -13,6 +13,7 @@ from raftstorm.harness.shell.reachability_probe import _SCRIPT, DEFAULT_PROBE_PO
 HOST = "127.0.0.1"
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("seconds", ["5", "0"])
 def test_outcomes(seconds: str) -> None:
     """A zero timeout simulates a probe that is descheduled until its deadline."""

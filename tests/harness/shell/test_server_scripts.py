@@ -24,7 +24,10 @@ print(os.environ["WHOSE"], flush=True)
 signal.pause()
 """
 
-pytestmark = pytest.mark.skipif(not Path("/proc/self/stat").exists(), reason="the scripts look at /proc")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(not Path("/proc/self/stat").exists(), reason="the scripts look at /proc"),
+]
 
 
 @pytest.fixture

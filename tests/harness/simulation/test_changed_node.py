@@ -19,7 +19,7 @@ from raftstorm.harness.simulation.simulate import simulate
 from tests.command import command
 from tests.harness.exploring.helpers import experiment
 
-pytestmark = pytest.mark.usefixtures("in_tmp_path")
+pytestmark = [pytest.mark.heavy, pytest.mark.usefixtures("in_tmp_path")]
 
 QUICK = ("--cluster", "sim", "--seed", "1", "--time-limit", "3", "--rate", "50")
 LAX = ("raft/quorum.py", "> len(voters) // 2 for voters", ">= len(voters) // 2 for voters")

@@ -205,6 +205,7 @@ def killed_with_a_log(cluster: SimulatedCluster) -> Machine:
     return machine
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("stored", FileKind)
 @pytest.mark.parametrize("corruption", Corruption)
 @pytest.mark.parametrize("seed", range(12))

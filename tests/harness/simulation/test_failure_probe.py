@@ -17,6 +17,8 @@ from raftstorm.node_image.replica import Replica
 from raftstorm.node_image.replica.admin_requests import Administration
 from tests.harness.simulation.triggers.helpers import plan
 
+pytestmark = pytest.mark.heavy
+
 Patch = pytest.MonkeyPatch
 
 

@@ -147,6 +147,7 @@ def test_a_disturbance_is_read_from_the_link(stage: Stage) -> None:
     stage.works(stage.packets.verify_healed())
 
 
+@pytest.mark.heavy
 def test_link_impairments_combine(stage: Stage) -> None:
     assert stage.packets is not None
     stage.works(stage.packets.impair("f1", [THERE], Impairment(loss=0.2)))

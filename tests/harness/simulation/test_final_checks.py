@@ -123,6 +123,7 @@ def execute_retries(patch: Patch) -> None:
     patch.setattr(Sessions, "deduplicate", ignore_last_result)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("plant", "rule"),
     [
@@ -151,12 +152,14 @@ def test_final_checks_find_what_the_history_hides(
     assert root_cause() is None
 
 
+@pytest.mark.heavy
 def test_sessions_must_expire(monkeypatch: Patch) -> None:
     assert root_cause(node_settings="session_ttl_entries=50") is None
     monkeypatch.setattr(Sessions, "expire", lambda self, index: None)
     assert root_cause(node_settings="session_ttl_entries=50") == "resources-are-released"
 
 
+@pytest.mark.heavy
 def test_final_restart_finds_state_that_is_not_recovered(monkeypatch: Patch) -> None:
     after(monkeypatch, Node, "_restore_recovered", lambda self, *_: self.replica._machine._state.values.clear())
     verdict = verdict_in_memory(run())
@@ -164,6 +167,7 @@ def test_final_restart_finds_state_that_is_not_recovered(monkeypatch: Patch) -> 
     assert root_cause(final_restart=False) is None
 
 
+@pytest.mark.heavy
 def test_final_restart_extends_the_history_and_is_not_a_fault() -> None:
     plain, restarted = run(final_restart=False), run()
     assert restarted.history[: len(plain.history)] == plain.history
@@ -174,12 +178,14 @@ def test_final_restart_extends_the_history_and_is_not_a_fault() -> None:
     assert (verdict["verdict"], verdict["faults"]) == ("valid", [])
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("nemesis", "power_loss"), [("kill", False), ("power", True)])
 def test_final_restart_cuts_the_power_where_the_run_does(nemesis: str, power_loss: bool) -> None:
     last = decode(b"".join(run(nemesis=nemesis).history)).nemesis[-1]
     assert (last.f, last.value["power_loss"]) == (FINAL_RESTART, power_loss)
 
 
+@pytest.mark.heavy
 def test_idempotent_command_executed_twice(monkeypatch: Patch) -> None:
     def propose_again(self: Replica, origin: object, data: bytes, now: float) -> None:
         if decode_command(data).operation == Operation.WRITE and self._raft.role == "leader":
@@ -208,6 +214,7 @@ def test_retry_must_repeat_the_first_result(retry: dict[str, Any], rules: list[s
     assert found == rules
 
 
+@pytest.mark.heavy
 def test_lost_response(monkeypatch: Patch) -> None:
     def drop_responses(self: Replica, entries: Any, now: float) -> None:
         if 20 <= entries[-1].index <= 40:
@@ -219,6 +226,7 @@ def test_lost_response(monkeypatch: Patch) -> None:
     assert root_cause(time_limit=4) is None
 
 
+@pytest.mark.heavy
 def test_root_cause_of_a_crash_quotes_the_exception(monkeypatch: Patch) -> None:
     def fail_at_entry_30(self: Replica, entries: Any, now: float) -> None:
         if entries[-1].index >= 30:

@@ -106,6 +106,7 @@ def test_an_answer_that_comes_late_is_an_answer() -> None:
     assert found == []
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("bug", [None, "equal-election-timeouts"])
 def test_healthy_cluster_elects_a_leader(bug: str | None) -> None:
     """Equal timeouts split the vote for this long only in some runs."""
@@ -164,6 +165,7 @@ def test_a_leader_that_hands_over_was_not_deposed() -> None:
     assert found == []
 
 
+@pytest.mark.heavy
 def test_transfer_target_may_be_removed_concurrently() -> None:
     """The node campaigns at the leader's request."""
     cluster = started(5, election_timeout_s=0.15, heartbeat_interval_s=0.03)

@@ -63,6 +63,7 @@ def verdicts(outcome: Simulated) -> dict[str, Verdict]:
     return {result.checker: result.verdict for result in results}
 
 
+@pytest.mark.heavy
 def test_state_comparison_finds_what_clients_miss() -> None:
     usual = verdicts(simulate(create_plan(experiment(**QUIET))))
     assert usual.pop("member-states") is Verdict.VALID
@@ -71,6 +72,7 @@ def test_state_comparison_finds_what_clients_miss() -> None:
     assert (found.checker, found.rule) == ("member-states", "same-log-same-state")
 
 
+@pytest.mark.heavy
 @pytest.mark.usefixtures("in_tmp_path")
 def test_nodes_without_state_requests_are_not_compared() -> None:
     """Like those of version 0.1.0."""

@@ -15,6 +15,7 @@ from raftstorm.harness.simulation.simulate import Simulation
 SWARM = {"cluster": "sim", "nodes": 1, "workload": "register"}
 
 
+@pytest.mark.heavy
 def test_every_setting_is_varied_or_excluded() -> None:
     values = defaultdict(set)
     for seed in range(100):

@@ -63,6 +63,7 @@ def details(event: Event) -> dict[str, Any]:
     return dict(kind.to_schedule(event.value))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", ["1", "2", "3"])
 def test_faults_recur_at_the_same_times_and_targets(seed: str) -> None:
     kinds = "partition,kill,pause,clock,packets,power,disk"
@@ -88,6 +89,7 @@ def test_faults_recur_at_the_same_times_and_targets(seed: str) -> None:
     assert (find(RESULTS, "second").path / "schedule.toml").exists()
 
 
+@pytest.mark.heavy
 def test_same_seed_stores_the_same_files() -> None:
     options = ("--seed", "4", "--time-limit", "5")
     first, second = run("first", *options), run("second", *options)
@@ -127,6 +129,7 @@ def _assert_simulated_run(folder: Path, stored: dict[str, Any]) -> None:
     assert (folder / "report.html").exists()
 
 
+@pytest.mark.heavy
 def test_a_finding_of_the_simulator_makes_the_run_invalid(capsys: pytest.CaptureFixture[str]) -> None:
     assert command("run", "--cluster", "sim", "--seed", "2", "--bug", "forget-vote", "--rate", "50", "--json") == 1
     verdict = json.loads(capsys.readouterr().out.splitlines()[-1])

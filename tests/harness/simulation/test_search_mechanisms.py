@@ -39,6 +39,7 @@ def random_chains(variant: str, **options: Any) -> Iterable[Plan]:
         yield replace(every, kinds={"trigger": VariantSubset(every.kinds["trigger"], (variant,))})
 
 
+@pytest.mark.heavy
 def test_event_triggers_find_a_snapshot_that_is_not_replaced_atomically(monkeypatch: pytest.MonkeyPatch) -> None:
     options = {"node_settings": "snapshot_every_entries=20,segment_bytes=200"}
     at_the_event = plan(trigger(step("save-snapshot", "kill"), at_s=2.0), **options)
@@ -54,6 +55,7 @@ def test_event_triggers_find_a_snapshot_that_is_not_replaced_atomically(monkeypa
     assert not finds_bug(random_faults("kill", **options))
 
 
+@pytest.mark.heavy
 def test_replay_finds_a_follower_that_cannot_handle_very_old_appends(monkeypatch: pytest.MonkeyPatch) -> None:
     merge = Log.merge
 
@@ -66,6 +68,7 @@ def test_replay_finds_a_follower_that_cannot_handle_very_old_appends(monkeypatch
     assert not finds_bug(random_faults("packets,pause", time_limit=8.0))
 
 
+@pytest.mark.heavy
 def test_tiny_limits_find_an_entry_that_never_fits_a_message(monkeypatch: pytest.MonkeyPatch) -> None:
     plans = (plan(swarm=True, nemesis="none", time_limit=1.0, seed=seed) for seed in range(100))
     tiny = next(
@@ -85,6 +88,7 @@ def test_tiny_limits_find_an_entry_that_never_fits_a_message(monkeypatch: pytest
     assert not finds_bug([tiny])
 
 
+@pytest.mark.heavy
 def test_tiny_limits_find_a_limit_that_is_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
     original = Log.slice
     monkeypatch.setattr(Log, "slice", lambda self, first, entries, size: original(self, first, entries, 1 << 20))
@@ -93,6 +97,7 @@ def test_tiny_limits_find_a_limit_that_is_ignored(monkeypatch: pytest.MonkeyPatc
     assert not finds_bug([plan(nemesis="kill")])
 
 
+@pytest.mark.heavy
 def test_zero_settings_find_a_limit_that_is_accepted_but_unusable(monkeypatch: pytest.MonkeyPatch) -> None:
     def validate_all_but_inflight(self: Any) -> None:
         if self.max_inflight:
@@ -112,11 +117,13 @@ def test_follower_that_keeps_its_durable_index_through_an_overwrite(monkeypatch:
     assert "as durable before it has written it" in finding.text
 
 
+@pytest.mark.heavy
 def test_candidate_that_counts_its_votes_late(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Raft, "_count", lambda self, voter, granted: self._campaign.count(voter, granted))
     assert any("but does not lead it" in finding.text for finding in simulate(plan(nemesis="none")).findings)
 
 
+@pytest.mark.heavy
 def test_careless_operator_finds_a_demoted_leader_that_stays_in_office(monkeypatch: pytest.MonkeyPatch) -> None:
     removes_leader = Membership.removes_leader.fget
 
@@ -128,6 +135,7 @@ def test_careless_operator_finds_a_demoted_leader_that_stays_in_office(monkeypat
     assert not finds_bug(random_faults("membership"))
 
 
+@pytest.mark.heavy
 def test_replacement_within_a_term_finds_a_leader_that_remembers_the_old_log(monkeypatch: pytest.MonkeyPatch) -> None:
     forget_removed, configuration_changed = Replication.forget_removed, Replication.configuration_changed
     forgotten: dict[Replication, dict[str, Any]] = {}

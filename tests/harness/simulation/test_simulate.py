@@ -27,6 +27,8 @@ from raftstorm.node_image.driver.effects import Reply, Send
 from raftstorm.node_image.raft.messages import AppendEntries, Heartbeat, InstallSnapshot
 from tests.paths import ROOT
 
+pytestmark = pytest.mark.heavy
+
 FEW = {"cluster": "sim", "time-limit": 15.0, "rate": 60.0}
 SEEDS = range(5, 11)
 """Together, these seeds inject every kind of fault."""

@@ -285,6 +285,7 @@ def only_the_new_members_elect(scenario: Scenario, matters: bool) -> None:
     scenario.wait(5 * T)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("matters", [True, False])
 @pytest.mark.parametrize("rule", ["learners", "removed"])
 @pytest.mark.parametrize("leads", [True, False])
@@ -373,6 +374,7 @@ def a_request_is_retried(scenario: Scenario, matters: bool) -> None:
     assert scenario.seen.counts["retry"] == 1
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("matters", [True, False])
 @pytest.mark.parametrize("rule", CASES)
 def test_a_situation(rule: str, matters: bool) -> None:

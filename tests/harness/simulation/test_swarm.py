@@ -97,6 +97,7 @@ def test_when_swarm_is_enabled(swarmed: bool) -> None:
     assert not build_experiment({}).swarm
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("requested", "expected"), [({"concurrency": "2n"}, {"2n"}), ({}, {"2n", "6n"})], ids=["requested", "random"]
 )

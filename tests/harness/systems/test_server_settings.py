@@ -55,6 +55,7 @@ def test_invalid_declarations(arguments):
         parameter(1, **arguments)
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(not (shutil.which("docker-compose") or shutil.which("docker")), reason="needs Docker Compose")
 def test_a_parameter_reaches_the_command_and_the_environment_of_a_compose_node(tmp_path):
     file = tmp_path / "compose.yml"

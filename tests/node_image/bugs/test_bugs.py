@@ -65,6 +65,7 @@ def test_conflicting_bugs_are_rejected() -> None:
 # Bugs are harmless without faults
 
 
+@pytest.mark.heavy
 @every_bug
 def test_fault_free_cluster_commits_and_reads(bug: Bug) -> None:
     cluster = ManualCluster(5, bugs=[bug.name])
@@ -82,6 +83,7 @@ def test_fault_free_cluster_commits_and_reads(bug: Bug) -> None:
     }
 
 
+@pytest.mark.heavy
 @every_bug
 def test_fault_free_node_serves_requests_and_takes_snapshots(bug: Bug) -> None:
     host = started(replace(ALONE, bug=bug.name))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from random import Random
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -26,6 +27,7 @@ CHANGES = st.one_of(st.builds(Write, SIZES, st.binary(max_size=1200)), st.builds
 SEEDS = st.integers(0, 1 << 32).map(Random)
 
 
+@pytest.mark.heavy
 @given(st.binary(max_size=1500), st.lists(CHANGES), SIZES, SIZES)
 def test_overlay_of_a_slice_matches_the_whole_file(
     content: bytes, changes: list[Change], offset: int, size: int
@@ -37,6 +39,7 @@ def test_overlay_of_a_slice_matches_the_whole_file(
     assert size_after(len(content), changes) == len(whole)
 
 
+@pytest.mark.heavy
 @given(st.binary(max_size=1500), st.lists(CHANGES), st.data())
 def test_changes_are_idempotent(content: bytes, changes: list[Change], data: st.DataObject) -> None:
     """A sync in progress may already have applied some of the changes."""
@@ -44,6 +47,7 @@ def test_changes_are_idempotent(content: bytes, changes: list[Change], data: st.
     assert changed(changed(content, changes[:made]), changes) == changed(content, changes)
 
 
+@pytest.mark.heavy
 @given(st.binary(max_size=1500), st.lists(CHANGES), SEEDS)
 def test_power_failure_invents_no_data(content: bytes, changes: list[Change], rng: Random) -> None:
     """Every byte is zero or existed at some time since the sync, and likewise for the size."""
@@ -65,6 +69,7 @@ def test_power_failure_can_lose_or_keep_everything() -> None:
     assert zeros, "a sector that was lost, and later ones were not"
 
 
+@pytest.mark.heavy
 @given(st.lists(CHANGES), SEEDS)
 def test_torn_write_survives_partially(changes: list[Change], rng: Random) -> None:
     changes.append(Write(3000, b"the last"))
@@ -89,6 +94,7 @@ WITHIN = st.integers(0, 3 * SECTOR_BYTES).flatmap(
 )
 
 
+@pytest.mark.heavy
 @given(st.lists(WITHIN, min_size=1, max_size=6), SEEDS)
 def test_existing_sectors_are_overwritten_atomically(writes: list[Write], rng: Random) -> None:
     """Logs in preallocated, zeroed files rely on this."""

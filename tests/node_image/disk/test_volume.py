@@ -156,6 +156,7 @@ class VolumeFuzzer(RuleBasedStateMachine):
             assert self.disk.node(inode).size == len(self.contents[inode])
 
 
+@pytest.mark.heavy
 def test_random_operations_match_the_model() -> None:
     run_state_machine_as_test(VolumeFuzzer)
 

@@ -73,6 +73,7 @@ def test_every_message_type_is_covered() -> None:
     assert set(BY_KIND) == {*raft.Message.__args__, *replica.ReplicaMessage.__args__}
 
 
+@pytest.mark.heavy
 @given(messages)
 def test_round_trip(message: PeerMessage) -> None:
     assert decode(encode(message)) == message

@@ -8,6 +8,8 @@ import pytest
 
 from tests.node_image.raft.fuzzer import FuzzedCluster, Violation
 
+pytestmark = pytest.mark.heavy
+
 SMALL = {"max_entries_per_message": 3, "max_inflight": 3, "snapshot_chunk_bytes": 200, "trailing_entries": 5}
 
 

@@ -22,6 +22,7 @@ def three_nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
         yield made
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("writer", range(3))
 @pytest.mark.parametrize("mode", ["linearizable", "lease", "sequential", "stale"])
 def test_write_and_read_on_any_node(three_nodes: Nodes, writer: int, mode: str) -> None:
@@ -38,6 +39,7 @@ def test_write_and_read_on_any_node(three_nodes: Nodes, writer: int, mode: str) 
             assert read["index"] >= written["index"]
 
 
+@pytest.mark.processes
 def test_cas_through_a_follower(three_nodes: Nodes) -> None:
     follower = three_nodes.followers()[0]
     follower.send("write", key="cas", value=1)
@@ -46,6 +48,7 @@ def test_cas_through_a_follower(three_nodes: Nodes) -> None:
     assert (refused["ok"], refused["matched"], refused["value"]) == (True, False, 2)
 
 
+@pytest.mark.processes
 def test_retry_through_any_node_takes_effect_once(three_nodes: Nodes) -> None:
     command = {"key": "once", "value": 1, "session": "once", "seq": 1}
     first = three_nodes.all[0].send("write", **command)
@@ -54,6 +57,7 @@ def test_retry_through_any_node_takes_effect_once(three_nodes: Nodes) -> None:
     assert three_nodes.all[2].send("read", key="once")["value"] == 2
 
 
+@pytest.mark.processes
 def test_pipelined_requests_all_get_responses(three_nodes: Nodes) -> None:
     requests = [{"id": n, "op": "write", "key": f"p{n}", "value": n} for n in range(200)]
     with three_nodes.all[0].connect() as connection, connection.makefile("rwb") as stream:
@@ -65,6 +69,7 @@ def test_pipelined_requests_all_get_responses(three_nodes: Nodes) -> None:
     assert all(response["ok"] for response in responses)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("line", "id_"),
     [
@@ -85,6 +90,7 @@ def test_connection_survives_a_bad_line(three_nodes: Nodes, line: bytes, id_: ob
     assert status["ok"]
 
 
+@pytest.mark.processes
 def test_oversized_line(three_nodes: Nodes) -> None:
     with three_nodes.all[0].connect() as connection, connection.makefile("rwb") as stream:
         stream.write(b"x" * (MAX_LINE_BYTES + 1))
@@ -94,6 +100,7 @@ def test_oversized_line(three_nodes: Nodes) -> None:
         assert stream.readline() == b""
 
 
+@pytest.mark.processes
 def test_unknown_peer_is_disconnected(three_nodes: Nodes) -> None:
     node = three_nodes.all[0]
     with socket.create_connection((node.host, node.port + 1), DEADLINE_S) as connection:
@@ -127,6 +134,7 @@ def _check_traces(three_nodes: Nodes) -> None:
     assert len(leaders) == len({term for term, _ in leaders})
 
 
+@pytest.mark.processes
 def test_cluster_recovers_after_losing_its_majority(tmp_path: Path) -> None:
     with nodes(tmp_path) as three_nodes:
         alone, *others = [three_nodes.leader(), *three_nodes.followers()]
@@ -143,6 +151,7 @@ def test_cluster_recovers_after_losing_its_majority(tmp_path: Path) -> None:
         assert others[0].send("write", key="k", value=10)["index"] > written[-1]
 
 
+@pytest.mark.processes
 def test_lagging_node_catches_up_from_a_snapshot(tmp_path: Path) -> None:
     with nodes(tmp_path, snapshot_every_entries=50, trailing_entries=10) as three_nodes:
         away = three_nodes.followers()[0]
@@ -158,6 +167,7 @@ def test_lagging_node_catches_up_from_a_snapshot(tmp_path: Path) -> None:
         _check_traces(three_nodes)
 
 
+@pytest.mark.processes
 def test_a_cluster_grows_hands_over_and_shrinks(tmp_path: Path) -> None:
     """From one voter to three, then the first one is removed."""
     with nodes(tmp_path, voters=["n1"]) as cluster:

@@ -16,6 +16,7 @@ from raftstorm.node_image.runtime.frames import (
 )
 
 
+@pytest.mark.heavy
 @given(st.lists(st.binary(max_size=20)), st.data())
 def test_frames_are_reassembled_from_any_split(frames: list[bytes], data: st.DataObject) -> None:
     stream = b"".join(map(frame, frames))

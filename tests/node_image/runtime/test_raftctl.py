@@ -64,6 +64,7 @@ def run(address: str, command: str) -> int:
     return raftctl.main(["--connect", address, "--timeout", "5", *shlex.split(command)])
 
 
+@pytest.mark.processes
 def test_commands(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     with one_node(tmp_path) as alone:
         node = alone.leader()

@@ -30,6 +30,7 @@ def last_line(node: NodeProcess) -> str:
     return node.log.read_text().splitlines()[-1]
 
 
+@pytest.mark.processes
 def test_sigterm_shuts_down_cleanly(tmp_path: Path) -> None:
     with one_node(tmp_path) as alone:
         node = alone.leader()
@@ -56,6 +57,7 @@ def test_internal_error_stops_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
     assert codes == [EXIT_INTERNAL_ERROR]
 
 
+@pytest.mark.processes
 def test_kill_9_loses_no_acknowledged_write(tmp_path: Path) -> None:
     with one_node(tmp_path) as alone:
         for value in range(3):
@@ -66,6 +68,7 @@ def test_kill_9_loses_no_acknowledged_write(tmp_path: Path) -> None:
         assert alone.leader().send("read", key="k")["value"] == 2
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("stored", ["wal-", "snapshot"])
 @pytest.mark.parametrize("ends", [False, True], ids=["a flipped bit", "an end too soon"])
 def test_corrupt_log_or_snapshot(tmp_path: Path, stored: str, ends: bool) -> None:
@@ -87,6 +90,7 @@ def test_corrupt_log_or_snapshot(tmp_path: Path, stored: str, ends: bool) -> Non
         assert int(match[1]) <= middle
 
 
+@pytest.mark.processes
 def test_torn_tail_is_truncated_and_logged(tmp_path: Path) -> None:
     with one_node(tmp_path) as alone:
         node = alone.leader()
@@ -100,6 +104,7 @@ def test_torn_tail_is_truncated_and_logged(tmp_path: Path) -> None:
         assert f"truncated the torn tail of {FIRST_SEGMENT} at byte {whole}" in node.log.read_text()
 
 
+@pytest.mark.processes
 def test_a_full_disk(tmp_path: Path) -> None:
     """Writes to /dev/full fail as on a full disk."""
     (tmp_path / "n1").mkdir()
@@ -110,6 +115,7 @@ def test_a_full_disk(tmp_path: Path) -> None:
         assert "No space left on device" in last_line(node)
 
 
+@pytest.mark.processes
 def test_port_in_use(tmp_path: Path) -> None:
     with one_node(tmp_path) as alone:
         [node] = alone.all
@@ -152,6 +158,7 @@ def test_invalid_configurations(tmp_path: Path, configuration: str, reason: str)
     assert "\n" not in str(caught.value)
 
 
+@pytest.mark.processes
 def test_missing_configuration(tmp_path: Path) -> None:
     with one_node(tmp_path) as alone:
         [node] = alone.all

@@ -20,6 +20,7 @@ DEFAULT_SEEDS = range(30)
 once = cache(run)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", DEFAULT_SEEDS)
 def test_guarantees_hold(seed: int) -> None:
     assert once(seed).operations > 0
@@ -35,11 +36,13 @@ def test_guarantees_hold_for_many_seeds(first: int) -> None:
 CHANGES_SEEDS = range(15)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", CHANGES_SEEDS)
 def test_guarantees_hold_during_membership_changes(seed: int) -> None:
     assert once(seed, changes=True).operations > 0
 
 
+@pytest.mark.heavy
 def test_runs_cover_changes_and_transfers() -> None:
     summaries: list[Summary] = [once(seed, changes=True) for seed in CHANGES_SEEDS]
     assert sum(summary.changes for summary in summaries) > 20
@@ -66,12 +69,14 @@ ENOUGH = {
 }
 
 
+@pytest.mark.heavy
 def test_runs_cover_enough_events() -> None:
     summaries: list[Summary] = [once(seed) for seed in DEFAULT_SEEDS]
     happened = {what: sum(getattr(summary, what) for summary in summaries) for what in ENOUGH}
     assert {what: count for what, count in happened.items() if count < ENOUGH[what]} == {}
 
 
+@pytest.mark.heavy
 def test_same_seed_gives_same_run() -> None:
     assert run(7) == run(7)
 
@@ -79,6 +84,7 @@ def test_same_seed_gives_same_run() -> None:
 # The checks detect bugs
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("bug", "first", "finding"),
     [

@@ -174,6 +174,7 @@ ACTIONS: list[Callable[[Log, st.DataObject], None]] = [
 ]  # fmt: skip
 
 
+@pytest.mark.heavy
 @given(st.data())
 def test_recovery_finds_a_state_between_the_last_sync_and_the_crash(data: st.DataObject) -> None:
     log = Log(segment_bytes=data.draw(st.sampled_from([1, 200, 3000, 1 << 20]), label="segment bytes"))
@@ -185,6 +186,7 @@ def test_recovery_finds_a_state_between_the_last_sync_and_the_crash(data: st.Dat
     crash_some(log, data)
 
 
+@pytest.mark.heavy
 @given(st.data())
 def test_flipped_synced_byte_is_rejected_or_truncates_the_last_record(data: st.DataObject) -> None:
     log = Log(segment_bytes=data.draw(st.sampled_from([200, 1 << 20]), label="segment bytes"))

@@ -53,6 +53,7 @@ def test_one_bug_added_and_one_fixed(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.heavy
 def test_unchanged_version_reports_nothing_new(tmp_path: Path) -> None:
     """The failures are so rare that each night sees different ones."""
     rates = {LOST: 0.01, STALE: 0.03, VOTE: 0.003}
@@ -109,6 +110,7 @@ def pairs(rng: random.Random, times: float) -> list[tuple[float, float]]:
     return list(zip(old, [one * times for one in new], strict=True))
 
 
+@pytest.mark.heavy
 def test_paired_test_has_few_false_alarms_and_detects_doubling() -> None:
     rng = random.Random(7)
     rates = [sum(is_slower(pairs(rng, times)) for _ in range(200)) / 200 for times in (1, 2)]

@@ -256,6 +256,7 @@ def write_entries(folder: Path, *changes) -> Path:
     return folder
 
 
+@pytest.mark.processes
 def test_junit_gives_each_cell_its_own_cause(tmp_path: Path) -> None:
     causes = {"partition": "n1 was cut off", "pause": "n1 was paused"}
     runs = [{"cell": cell, "failures": (ObservedFailure(STALE, "stale", cause=text),)} for cell, text in causes.items()]
@@ -265,6 +266,7 @@ def test_junit_gives_each_cell_its_own_cause(tmp_path: Path) -> None:
         assert re.findall("Cause: (.*)", failure.text) == [cause]
 
 
+@pytest.mark.processes
 def test_expected_failures_get_no_cross_and_no_issue(tmp_path: Path) -> None:
     known = (ObservedFailure(msgspec.structs.replace(LOST, pattern="lost write"), "lost"),)
     runs = [{"cell": "own", "failures": (), "expected": known}, {"cell": "known", "failures": known}, {"cell": "bad"}]
@@ -273,6 +275,7 @@ def test_expected_failures_get_no_cross_and_no_issue(tmp_path: Path) -> None:
     assert [path.read_text().split(" [")[0] for path in folder.glob("issues/*/*")] == ["# stale read"]
 
 
+@pytest.mark.processes
 def test_a_changed_image_with_the_same_commit_is_a_new_version(tmp_path: Path) -> None:
     def tested(digest: str, built: str) -> Revision:
         return Revision(commit="a" * 40, sources="b" * 40, clean=True, digest=f"sha256:{digest * 64}", built=built)
@@ -284,6 +287,7 @@ def test_a_changed_image_with_the_same_commit_is_a_new_version(tmp_path: Path) -
     assert re.search(f"NEW .* {'1' * 12}..{'2' * 12}", write_outputs(pulled, [first], []))
 
 
+@pytest.mark.processes
 def test_a_schedule_that_no_longer_runs_leaves_the_cell_checked(tmp_path: Path) -> None:
     schedule = ShortSchedule(failure=STALE, text="", options={}, size="", failed=5, runs=5)
     replay = {"failures": (), "outcome": Outcome.HARNESS, "schedule": schedule}

@@ -109,6 +109,7 @@ def many(count: int) -> list[dict[str, Any]]:
     return [role, *({"time": number * SECOND // 100, "message": number, **APPEND} for number in range(count))]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("focus_s", "first", "interval"),
     [

@@ -185,6 +185,7 @@ GONE = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("name", "note"), GONE.items())
 def test_a_missing_file_is_named_and_the_rest_is_shown(tmp_path: Path, name: str, note: str) -> None:
     folder = make(tmp_path / "run", operations=100, seconds=10)
@@ -194,6 +195,7 @@ def test_a_missing_file_is_named_and_the_rest_is_shown(tmp_path: Path, name: str
     assert page.ids.issuperset(SECTIONS)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("odd", [None, 5, [1], {"drawn": 7}, {"drawn": {"<b>": ["<i>"]}, "digest": "<u>"}])
 def test_a_simulated_run_lists_its_random_parameters(tmp_path: Path, odd: Any) -> None:
     folder = make(tmp_path / "run", operations=50, seconds=10)
@@ -250,6 +252,7 @@ def test_the_history_is_shown_up_to_an_unpaired_event(tmp_path: Path) -> None:
     assert page.json("history-data")["count"] == 1
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "content", [b"{", b"[]", b"null", b'{"verdict": 7, "checkers": {"a": 1}, "anomalies": [3, {}]}']
 )
@@ -284,6 +287,7 @@ def test_availability_by_workload_node_and_fault(page: Page) -> None:
     assert "Recovery time: first response" in page.text
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("odd", [7, "x", [], {"a": "b"}, [3, {"fault": "f1", "lifted_s": 1, "meanwhile": 3}], None])
 @pytest.mark.parametrize("name", ["workloads", "nodes", "width_s", "normal_per_s", "recovery", "recovery_by_kind"])
 def test_malformed_availability_is_tolerated(tmp_path: Path, name: str, odd: Any) -> None:
@@ -301,6 +305,7 @@ def test_every_log_is_embedded(tmp_path: Path) -> None:
     assert sum(text.endswith("heartbeat 399") for text in logs["text"]) == len(NODES)
 
 
+@pytest.mark.heavy
 def test_a_huge_log_keeps_its_end(tmp_path: Path) -> None:
     log = tmp_path / "nodes" / "n1" / "node.log"
     log.parent.mkdir(parents=True)

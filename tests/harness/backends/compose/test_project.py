@@ -110,6 +110,7 @@ def test_conflicting_options_are_rejected(options: dict[str, str], message: str)
         read_plan(options)
 
 
+@pytest.mark.processes
 @pytest.mark.usefixtures("compose_installed")
 def test_compose_resolves_variables_extends_and_profiles(tmp_path: Path) -> None:
     (tmp_path / ".env").write_text("TAG=7\n")
@@ -133,6 +134,7 @@ services:
     assert project.unset_variables == ("RAFTSTORM_UNSET",)
 
 
+@pytest.mark.processes
 @pytest.mark.usefixtures("compose_installed")
 def test_profiles_and_secrets_come_from_dotenv(tmp_path: Path) -> None:
     (tmp_path / ".env").write_text("COMPOSE_PROFILES=cluster\nPHRASE='made up'\n")
@@ -160,6 +162,7 @@ def fake_compose(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, program: str) 
     return str(tmp_path / "c.yml")
 
 
+@pytest.mark.processes
 def test_warnings_do_not_hide_the_error(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     warning = 'time="now" level=warning msg="The \\"TAG\\" variable is not set. Defaulting to a blank string."\n'
     path = fake_compose(monkeypatch, tmp_path, f"raise SystemExit({warning * 20 + 'db has no image'!r})")
@@ -167,11 +170,13 @@ def test_warnings_do_not_hide_the_error(monkeypatch: pytest.MonkeyPatch, tmp_pat
         read_project(path)
 
 
+@pytest.mark.processes
 def test_values_that_look_like_yaml_operators_stay_text(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     path = fake_compose(monkeypatch, tmp_path, "print('services: {db: {image: x, environment: {A: << , B: = }}}')")
     assert read_project(path).services["db"].environment == {"A": "<<", "B": "="}
 
 
+@pytest.mark.processes
 def test_a_build_receives_its_secrets(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     fake_compose(monkeypatch, tmp_path, "import sys; print(open(sys.argv[4]).read())")
     secrets = {"token": {"file": "/token"}, "unused": {"file": "/unused"}}

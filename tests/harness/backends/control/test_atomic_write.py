@@ -10,6 +10,7 @@ import pytest
 from raftstorm.harness.shell.execution import atomic_write_command
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("arrives", "there"), [(b"new!", b"new!"), (b"new", b"old"), (b"", b"old")])
 def test_partial_upload_is_discarded(tmp_path: Path, arrives: bytes, there: bytes) -> None:
     """This happens when the harness is killed during an upload."""

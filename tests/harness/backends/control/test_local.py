@@ -14,6 +14,7 @@ from raftstorm.harness.errors import ControlError
 CONTROL = LocalControl("n1", {"RAFTSTORM_RUN": "/nowhere/of/the/test", "RAFTSTORM_NODE": "n1"})
 
 
+@pytest.mark.processes
 def test_commands() -> None:
     async def commands() -> None:
         assert await CONTROL.run("echo out; echo err >&2; exit 3") == (3, "out\n", "err\n")
@@ -24,6 +25,7 @@ def test_commands() -> None:
     asyncio.run(commands())
 
 
+@pytest.mark.processes
 def test_timed_out_command_is_reported_and_killed() -> None:
     async def hangs() -> None:
         with pytest.raises(ControlError, match=r"Node n1 could not be controlled: `sleep 60.*` timed out after 0.2 s"):

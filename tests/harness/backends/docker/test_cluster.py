@@ -51,6 +51,7 @@ async def kill(node: Node, pid: int | None) -> None:
     assert await node.control.run(f"timeout 30 sh -c '{dead}'") == (0, "", "")
 
 
+@pytest.mark.processes
 @docker_test
 def test_up_and_down_leaves_nothing(name: str, node_image: str, client: docker.DockerClient) -> None:
     async def main() -> None:
@@ -74,6 +75,7 @@ def test_up_and_down_leaves_nothing(name: str, node_image: str, client: docker.D
     asyncio.run(main())
 
 
+@pytest.mark.processes
 @docker_test
 def test_containers_have_few_privileges(name: str, node_image: str) -> None:
     async def main() -> None:
@@ -89,6 +91,7 @@ def test_containers_have_few_privileges(name: str, node_image: str) -> None:
     asyncio.run(main())
 
 
+@pytest.mark.processes
 @docker_test
 def test_concurrent_clusters_need_distinct_names(name: str, node_image: str, client: docker.DockerClient) -> None:
     async def main() -> None:
@@ -106,6 +109,7 @@ def test_concurrent_clusters_need_distinct_names(name: str, node_image: str, cli
     assert count_resources(client, name + "-a") == count_resources(client, name + "-b") == (0, 0, 0)
 
 
+@pytest.mark.processes
 @docker_test
 def test_the_node_runs_is_killed_and_comes_back(name: str, node_image: str) -> None:
     async def main() -> None:
@@ -144,6 +148,7 @@ def test_the_node_runs_is_killed_and_comes_back(name: str, node_image: str) -> N
     asyncio.run(main())
 
 
+@pytest.mark.processes
 @docker_test
 def test_next_run_removes_a_dead_harness_cluster(
     name: str, node_image: str, client: docker.DockerClient, monkeypatch: pytest.MonkeyPatch
@@ -170,6 +175,7 @@ def test_next_run_removes_a_dead_harness_cluster(
     asyncio.run(main())
 
 
+@pytest.mark.processes
 @docker_test
 def test_missing_image(name: str, client: docker.DockerClient) -> None:
     with pytest.raises(BadInput, match="image nobody/nothing:1 was not found"):
@@ -179,6 +185,7 @@ def test_missing_image(name: str, client: docker.DockerClient) -> None:
     assert count_resources(client, name) == (0, 0, 0)
 
 
+@pytest.mark.processes
 @docker_test
 def test_image_without_sshd(name: str, node_image: str, client: docker.DockerClient) -> None:
     """A failed start removes everything that it created."""
@@ -195,6 +202,7 @@ def test_image_without_sshd(name: str, node_image: str, client: docker.DockerCli
         client.images.remove(tag)
 
 
+@pytest.mark.processes
 @docker_test
 def test_cancelled_during_startup(name: str, node_image: str, client: docker.DockerClient) -> None:
     async def main() -> None:

@@ -82,6 +82,7 @@ def test_precedence_matches_the_docker_command(home: Path, monkeypatch: pytest.M
     assert not is_local()
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(shutil.which("docker") is None, reason="there is no docker command to compare with")
 def test_a_context_that_the_docker_command_has_made(home: Path) -> None:
     make = ["docker", "context", "create", "rootless", "--docker", "host=unix:///run/user/1/docker.sock"]

@@ -36,6 +36,7 @@ def test_unsupported_reasons(monkeypatch: pytest.MonkeyPatch) -> None:
     assert str(faulty_disk.unavailable_reason.__wrapped__()).startswith("there is no /dev/null/fuse on this machine")
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(
     faulty_disk.unavailable_reason() is not None,
     reason=f"no disks that can fail here: {faulty_disk.unavailable_reason()}",

@@ -81,6 +81,7 @@ def test_clean_without_an_engine(
     assert "No Docker engine" in cleanup.clean(images=True).errors[0]
 
 
+@pytest.mark.processes
 def test_only_the_runs_processes_are_killed(process: subprocess.Popen[str]) -> None:
     crashed, other = left_behind("crashed"), left_behind("crashed-too")
     assert list(run_processes(str(crashed))) == [RunProcess(process.pid, "n1")]

@@ -41,6 +41,7 @@ def process(**environment: str) -> Iterator[subprocess.Popen[bytes]]:
             running.kill()
 
 
+@pytest.mark.processes
 def test_claim_is_exclusive_until_released(base: str) -> None:
     first, second = claim_text(base), claim_text(base, "s")
     assert remote_helper.held(base) is None
@@ -60,6 +61,7 @@ def test_claim_is_exclusive_until_released(base: str) -> None:
     assert remote_helper.claim(base, second) is None
 
 
+@pytest.mark.processes
 def test_foreign_files_are_kept(base: str) -> None:
     os.makedirs(f"{base}/theirs")
     text = claim_text(base)
@@ -97,6 +99,7 @@ def forbidden(*words: object) -> int:
     raise PermissionError(errno.EPERM, os.strerror(errno.EPERM))
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("opening", "signalling"),
     [(None, None), (no_such_call, no_such_call), (no_such_call, None), (forbidden, forbidden), (None, forbidden)],
@@ -183,6 +186,7 @@ def test_raw_table_is_cleaned_after_packet_faults(
     assert remote_helper.held(base) is None
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("requested", [False, True])
 def test_devices_of_version_0_1_0_are_removed(base: str, requested: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     """The run's own program removes them, and the claim is kept until it succeeds."""
@@ -231,6 +235,7 @@ def test_ports() -> None:
     assert remote_helper.ports(str(number)) == []
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("words", "code", "out", "err"),
     [

@@ -28,6 +28,8 @@ from tests.harness.backends.compose.conftest import compose_installed  # noqa: F
 from tests.harness.nightly.repository import LATEST
 from tests.harness.nightly.small_server import change, create_compose
 
+pytestmark = pytest.mark.processes
+
 needs_dask = pytest.mark.skipif(
     find_spec("distributed") is None, reason="Dask is not installed: pip install distributed"
 )

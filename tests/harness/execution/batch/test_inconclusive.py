@@ -24,6 +24,7 @@ OPTIONS = {
 FLAGS = [word for name, value in OPTIONS.items() for word in (f"--{name}", str(value))]
 
 
+@pytest.mark.heavy
 def test_explore(capsys: pytest.CaptureFixture[str]) -> None:
     assert command("explore", *FLAGS, "--runs", "4", "--jobs", "1", "--json") == 2
     out, err = capsys.readouterr()
@@ -31,6 +32,7 @@ def test_explore(capsys: pytest.CaptureFixture[str]) -> None:
     assert json.loads(out)["verdict"] == "unknown"
 
 
+@pytest.mark.heavy
 def test_hunt(capsys: pytest.CaptureFixture[str]) -> None:
     assert command("bugs", "hunt", "never-sync", *FLAGS, "--runs-per-bug", "2", "--jobs", "1", "--json") == 2
     bug, control = json.loads(capsys.readouterr().out)["bugs"]
@@ -38,6 +40,7 @@ def test_hunt(capsys: pytest.CaptureFixture[str]) -> None:
     assert control["inconclusive"].startswith("2 of 2 runs could not be fully checked")
 
 
+@pytest.mark.heavy
 def test_series_shrink_and_pinpoint(capsys: pytest.CaptureFixture[str]) -> None:
     assert command("run", "--cluster", "sim", *FLAGS, "--runs", "2") == 2
     assert command("shrink", "--jobs", "1") == 3
@@ -46,6 +49,7 @@ def test_series_shrink_and_pinpoint(capsys: pytest.CaptureFixture[str]) -> None:
     assert "is unknown" in capsys.readouterr().err
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("shard", ["1/1", "2/2"], ids=["unknown runs", "empty shard"])
 def test_nightly(shard: str, capsys: pytest.CaptureFixture[str]) -> None:
     options = OPTIONS | {"name": "a", "cluster": "sim", "runs": 1}

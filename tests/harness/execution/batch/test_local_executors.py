@@ -16,6 +16,8 @@ from raftstorm.harness.exploring.trial import Trial
 from raftstorm.harness.run.config.experiment import Experiment
 from tests.paths import ROOT
 
+pytestmark = pytest.mark.processes
+
 OWNER = f"""
 from {__name__} import Experiment, ProcessExecutor, Trial, pid_or_crash, time
 executor = ProcessExecutor(1)

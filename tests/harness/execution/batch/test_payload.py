@@ -19,6 +19,8 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder
 from tests.harness.exploring.helpers import experiment
 
+pytestmark = pytest.mark.heavy
+
 
 @pytest.fixture
 def local(tmp_path: Path) -> PlannedRun:

@@ -64,22 +64,26 @@ def live(commands: str, *flags: str) -> RunFolder:
     return raftstorm.read_run()
 
 
+@pytest.mark.heavy
 def test_runs_counts_recurrences(failing: RunFolder, replay: Replay) -> None:
     result = replay(failing, "--runs", "2")
     assert (result["code"], result["identical"], result["warnings"]) == (1, True, [])
     assert {failure["runs"] for failure in result["failures"]} == {2}
 
 
+@pytest.mark.heavy
 def test_an_override_verifies_a_fix(failing: RunFolder, replay: Replay) -> None:
     result = replay(failing, "--bug", "none")
     assert (result["code"], result["reproduced"], result["identical"]) == (0, False, False)
 
 
+@pytest.mark.heavy
 def test_another_failure_is_not_a_reproduction(failing: RunFolder, replay: Replay) -> None:
     result = replay(failing, "--bug", "none", "--longest-gap", "0.1")
     assert (result["code"], result["reproduced"], len(result["new_failures"])) == (1, False, 1)
 
 
+@pytest.mark.heavy
 def test_version_and_commit_warnings(failing: RunFolder, replay: Replay) -> None:
     failing.save_run(failing.run() | {"version": "0.0.1", "tested": {"commit": "abc"}})
     version, commit = replay(failing)["warnings"]
@@ -87,16 +91,19 @@ def test_version_and_commit_warnings(failing: RunFolder, replay: Replay) -> None
     assert commit.startswith("the tested commit differs: recorded abc, now ")
 
 
+@pytest.mark.heavy
 def test_a_swarm_run_is_exact(replay: Replay) -> None:
     assert replay(raftstorm.run(cluster="sim", seed=3, nodes=3, workload="all", rate=20, time_limit=4))["identical"]
 
 
+@pytest.mark.heavy
 def test_an_interrupted_simulation_stops_at_the_same_time(replay: Replay) -> None:
     folder = create(Path("runs"), "interrupted")
     record(read_plan(OPTIONS), folder, tick=lambda phase, now_ns: now_ns > 2e9)
     assert replay(folder)["folder"].run()["interrupted"] == folder.run()["interrupted"]
 
 
+@pytest.mark.processes
 def test_a_live_session_is_exact(replay: Replay) -> None:
     folder = live("run 1s; step; ask n1 write x 1; cut leader; run 1s; pause n2; back; load 5; heal; run 1s")
     assert [each["do"][0] for each in folder.run()["simulation"]["by_hand"]] == ["ask", "cut", "load", "heal", "stop"]
@@ -112,6 +119,7 @@ def test_a_live_session_is_exact(replay: Replay) -> None:
     assert "`drop 999999` could not be replayed" in incomplete["folder"].run()["trouble"]
 
 
+@pytest.mark.processes
 def test_a_reopened_session_keeps_its_commands(replay: Replay) -> None:
     Path("pause.toml").write_text('[[fault]]\nat = 0.2\nfor = 0.2\nkind = "pause"\nnodes = ["n1"]\n')
     raftstorm.run(**OPTIONS, schedule="pause.toml", time_limit=4, name="first")
@@ -123,6 +131,7 @@ def test_a_reopened_session_keeps_its_commands(replay: Replay) -> None:
     assert [fault.kind for fault in plan.script.faults] == ["pause", "kill"]
 
 
+@pytest.mark.heavy
 def test_a_running_simulation_is_listed_and_a_killed_one_is_checked(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -165,6 +174,7 @@ def test_a_missing_node_source_names_the_commit(failing: RunFolder, capsys: pyte
     assert "`git checkout ab12ab12ab12`" in capsys.readouterr().err
 
 
+@pytest.mark.heavy
 def test_a_crash_replays_identically_in_another_checkout(replay: Replay) -> None:
     shutil.copytree(ROOT / "node_image", "here", ignore=shutil.ignore_patterns("__pycache__"))
     with Path("here/storage/recovery.py").open("a") as file:
@@ -178,6 +188,7 @@ def test_a_crash_replays_identically_in_another_checkout(replay: Replay) -> None
     )
 
 
+@pytest.mark.processes
 def test_a_failed_session_is_replayed_with_the_named_node(replay: Replay) -> None:
     folder = live("run 2s; kill all --for 1s; run 3s", "--bug", "forget-vote")
     assert replay(folder)["reproduced"]
@@ -189,6 +200,7 @@ def test_a_failed_session_is_replayed_with_the_named_node(replay: Replay) -> Non
     assert shlex.split(replay_command(result["folder"].path))[-2:] == ["--node-source", "fixed"]
 
 
+@pytest.mark.processes
 def test_real_faults_keep_the_roles_and_names_that_the_user_gave(tmp_path: Path) -> None:
     from raftstorm.testing import Cluster
 
@@ -210,6 +222,7 @@ def test_real_faults_keep_the_roles_and_names_that_the_user_gave(tmp_path: Path)
     assert plan.experiment.time_limit < 600
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("option", ["node-source", "server", "image", "inventory", "system", "checker"])
 def test_recorded_code_is_not_run(option: str, failing: RunFolder, capsys: pytest.CaptureFixture[str]) -> None:
     code = failing.path / "__init__.py"
@@ -236,6 +249,7 @@ def test_unknown_text_options_must_be_named() -> None:
     assert explicit_options({**OPTIONS, **code, "bug": "forget-vote", "server": None}) == code
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("run", ["0_1_0/runs/local", "0_1_0_07b4c14/runs/local", "0_1_0_07b4c14/runs/live"])
 def test_released_runs_can_be_replayed(run: str, replay: Replay) -> None:
     folder = RunFolder(ROOT / f"tests/released/version_{run}")

@@ -14,6 +14,7 @@ from tests.command import RUN_NAME, command
 from tests.harness.exploring.real_search import compacting
 
 pytestmark = [
+    pytest.mark.processes,
     pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux"),
     pytest.mark.usefixtures("in_tmp_path"),
 ]

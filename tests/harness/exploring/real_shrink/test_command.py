@@ -112,6 +112,7 @@ def stored():
     return sorted(path.name for path in RUNS.iterdir() if not path.is_symlink())
 
 
+@pytest.mark.heavy
 def test_the_result_is_a_run_and_a_schedule_by_roles_with_its_command(cluster, capsys):
     Path("mine.py").write_text(CHECKER)
     assert command(*SHRINK, "--plugin=mine.py:MINE", "--json") == 0
@@ -136,6 +137,7 @@ def test_the_result_is_a_run_and_a_schedule_by_roles_with_its_command(cluster, c
     assert command("replay", "it-small", "--system=system.py", "--plugin=mine.py:MINE") == 1
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_keeps_the_best_result(cluster, capsys, number):
     cluster.before_run = lambda: cluster.plans and signal.raise_signal(number)
@@ -146,6 +148,7 @@ def test_a_signal_keeps_the_best_result(cluster, capsys, number):
     assert RunFolder(RUNS / "it-small").verdict()["verdict"] == "invalid"
 
 
+@pytest.mark.heavy
 def test_nothing_is_stored_unless_the_failure_recurs(cluster, capsys, monkeypatch):
     monkeypatch.setattr(search, "GUESS_ROUNDS", 1)
     assert command(*SHRINK, "--param=bug=false") == 2
@@ -190,6 +193,7 @@ def test_only_the_same_failure_counts(symptom, same):
     assert is_same_failure(symptom, Failure("s", "set", "set-full", "lost")) is same
 
 
+@pytest.mark.heavy
 def test_a_simulated_run_with_a_plug_in(capsys, monkeypatch):
     Path("mine.py").write_text(
         CHECKER.replace("Verdict.VALID", 'Verdict.INVALID, anomalies=[Anomaly(kind="k", text="t")]')

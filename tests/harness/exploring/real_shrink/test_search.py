@@ -74,6 +74,7 @@ def test_the_suspect_is_tried_first_and_then_shortened():
     assert cluster.shrinker.caveat is None
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.parametrize("kinds", ["", "h", "gh", "bh", "c", "ak"])
 def test_exactly_the_necessary_faults_remain_although_trials_fail_at_random(kinds, seed):

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.harness.live.time_travel.simulator_driver import Player, player
+
+pytestmark = pytest.mark.processes
 
 
 def in_flight(simulation: Player, words: str) -> list[str]:

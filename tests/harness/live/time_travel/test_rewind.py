@@ -12,6 +12,8 @@ import pytest
 from raftstorm.harness.live.time_travel import checkpoints
 from tests.harness.live.time_travel.simulator_driver import player
 
+pytestmark = pytest.mark.heavy
+
 COMMANDS = (
     "run 1s",
     "kill leader --for 2s",

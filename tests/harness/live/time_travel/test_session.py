@@ -23,6 +23,8 @@ from raftstorm.testing import Cluster
 from tests.command import command
 from tests.harness.live.time_travel.test_rewind import descendants, wait_gone
 
+pytestmark = pytest.mark.heavy
+
 SMALL = ("--cluster", "sim", "--nodes", "3")
 SCRIPT = """
 run 1s

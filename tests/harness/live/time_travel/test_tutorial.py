@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import pytest
 from textual.events import Key
 
 from raftstorm.harness.live.screen.app import LiveScreen
@@ -17,6 +18,8 @@ from tests.end_to_end.processes import finish, start, wait
 from tests.harness.live.test_screen import ScreenDriver
 from tests.harness.live.time_travel.simulator_driver import player
 from tests.paths import manual_page
+
+pytestmark = pytest.mark.processes
 
 PAGE = manual_page("live.md")
 SESSION = "$ raftstorm live --cluster sim "

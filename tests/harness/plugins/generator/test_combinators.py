@@ -120,6 +120,7 @@ def test_rate_catches_up_after_a_small_delay() -> None:
     assert times(table(gen.limit(3, gen.delay(1, RS)), concurrency=1, outcome=late_once)) == [0, 1.02, 2]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("paced", "share_below_mean"),
     [(gen.stagger(0.01, RS), 0.5), (gen.rate(100, RS), 0.632)],

@@ -48,6 +48,7 @@ def checker_results(capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
     return {result["checker"]: result for result in verdict["checkers"]}
 
 
+@pytest.mark.heavy
 def test_a_run_keeps_its_checker(quick_reads: Any, capsys: pytest.CaptureFixture[str]) -> None:
     assert command(*RUN, "--json", "--checker", "quick-reads") == 0
     found = checker_results(capsys)
@@ -58,6 +59,7 @@ def test_a_run_keeps_its_checker(quick_reads: Any, capsys: pytest.CaptureFixture
     assert len(checker_results(capsys)["quick-reads"]["anomalies"]) == found["quick-reads"]["operations"]
 
 
+@pytest.mark.heavy
 def test_a_checker_can_be_added_to_a_stored_run(quick_reads: Any, capsys: pytest.CaptureFixture[str]) -> None:
     assert command(*RUN, "--json") == 0
     assert "quick-reads" not in checker_results(capsys)

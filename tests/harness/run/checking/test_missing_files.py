@@ -69,12 +69,14 @@ def lose_lines(path: Path, at: int) -> None:
 TRACE = "nodes/n2/trace.jsonl"
 
 
+@pytest.mark.heavy
 def test_a_complete_run_is_valid(folder: RunFolder) -> None:
     verdict = check_run(folder)
     assert verdict["verdict"] == "valid"
     assert "evidence" not in [result["checker"] for result in verdict["checkers"]]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("file", [TRACE, "history.jsonl"])
 def test_the_last_newline_is_optional(folder: RunFolder, file: str) -> None:
     path = folder.path / file
@@ -90,6 +92,7 @@ def test_a_system_without_traces_is_complete(whole: Path, tmp_path: Path) -> Non
     assert check_run(folder)["verdict"] == "valid"
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("file", "damage", "named"),
     [
@@ -112,6 +115,7 @@ def test_missing_files_are_named(folder: RunFolder, file: str, damage: Callable[
     assert named in reason
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("member", "named"),
     [
@@ -126,6 +130,7 @@ def test_missing_metadata_is_named(folder: RunFolder, member: str, named: str) -
     assert named in [result["reason"] for result in verdict["checkers"] if result["checker"] == "evidence"]
 
 
+@pytest.mark.heavy
 def test_anomalies_are_reported_despite_missing_evidence(folder: RunFolder) -> None:
     for trace in folder.path.glob("nodes/*/trace.jsonl"):
         records = [json.loads(line) | {"role": "leader"} for line in trace.read_text().splitlines()]
@@ -137,6 +142,7 @@ def test_anomalies_are_reported_despite_missing_evidence(folder: RunFolder) -> N
     assert "two-leaders" in {anomaly["kind"] for anomaly in verdict["anomalies"]}
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("damage", [remove, lambda path: lose_lines(path, 9)], ids=["lost", "damaged"])
 def test_check_reports_on_the_remaining_evidence(
     damage: Callable[[Path], object], folder: RunFolder, capsys: pytest.CaptureFixture[str]

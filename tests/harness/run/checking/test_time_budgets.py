@@ -14,6 +14,8 @@ from raftstorm.harness.run.checking import time_budgets as module
 from raftstorm.harness.run.checking.time_budgets import SAMPLE_SIZE, SAMPLE_THRESHOLD, budgets
 from tests.paths import ROOT
 
+pytestmark = pytest.mark.processes
+
 BUSY = """
 import time
 from raftstorm.harness.run.checking.time_budgets import budgets

@@ -114,6 +114,7 @@ def python(source: str, *arguments: str, **clock: str) -> subprocess.Popen[str]:
     return subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
 
+@pytest.mark.processes
 @linux
 @pytest.mark.parametrize("rate", [0.95, 1.05])
 def test_a_rate_set_at_startup_causes_no_jump(tmp_path: Path, rate: float) -> None:
@@ -126,6 +127,7 @@ def test_a_rate_set_at_startup_causes_no_jump(tmp_path: Path, rate: float) -> No
     assert clock["shown_s"] > 1e9, "it counts from 1970: no kernel's clock reaches a moment of it in our time"
 
 
+@pytest.mark.processes
 @linux
 def test_a_rate_that_changes_while_a_process_runs_makes_a_jump(tmp_path: Path) -> None:
     """It counts from the start of the process. So drift does not begin and end as faults do."""

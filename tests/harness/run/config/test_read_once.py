@@ -36,6 +36,7 @@ def silent_port() -> Iterator[int]:
         yield taken.getsockname()[1]
 
 
+@pytest.mark.heavy
 def test_a_series_has_its_options_and_its_schedule_from_pipes(capsys: pytest.CaptureFixture[str]) -> None:
     options = 'cluster = "sim"\nworkload = ["register"]\nseed = 3\nruns = 2\nname = "s"\ntime-limit = 4\nrate = 40\n'
     with pipe(options) as experiment, pipe(SCHEDULE.format("n2")) as schedule:

@@ -14,7 +14,7 @@ from raftstorm.checkers.raft_invariants import INVARIANTS
 from tests.command import command
 from tests.harness.live.time_travel.simulator_driver import player
 
-pytestmark = pytest.mark.usefixtures("in_tmp_path")
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]
 SMALL = ("--seed", "1", "--nodes", "3", "--time-limit", "3", "--rate", "40")
 
 

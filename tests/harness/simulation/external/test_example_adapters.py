@@ -18,7 +18,7 @@ from tests.harness.simulation.clusters import follower, lead, pass_time, started
 from tests.harness.simulation.test_progress_check import ask
 from tests.paths import ROOT
 
-pytestmark = pytest.mark.usefixtures("in_tmp_path")
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]
 ADAPTERS = ROOT / "docs/examples/adapters"
 GOPATH = Path("/usr/share/gocode")
 BUGS = {

@@ -24,6 +24,7 @@ def explore(capsys, *options):
     return code, json.loads(capsys.readouterr().out)
 
 
+@pytest.mark.processes
 def test_a_known_panic_ends_the_run_but_not_the_search(capsys):
     library = ("--node-command", adapter("panic"))
     patterns = ("--expected", "Crash freedom containing log.rs:7: index", "--expected", "logs-match")
@@ -34,6 +35,7 @@ def test_a_known_panic_ends_the_run_but_not_the_search(capsys):
     assert [each["seeds"] for each in result["expected"]] == [[1, 2], []]
 
 
+@pytest.mark.processes
 def test_another_panic_is_a_failure(capsys):
     options = ("--node-command", adapter("panic"), *SMALL, "--expected", "Crash freedom containing log.rs:8")
     assert explore(capsys, *options)[0] == 1
@@ -75,6 +77,7 @@ def test_a_misspelled_name_is_refused_before_the_search_is_created(capsys):
     assert not Path("results").exists()
 
 
+@pytest.mark.processes
 def test_nightly_passes_its_patterns_to_the_runs():
     cell = f'[[cell]]\nname = "lib"\nnode-command = "{adapter("panic")}"\nruns = 1\ntime-limit = 2\n'
     Path("night.toml").write_text(f'expected = ["Crash fredom containing log.rs:7"]\n{cell}')

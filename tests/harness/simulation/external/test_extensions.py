@@ -17,6 +17,8 @@ from tests.harness.simulation.clusters import follower, lead, pass_time, started
 from tests.harness.simulation.external.test_commands import adapter
 from tests.harness.simulation.test_progress_check import ask
 
+pytestmark = pytest.mark.processes
+
 NAMES = ["n1", "n2", "n3", "n4"]
 
 

@@ -33,6 +33,7 @@ def test_next_step(current: list[str], target: str, caught_up: str, feature: str
     assert next_step(Configuration(*map(frozenset, current)), set(target), set(caught_up), "a", {feature}) == step
 
 
+@pytest.mark.processes
 def test_idle_leader_without_a_noop_changes_its_members() -> None:
     with closing(ExternalImplementation(AdapterProcess(adapter("without-noop")), ["n1", "n2", "n3"])) as implementation:
         cluster = started(implementation=implementation)

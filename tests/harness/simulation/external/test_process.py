@@ -15,6 +15,8 @@ import pytest
 from raftstorm.harness.simulation.external.process import TIMEOUT_VARIABLE, AdapterCrashed, AdapterError, AdapterProcess
 from tests.paths import ROOT
 
+pytestmark = pytest.mark.processes
+
 TICK = {"type": "tick", "node": 1}
 
 

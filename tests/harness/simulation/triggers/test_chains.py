@@ -15,6 +15,8 @@ from raftstorm.harness.simulation.simulate import Simulation, simulate
 from raftstorm.harness.world.virtual import NS
 from tests.harness.simulation.triggers.helpers import fired_steps, plan, step, trigger
 
+pytestmark = pytest.mark.heavy
+
 
 def run_logged(*faults: ScriptedFault) -> tuple[list[dict[str, Any]], list[dict[str, Any]]]:
     """Returns the fired steps and the message log of a run that must have no finding."""

@@ -27,6 +27,7 @@ VIEW = ClusterView(("n1", "n2", "n3", "n4", "n5"))
 SHORT = ("--cluster", "sim", "--nodes", "3", "--workload", "register", "--rate", "20", "--seed", "1")
 
 
+@pytest.mark.heavy
 def test_random_chains_cover_every_event_and_action_and_stay_valid_when_reduced() -> None:
     rng = Random(1)
     chains = [FAULT.plan(variant, VIEW, rng) for variant in ACTIONS for _ in range(40)]
@@ -73,6 +74,7 @@ def fired(run: str) -> list[Any]:
     return [(event["value"]["steps"], event["evidence"]) for event in begun if event["value"]["action"] == "begin"]
 
 
+@pytest.mark.heavy
 def test_exported_triggers_fire_at_the_same_events() -> None:
     assert command("run", *SHORT, "--time-limit", "10", "--nemesis", "trigger", "--swarm", "--name", "first") in (0, 2)
     assert command("schedule", "first", "--operations", "--out", "s.toml") == 0
@@ -82,6 +84,7 @@ def test_exported_triggers_fire_at_the_same_events() -> None:
     assert fired("second") == fired("first")
 
 
+@pytest.mark.processes
 def test_shrinking_removes_needless_steps_and_settings(monkeypatch: pytest.MonkeyPatch) -> None:
     merge = Log.merge
 

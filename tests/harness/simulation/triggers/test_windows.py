@@ -28,6 +28,7 @@ def test_every_window_is_tracked() -> None:
     assert WINDOWS.keys() == PROTOCOLS.keys()
 
 
+@pytest.mark.heavy
 def test_tracking_does_not_change_a_run() -> None:
     plain, tracked = (
         simulate(plan(nemesis="kill", nemesis_interval=1, **LIGHT), track_windows=track) for track in (False, True)
@@ -37,6 +38,7 @@ def test_tracking_does_not_change_a_run() -> None:
     assert tracked.windows["recovery"]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("isolated", "diverges"), [("leader", True), ("follower", False)])
 def test_only_a_deposed_leader_installs_over_a_divergent_log(isolated: str, diverges: bool) -> None:
     steps = step("commit", "isolate", 2.0, node=isolated), step("applied", "burst"), step("snapshot-install", "power")
@@ -54,6 +56,7 @@ def test_a_crash_after_the_window_does_not_count() -> None:
     assert not simulated.windows["snapshot-install:crash"]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "focus", ["joint-configuration:leader-change", "member-removed:membership-change", "log-repair:late-message"]
 )
@@ -65,6 +68,7 @@ def test_a_focused_run_reaches_its_window(focus: str) -> None:
     assert not simulated.findings
 
 
+@pytest.mark.heavy
 @pytest.mark.usefixtures("in_tmp_path")
 def test_a_focused_run_replays_without_further_options(capsys: pytest.CaptureFixture[str]) -> None:
     options = "--cluster sim --nodes 3 --workload register --nemesis trigger --rate 10 --time-limit 3 --seed 1"
@@ -73,6 +77,7 @@ def test_a_focused_run_replays_without_further_options(capsys: pytest.CaptureFix
     assert json.loads(capsys.readouterr().out.splitlines()[-1])["replay"]["identical"]
 
 
+@pytest.mark.heavy
 def test_focused_chains_can_be_stored_as_schedules() -> None:
     kind, rng = FocusedTrigger(FAULT, tuple(FOCUSES)), Random(1)
     for focus, (window, _) in [*FOCUSES.items()] * 3:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from tests.command import RUN_NAME
 from tests.end_to_end.processes import run
 from tests.harness.systems.custom import asserting
@@ -11,6 +13,7 @@ from tests.harness.systems.custom import asserting
 KILL = '[[fault]]\nat = 0.5\nuntil = 0.7\nkind = "kill"\nnodes = ["n1"]\n'
 
 
+@pytest.mark.processes
 def test_planted_bug_is_found_and_replays(tmp_path):
     (tmp_path / "kill.toml").write_text(KILL)
     system = ["--system", asserting.__file__]

@@ -10,6 +10,7 @@ from tests.command import RUN_NAME, command
 from tests.harness.systems.custom.leaderless import Leaderless, System
 
 pytestmark = [
+    pytest.mark.processes,
     pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux"),
     pytest.mark.usefixtures("in_tmp_path"),
 ]

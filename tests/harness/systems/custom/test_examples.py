@@ -36,6 +36,7 @@ def run_example(name: str, directory: Path, base: str, *options: str) -> dict[st
     return json.loads(out.splitlines()[-1])
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("name", "workload"), [("zookeeper", "register"), ("redis-sentinel", "set"), ("patroni", "set")]
 )
@@ -84,6 +85,7 @@ def test_the_mongodb_example_is_one_short_file_that_the_guide_shows() -> None:
     assert {(kind, plugin.name) for kind, plugin in own} == {("workload", "custom"), ("fault", "step-down")}
 
 
+@pytest.mark.processes
 def test_the_valkey_example_is_short_and_the_guide_shows_its_groups() -> None:
     path = EXAMPLES / "valkey/system.py"
     assert len(path.read_text().splitlines()) <= 60

@@ -195,6 +195,7 @@ def test_the_built_in_faults_do_not_find_that_bug(project):
     assert code == 0, out + err
 
 
+@pytest.mark.processes
 @linux
 @pytest.mark.raftstorm(**OPTIONS, concurrency=4)
 def test_pytest_and_live_commands_inject_them(raftstorm_cluster):

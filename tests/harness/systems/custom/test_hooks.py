@@ -30,6 +30,7 @@ class DictionaryClient(DictionaryClient):
 """
 
 
+@pytest.mark.processes
 def test_hooks_run_after_the_first_start_a_kill_and_the_final_restart(tmp_path):
     write_system(tmp_path, server=SEALED, client=HOOKS)
     _, verdict, _ = outcome(tmp_path, *RUN, *kill_schedule(tmp_path), "--final-restart")
@@ -37,6 +38,7 @@ def test_hooks_run_after_the_first_start_a_kill_and_the_final_restart(tmp_path):
     assert [phase["name"] for phase in verdict["phases"]].count("reads after restart") == 1
 
 
+@pytest.mark.processes
 def test_a_failing_hook_stops_the_start(tmp_path):
     hook = "DictionaryClient.setup_cluster = lambda self: self.run_command('echo no quorum >&2; exit 4')"
     write_system(tmp_path, client=f"DictionaryClient.startup_timeout_s = 2; {hook}")
@@ -47,6 +49,7 @@ def test_a_failing_hook_stops_the_start(tmp_path):
     assert f"exited with code 4 on n1: no quorum (at {tmp_path}/system.py:{line}," in err
 
 
+@pytest.mark.processes
 def test_a_hook_that_fails_after_a_fault_is_not_a_finding(tmp_path):
     # The server keeps its data in memory, so a kill would really lose any write.
     never_writes = "DictionaryClient.write = lambda self, key, value: self.server.unsupported()"

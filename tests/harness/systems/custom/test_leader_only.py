@@ -28,6 +28,7 @@ class LeaderOnly(DictionaryClient):
         super().connect()
 
 
+@pytest.mark.processes
 def test_followers_are_no_outage_and_retired_keys_are_read_before_and_after_the_restart(tmp_path, monkeypatch):
     extend_main_phase(monkeypatch.setattr)
     options = {"nodes": 3, "time_limit": 1.5, "nemesis": "none", "keys": 1, "ops_per_key": 10, "final_restart": True}

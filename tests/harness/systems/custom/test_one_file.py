@@ -66,6 +66,7 @@ def verdicts(verdict):
     return {result["checker"]: result["verdict"] for result in verdict["checkers"]}
 
 
+@pytest.mark.processes
 def test_a_correct_server_is_valid_and_every_key_is_read_back(monkeypatch):
     extend_main_phase(monkeypatch.setattr)
     verdict = verdict_of(*RUN)
@@ -81,6 +82,7 @@ def test_a_correct_server_is_valid_and_every_key_is_read_back(monkeypatch):
     assert unread_writes(only_lookups) == {"custom0": sum(op.key == "custom0" for op in booked)}
 
 
+@pytest.mark.processes
 def test_a_planted_bug_is_found_and_replays_and_is_checked_again_only_with_the_file(monkeypatch):
     extend_main_phase(monkeypatch.setattr)
     crowded = ["--keys=1", "--ops-per-key=1000", "--concurrency=10"]  # five writers for three seats: two must meet
@@ -105,6 +107,7 @@ def test_a_planted_bug_is_found_and_replays_and_is_checked_again_only_with_the_f
     assert not Path("imported").exists()
 
 
+@pytest.mark.processes
 def test_doctor_tries_the_operations_and_finds_a_wrong_model():
     Path("seats.py").write_text(Path("seats.py").read_text().replace("op.output == free", "op.output != free"))
     code, out, _ = run("doctor", *CLUSTER, "--json")
@@ -123,6 +126,7 @@ def no_adds(operations):
 """
 
 
+@pytest.mark.heavy
 def test_plugins_by_location_are_imported_only_when_named():
     Path("own.py").write_text(OWN)
     options = ["--workload=own.py:COUNTER", "--checker=own.py:no_adds", "--nemesis=none", "--time-limit=2"]

@@ -15,7 +15,10 @@ from tests.end_to_end.processes import finish, lines, run, run_extended, start, 
 from tests.harness.systems.custom import dictionary
 from tests.main_phase import extend_main_phase
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux"),
+]
 FLAGS = [f"--{name.replace('_', '-')}={value}" for name, value in dictionary.OPTIONS.items()]
 RUN = ["run", "--system", "system.py", "--name", RUN_NAME, *FLAGS]
 

@@ -11,7 +11,10 @@ from tests.command import RUN_NAME
 from tests.end_to_end.processes import run, wait
 from tests.harness.systems.custom import shards
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux"),
+]
 OPTIONS = ["--system=system.py", "--cluster=local", "--nodes=3", "--json"]
 
 

@@ -26,6 +26,7 @@ def count_writes(history, node):
     return sum((event["f"], event["type"], event.get("node")) == ("write", "ok", node) for event in events)
 
 
+@pytest.mark.processes
 def test_faults_hit_each_role_and_only_the_replicas_fail_over(tmp_path):
     options = {"system": "system.py", "cluster": "local", "nodes": 3, "concurrency": 6, "final_restart": False}
     cluster = Cluster(tmp_path / RUN_NAME, options, tmp_path, print)
@@ -52,6 +53,7 @@ def test_faults_hit_each_role_and_only_the_replicas_fail_over(tmp_path):
     assert '"title":"role: lock"' in (tmp_path / f"{RUN_NAME}/report.html").read_text()
 
 
+@pytest.mark.processes
 def test_doctor_shows_the_roles_and_measures_a_failover(tmp_path):
     options = ["--system=system.py", "--cluster=local", "--nodes=3", "--nemesis=kill", "--json"]
     _, out, err = run(tmp_path, "doctor", *options)

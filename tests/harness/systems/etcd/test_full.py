@@ -52,6 +52,7 @@ def etcd(folder: Path, quota_bytes: int) -> Iterator[Node]:
         ports.close()
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("quota_bytes", "call"),
     [

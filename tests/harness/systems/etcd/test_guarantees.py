@@ -77,6 +77,7 @@ def test_etcd_keeps_its_guarantees(tmp_path: Path, run: Run) -> None:
     assert all(fault["effective"] == fault["lifted"] > 0 for fault in verdict["faults"])
 
 
+@pytest.mark.processes
 @here
 def test_serializable_reads_are_not_linearizable(tmp_path: Path, run: Run) -> None:
     """An isolated follower keeps serving them."""
@@ -94,6 +95,7 @@ async def changes(site: Site) -> None:
         await every_variant(kind)(site)
 
 
+@pytest.mark.processes
 @here
 def test_members_are_removed_and_added_back() -> None:
     with on_one_local(system="etcd", names=NAMES[:3], faulty_disks=False) as do:

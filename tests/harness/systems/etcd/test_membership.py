@@ -144,6 +144,7 @@ def test_one_by_one_until_one_is_left() -> None:
     assert cluster.joined == [("n1", ["n1", "n3"]), ("n2", list(NAMES))]
 
 
+@pytest.mark.heavy
 def test_the_last_voter_stays_until_another_is_promoted() -> None:
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n3"])))
@@ -201,6 +202,7 @@ def test_slow_server_starts() -> None:
     assert cluster.joined == [("n2", list(NAMES))]
 
 
+@pytest.mark.heavy
 def test_learners_that_keep_exiting_are_abandoned() -> None:
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n2"])))

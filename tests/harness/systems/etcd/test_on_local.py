@@ -15,6 +15,7 @@ from tests.end_to_end.processes import run
 pytestmark = pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux")
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("cluster", ["auto", "local"])
 def test_a_missing_executable_is_reported_before_the_start(tmp_path: Path, cluster: str) -> None:
     commands = tmp_path / "bin"

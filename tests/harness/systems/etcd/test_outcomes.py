@@ -73,6 +73,7 @@ def test_responses(call: Call, response: Any, outcome: Any) -> None:
     assert run_calls(world, call) == [outcome]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("message", CLASSIFICATIONS)
 @pytest.mark.parametrize("call", [WRITE, CAS], ids=["write", "cas"])
 def test_every_error_of_the_table(call: Call, message: str) -> None:

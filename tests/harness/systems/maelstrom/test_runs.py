@@ -40,6 +40,7 @@ def run_node(tmp_path, script, options, schedule=None, run=run_extended):
     return run(tmp_path, "run", *options.split())
 
 
+@pytest.mark.processes
 def test_correct_node_is_valid_and_partitions_lose_messages(tmp_path):
     options = "--workload lin-kv,txn-list-append,txn-rw-register --time-limit 3 --rate 400 --call-timeout 0.5"
     code, out, err = run_node(tmp_path, wrapper("ticks"), options, PARTITION + PAUSE)
@@ -57,11 +58,13 @@ def test_correct_node_is_valid_and_partitions_lose_messages(tmp_path):
     assert gaps("n2", "n3") == gaps("n0", "n2") == []
 
 
+@pytest.mark.processes
 def test_a_node_may_call_a_service_before_it_answers_init(tmp_path):
     code, out, err = run_node(tmp_path, wrapper("service", "seed"), "--workload lin-kv --time-limit 1")
     assert code == 0, out + err
 
 
+@pytest.mark.processes
 def test_node_with_stale_reads_is_invalid(tmp_path):
     options = "--workload lin-kv --time-limit 2.2 --call-timeout 0.3"
     code, out, err = run_node(tmp_path, wrapper("stale"), options, PARTITION)
@@ -69,6 +72,7 @@ def test_node_with_stale_reads_is_invalid(tmp_path):
     assert "stale-read" in {anomaly["kind"] for anomaly in json.loads(out)["anomalies"]}
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("kind", ["kill", pytest.param("terminate", marks=pytest.mark.slow)])
 def test_services_keep_their_data_and_serve_every_node_after_their_host_restarts(tmp_path, kind):
     schedule = f'[[fault]]\nat = 0.5\nuntil = 0.8\nkind = "{kind}"\nnodes = ["n3"]\n'

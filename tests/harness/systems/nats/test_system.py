@@ -90,6 +90,7 @@ def test_status_and_state(responses: list[Any], status: Any, state: Any) -> None
     assert result(SYSTEM.state) == state
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux")
 @pytest.mark.skipif(which("nats-server") is None, reason="nats-server (Debian's package) is not installed")
 def test_local_run(tmp_path: Path) -> None:

@@ -56,6 +56,7 @@ def base(lines: list[str]) -> list[str]:
         return sorted(tar.getnames())
 
 
+@pytest.mark.processes
 def test_debootstrap_is_fetched_and_nothing_installed(log: Path) -> None:
     lines: list[str] = []
     assert base(lines) == [".", "./etc", "./etc/passwd", "./usr", "./usr/share", "./usr/share/doc"]
@@ -67,6 +68,7 @@ def test_debootstrap_is_fetched_and_nothing_installed(log: Path) -> None:
     assert "I: Retrieving" in lines
 
 
+@pytest.mark.processes
 def test_an_installed_debootstrap_is_used(log: Path, tmp_path: Path) -> None:
     (tmp_path / "tools" / "debootstrap").write_text(DEBOOTSTRAP)
     (tmp_path / "tools" / "debootstrap").chmod(0o755)
@@ -75,12 +77,14 @@ def test_an_installed_debootstrap_is_used(log: Path, tmp_path: Path) -> None:
     assert ran.endswith("with its own")
 
 
+@pytest.mark.processes
 def test_missing_package_lists_are_fetched_once(log: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("LISTS", "")
     base([])
     assert [line.split()[-1] for line in log.read_text().splitlines()][:3] == ["debootstrap", "update", "debootstrap"]
 
 
+@pytest.mark.processes
 def test_failure_reports_the_last_output(log: Path, tmp_path: Path) -> None:
     (tmp_path / "tools" / "debootstrap.sh").write_text("echo E: no route to mirror; exit 3\n")
     with pytest.raises(CannotRun, match=r"exited with code 3: E: no route to mirror\.$"):
@@ -100,6 +104,7 @@ def test_names_the_programs_that_are_missing(log: Path, tmp_path: Path) -> None:
         check_machine()
 
 
+@pytest.mark.processes
 def test_interrupt_leaves_no_process(log: Path, tmp_path: Path) -> None:
     (tmp_path / "tools" / "debootstrap.sh").write_text("/bin/sleep 600 & echo $!; wait\n")
     started: list[int] = []

@@ -79,6 +79,7 @@ def test_a_build_runs_no_helper(client: docker.DockerClient, fake: FakeEngine, t
     assert not (tmp_path / "called").exists()
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("helper", HELPERS)
 def test_a_pull_is_anonymous(client: docker.DockerClient, fake: FakeEngine, tmp_path: Path, helper: str) -> None:
     install_helper(tmp_path, HELPERS[helper])
@@ -86,12 +87,14 @@ def test_a_pull_is_anonymous(client: docker.DockerClient, fake: FakeEngine, tmp_
     assert logins(fake) == [{}]
 
 
+@pytest.mark.processes
 def test_a_working_helper_is_used(client: docker.DockerClient, fake: FakeEngine, tmp_path: Path) -> None:
     install_helper(tmp_path, """echo '{"Username": "u", "Secret": "s"}'""")
     pull(client, "other.example/db:1", lambda line: None)
     assert logins(fake) == [{"ServerAddress": "other.example", "Username": "u", "Password": "s"}]
 
 
+@pytest.mark.processes
 def test_a_failed_pull_gives_every_reason(
     client: docker.DockerClient, fake: FakeEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
