@@ -68,7 +68,7 @@ class LeaseExpiry:
                 for streak in _streaks(acquires, periods):
                     observed += 1
                     first, last = streak.refusals[0], streak.refusals[-1]
-                    # An indeterminate acquire or renewal may take effect at any later time, and start a lease of its own.
+                    # An indeterminate acquire or renewal may take effect at any later time, and start a new lease.
                     leases = 1 + bisect_right(unknown, completed_ns(last))
                     if last.invoke.time - completed_ns(first) > leases * self.limit_s * 1e9:
                         self._report(findings, key, streak)

@@ -44,7 +44,7 @@ def action_kinds(triggers: Iterable[Mapping[str, Any] | None], *, simulated: boo
             raise BadInput(
                 "Random triggers need --cluster sim. On real nodes, give a trigger its 'steps' in a --schedule."
             )
-        if not (details is None):
+        if details is not None:
             for step in parse_steps(details):
                 if simulated and step.pattern is not None:
                     raise BadInput(f"Simulated nodes have no log, so a step cannot wait for {step.on!r}.")
