@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from abc import abstractmethod
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
@@ -155,6 +156,10 @@ class Table(Sequence[Operation]):
     @abstractmethod
     def outcomes(self) -> Mapping[EventType, int]:
         """Counts the operations by outcome."""
+
+    def outcomes_by_name(self) -> Mapping[tuple[str, EventType], int]:
+        """Counts the operations by name and outcome."""
+        return Counter((op.f, op.outcome) for op in self)
 
     @abstractmethod
     def durations_ns(self) -> Mapping[tuple[str, str | None], Any]:

@@ -166,6 +166,11 @@ class Operations(Table):
         found = np.bincount(self.outcome, minlength=INFO + 1).tolist()
         return {type_: found[code] for code, type_ in _TYPES.items()}
 
+    def outcomes_by_name(self) -> dict[tuple[str, EventType], int]:
+        names, size = self.fs.all(), INFO + 1
+        counts = np.bincount(self.f * size + self.outcome).tolist()
+        return {(str(names[at // size]), _TYPES[at % size]): number for at, number in enumerate(counts) if number}
+
     def durations_ns(self) -> Mapping[tuple[str, str | None], Column]:
         rows = np.flatnonzero(self.outcome == OK)
         reads = Interner()

@@ -62,7 +62,10 @@ def counts(history: History) -> dict[str, int]:
 
 def count(operations: Iterable[Operation]) -> dict[str, dict[str, int]]:
     """Counts operations by name and outcome."""
-    tally = Counter((operation.f, operation.outcome) for operation in operations)
+    if isinstance(operations, Table):
+        tally = Counter(operations.outcomes_by_name())
+    else:
+        tally = Counter((operation.f, operation.outcome) for operation in operations)
     return {f: {outcome.value: tally[f, outcome] for outcome in COMPLETIONS} for f in sorted({f for f, _ in tally})}
 
 
