@@ -85,6 +85,7 @@ nav:
       - reference/maelstrom.md
       - reference/schedule-format.md
       - reference/history-format.md
+      - reference/history-files.md
       - reference/messages-format.md
       - reference/trace-format.md
       - reference/storage-format.md

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
@@ -43,6 +43,37 @@ class Rival:
     """True if it is valid whenever the first reading is."""
 
 
+class Option(NamedTuple):
+    """One way to settle a choice."""
+
+    entries: tuple[str, ...]
+    """The entries of --map that select it."""
+    meaning: str
+    """A clause that says when it is the right one."""
+    lenient: bool = False
+    """True if the history is valid with this option whenever it is with the choice's first."""
+    likeliest: bool = False
+
+
+class Choice(NamedTuple):
+    """Something that a file leaves open, with the likeliest option first."""
+
+    subject: str
+    options: Sequence[Option]
+
+
+class Readings(NamedTuple):
+    """The other ways to read a file (see readings.py)."""
+
+    choices: Sequence[Choice]
+    read: Callable[[Sequence[str]], History]
+    """Reads the file with further entries of --map."""
+    option: Callable[..., str]
+    """Returns the user's --map option with further entries."""
+    zero: Any = None
+    """0 or "", if reads return it although nothing wrote it. It then stands for a missing key."""
+
+
 @dataclass(frozen=True)
 class History:
     """The events of a run in recorded order."""
@@ -69,6 +100,8 @@ class History:
     rival: Rival | None = None
     unordered_line: int | None = None
     """The first line on which a drain or a transaction's read returns a set, whose elements have no order."""
+    readings: Readings | None = None
+    """Set for a file whose meaning is not defined by its format."""
 
     def annotated(self, **fields: Any) -> History:
         """Returns a copy of the history with different metadata, reusing the operations that are already paired."""

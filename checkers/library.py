@@ -21,7 +21,7 @@ If a checker runs out of time or memory, or crashes, or if no operation succeede
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
@@ -32,11 +32,13 @@ from raftstorm.checkers.errors import BadOption, suggest
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formats import AUTO, UnknownFormat, read
 from raftstorm.checkers.formats.field_map import MapOption
+from raftstorm.checkers.formats.layouts import Converter
 from raftstorm.checkers.history import READS, History, HistoryError
 from raftstorm.checkers.isolation_levels import ALIASES, WEAKER_LEVELS, canonical_model
 from raftstorm.checkers.model_catalog import MODELS, Model, UnknownModel, model_named, resolve_model
 from raftstorm.checkers.model_inference import infer_model
 from raftstorm.checkers.nil_reads import check_both_meanings
+from raftstorm.checkers.readings import check_every_reading, describe_checked
 from raftstorm.checkers.response_validation import (
     has_false_response,
     normalize_responses,
@@ -45,7 +47,6 @@ from raftstorm.checkers.response_validation import (
 )
 from raftstorm.checkers.runner import run_checker
 from raftstorm.checkers.stats import require_success
-from raftstorm.checkers.timestamp_order import check_every_reading
 from raftstorm.checkers.verdict import Result, Verdict, merge
 
 if TYPE_CHECKING:
@@ -104,12 +105,15 @@ def check(
 
     `expect` is the isolation level for transactions; the default is strict serializability. Without a `budget` there is
     no time limit. `clock` returns seconds and is used only for `Result.seconds`. Notes on how the file was interpreted
-    are in `details["remark"]`, and its mapping in `details["map"]`.
+    are in `details["remark"]`, and its mapping in `details["map"]`. For a pass, `details["checked"]` says how many
+    operations of each kind were checked and left out.
 
     Raises UnknownModel, UnknownLevel, BadInitial and HistoryError."""
     result, *others = check_all(history, resolve_model(model), initial, expect, lambda: budget or Budget(), clock)
     for other in others:
         result = _combine(result, other)
+    if result.verdict is Verdict.VALID:
+        result.details["checked"] = describe_checked(history)
     if history.mapping:
         result.details["map"] = history.mapping
     if history.remark:
@@ -127,6 +131,7 @@ def check_all(
 ) -> list[Result]:
     """Like `check`, but returns a separate result for reads in weaker modes (see read_modes.py)."""
     checker = checker_for(model, initial=initial, expect=expect)
+    zero = history.readings.zero if history.readings and model.ignore_nil_reads and initial is DEFAULT else None
     initial = model.initial if initial is DEFAULT else initial
     _reject_unsupported(history, model)
     if model.functions:  # a custom model interprets the input itself
@@ -137,7 +142,7 @@ def check_all(
     model_budget = budget()  # shared by all interpretations of an ambiguous file
 
     def check_once(candidate: History) -> list[Result]:
-        strong, weak = _normalize(candidate, model, booleans), []
+        strong, weak = _normalize(_zero_as_nil(candidate, zero), model, booleans), []
         if not STRONG_READS.issuperset(strong.read_modes):
             from raftstorm.checkers.read_modes import split_by_read_mode, weak_read_checker  # slow to import
 
@@ -155,9 +160,27 @@ def check_all(
     register_initial = initial if model.ignore_nil_reads else None
     check_order = partial(check_both_meanings, initial=register_initial, check=check_once)
     results = check_every_reading(history, check_order if _has_reads(model) else check_once)
-    if model.functions and (remarks := unused_input_remarks(history)):
+    remarks = unused_input_remarks(history) if model.functions else []
+    if zero is not None:
+        remarks.append(f"Nothing wrote {zero!r}, so a read of it counts as a read of a missing key.")
+    if remarks:
         results[0].details["remark"] = " ".join([results[0].details.get("remark", ""), *remarks]).strip()
     return results
+
+
+def _zero_as_nil(history: History, zero: Any) -> History:
+    """Replaces the zero value that a typed language returns for a missing key, in reads and in conditions."""
+    changed = []
+    for event in history.events if zero is not None else ():
+        if event.f in READS and event.value == zero:
+            changed.append(msgspec.structs.replace(event, value=None))
+        elif event.f == "cas":
+            is_zero = isinstance(event.value, list) and event.value[:1] == [zero]
+            value = [None, *event.value[1:]] if is_zero else event.value
+            changed.append(
+                msgspec.structs.replace(event, value=value, actual=None if event.actual == zero else event.actual)
+            )
+    return history.with_events(changed)
 
 
 def _has_reads(model: Model) -> bool:
@@ -206,10 +229,10 @@ def validate_nil_reads(model: Model, ignore_nil: bool | None) -> None:
 
 
 def load(
-    data: bytes,
+    data: bytes | Mapping[str, bytes],
     model: AnyModel | None,
     *,
-    format: str = AUTO,
+    format: str | Converter = AUTO,
     ignore_nil_reads: bool | None = None,
     keyed: bool | None = None,
     order: str | None = None,
@@ -231,16 +254,16 @@ def load(
         ignore_nil_reads=ignore_nil_reads,
         keyed=keyed,
         elle_conventions=elle,
-        strings=entry is None or entry is MODELS["kv"],
+        strings=None if entry is None else entry is MODELS["kv"],
         verbatim=custom,
     )
 
 
 def check_bytes(
-    data: bytes,
+    data: bytes | Mapping[str, bytes],
     model: AnyModel | None = None,
     *,
-    format: str = AUTO,
+    format: str | Converter = AUTO,
     ignore_nil_reads: bool | None = None,
     keyed: bool | None = None,
     order: str | None = None,

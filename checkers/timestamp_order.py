@@ -190,7 +190,7 @@ def _reorder(history: History, times: Sequence[int], **options: Any) -> tuple[Hi
     """Interleaves the operations anew. Also returns each event's previous index."""
     operations = [*history.operations]
     if not history.conflicting_times:  # the lines give the order of a client's operations that have no duration
-        operations.sort(key=lambda op: history.line_of(op.invoked))
+        operations.sort(key=lambda op: history.line_of(op.invoked), reverse=history.mapping.get("ties") == ["reversed"])
     clients = history.split_clients
     intervals = [
         Interval(
@@ -268,15 +268,3 @@ def verdict_of(results: Sequence[Result]) -> Verdict:
 def withhold(results: Sequence[Result], reason: str) -> list[Result]:
     """Makes the verdict unknown, because the file may not mean what was checked."""
     return [msgspec.structs.replace(each, verdict=Verdict.UNKNOWN, reason=reason, anomalies=[]) for each in results]
-
-
-def check_every_reading(history: History, check: Check) -> list[Result]:
-    """Checks a history from a file. The verdict is unknown if it rests on a guess about what the file means."""
-    rival = history.rival
-    results = check_both_orders(history.annotated(rival=None), check)
-    if history.doubt:
-        return withhold(results, history.doubt)
-    verdict = verdict_of(results)
-    if rival is None or verdict is Verdict.UNKNOWN or (rival.lenient and verdict is Verdict.VALID):
-        return results
-    return results if verdict_of(check_both_orders(rival.read(), check)) is verdict else withhold(results, rival.advice)

@@ -34,16 +34,18 @@ def check(history: str | PathLike[str] | bytes, model: AnyModel | Path | None = 
 
     `history` is a file, a store directory, or the bytes of a file. `model` is a built-in model's name, an object with
     `initial` and `step(state, op)`, or the path of a Python file that defines them; by default it is inferred.
-    `options` are those of `raftstorm.checkers.library.check_bytes`."""
+    `options` are those of `raftstorm.checkers.library.check_bytes`, and `format` may be a Python file's path."""
     from raftstorm.checkers.library import check_bytes
     from raftstorm.harness.errors import BadInput
-    from raftstorm.harness.run.checking.history_source import Source, load_model, read_source
+    from raftstorm.harness.run.checking.history_source import Source, load_format, load_model, read_source
 
     try:
         source = Source("", history) if isinstance(history, bytes) else read_source(Path(history))
     except OSError as error:  # callers may catch it as either
         both = type(type(error).__name__, (BadInput, type(error)), {})
         raise both(error.errno, error.strerror, error.filename) from None
+    if "format" in options:
+        options["format"] = load_format(options["format"])
     return check_bytes(source.data, source.workload if model is None else load_model(model), **options)
 
 

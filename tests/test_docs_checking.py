@@ -20,6 +20,7 @@ from raftstorm.harness.cli import main
 from tests.paths import ROOT, manual_page
 
 PAGE = manual_page("checking.md")
+REFERENCE = manual_page("history-files.md")
 BLOCK = re.compile(
     r"^```(?P<kind>\w+) (?P<what>file|exit|quiet)=(?P<name>\S+)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL
 )
@@ -68,7 +69,7 @@ def test_documented_output_is_current(
 
 
 def test_all_models_are_documented() -> None:
-    rows = MODEL_ROWS.search(PAGE.read_text())
+    rows = MODEL_ROWS.search(REFERENCE.read_text())
     assert rows is not None
     cells = [row.strip("| ").split(" | ") for row in rows[0].split("\n")]
     documented = {name: functions for name, _, functions, _ in cells}
@@ -76,4 +77,4 @@ def test_all_models_are_documented() -> None:
 
 
 def test_all_formats_are_documented() -> None:
-    assert all(f"| {name} |" in (ROOT / "docs/reference/history-format.md").read_text() for name in READERS)
+    assert all(f"| {name} |" in REFERENCE.read_text() for name in READERS)

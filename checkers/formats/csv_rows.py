@@ -9,7 +9,6 @@ from __future__ import annotations
 import csv
 import re
 from collections.abc import Hashable, Iterator
-from contextlib import suppress
 from itertools import compress
 from typing import Any, Final, NamedTuple
 
@@ -18,8 +17,8 @@ from msgspec import UNSET
 
 from raftstorm.checkers.formats.field_map import FieldMap, role_of
 from raftstorm.checkers.formats.file_decoding import MAX_EVENT_BYTES, decode_utf8, event_too_large
-from raftstorm.checkers.formats.history_builder import RETURNING
-from raftstorm.checkers.formats.json_objects import reject_deep
+from raftstorm.checkers.formats.json_objects import reject_deep, too_deep
+from raftstorm.checkers.formats.records import RETURNING
 from raftstorm.checkers.formats.table import MAX_FIELDS, Table
 from raftstorm.checkers.history import HistoryError
 
@@ -104,7 +103,7 @@ def _table(rows: Iterator[tuple[int, list[str]]], has_header: bool) -> Table:
             if "".join(cells[len(first) :] + first[len(cells) :]).strip():
                 raise HistoryError(line, f"the row has {len(cells)} cells, but the first row has {len(first)}")
             cells = (cells + [""] * len(first))[: len(first)]
-        if cells != first or not has_header:
+        if (cells != first or not has_header) and not cells[0].startswith(("# ", "// ")):
             lines.append(line)
             kept.append(cells)
     columns = {name: [row[at] if row[at].strip() else UNSET for row in kept] for at, name in enumerate(names)}
@@ -126,14 +125,16 @@ def _convert_decimal_commas(table: Table, mapping: FieldMap) -> None:
         table.columns[name] = [time.replace(",", ".") if time else UNSET for time in table.values(name)]
 
 
-def parse_cells(table: Table, mapping: FieldMap, *, strings: bool) -> None:
+def parse_cells(table: Table, mapping: FieldMap, *, strings: bool | None) -> None:
     """Gives the cells of mapped columns their types, in place. A value is JSON if possible, and otherwise text.
 
     With `strings`, numbers are text too if all operations are the kv model's: appending 1 and 2 gives "12".
     """
     operations = mapping.column(table, "f")
-    strings = strings and {*operations} <= {"get", "put", "append", "delete"}
     values = {name for role, name in mapping.fields.items() if role in _VALUE_ROLES}
+    if strings is None:
+        strings = "append" in operations or not _reads_unwritten_zero(table, values, operations)
+    strings = strings and {*operations} <= {"get", "put", "append", "delete"}
     parsed: dict[Any, Any] = {UNSET: UNSET}
     for name in values:
         for cell, line in dict(zip(table.columns[name], table.lines, strict=True)).items():
@@ -153,6 +154,17 @@ def parse_cells(table: Table, mapping: FieldMap, *, strings: bool) -> None:
         elif role not in (*_VALUE_ROLES, "f"):  # times stay text, because a float would lose digits
             cleaned = {cell: _clean(cell) for cell in {*column}}
             table.columns[name] = [*map(cleaned.__getitem__, column)]
+
+
+def _reads_unwritten_zero(table: Table, names: set[str], operations: list[str]) -> bool:
+    """Returns True if the values are numbers, among which 0 stands for no value."""
+    cells = {cell for name in names for cell in table.columns[name]} - {UNSET}
+    if "0" not in cells or not all(map(str.isdecimal, cells)):
+        return False
+    puts = [f == "put" for f in operations]
+    return any(
+        cells and "0" not in cells for cells in ({*compress(table.columns[name], puts)} - {UNSET} for name in names)
+    )
 
 
 def _clean(cell: Any) -> Any:
@@ -183,8 +195,12 @@ def _keep_labels_apart(parsed: dict[Any, Any], table: Table, names: set[str], up
 
 def _parse_cell(line: int, cell: str) -> Any:
     value = _LITERALS.get(cell.lower(), cell)
-    with suppress(ValueError, RecursionError):
+    try:
         value = msgspec.json.decode(cell)
+    except RecursionError:
+        raise too_deep(line) from None
+    except ValueError:
+        return value
     if isinstance(value, list | dict):
         reject_deep(line, [value])
     return value

@@ -10,7 +10,7 @@ from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.csv_rows import find_columns, find_header
 from raftstorm.checkers.formats.edn import read_elements
 from raftstorm.checkers.formats.field_map import FieldMap
-from raftstorm.checkers.formats.file_decoding import decode_utf8
+from raftstorm.checkers.formats.file_decoding import decode_utf8, reject_long_lines
 from raftstorm.checkers.formats.history_builder import NO_OPERATIONS
 from raftstorm.checkers.formats.jepsen_log import is_jepsen_log
 from raftstorm.checkers.formats.json_objects import is_json_lines, parse_objects
@@ -19,9 +19,11 @@ from raftstorm.checkers.formats.porcupine_json import is_etcd_request
 from raftstorm.checkers.formats.raftstorm import REQUIRED
 from raftstorm.checkers.formats.table import short_repr
 from raftstorm.checkers.history import HistoryError
+from raftstorm.checkers.readings import WAY_OUT
 
 _JSON: Final = re.compile(rb'(?:\xef\xbb\xbf)?\s*(?:\[\s*)?\{\s*"')
 _EDN: Final = re.compile(r"(?:[\s,]|;[^\n]*+)*+[\[({#]")
+_JEPSEN_LOGGER: Final = re.compile(r"(?:INFO|WARN|ERROR)\b.{0,200}\bjepsen\.[a-z]")
 NATIVE_ONLY: Final = frozenset(("key", "node", "log_index", "min_index", "session", "fault", "evidence"))
 SAMPLE_SIZE: Final = 20
 
@@ -30,6 +32,7 @@ def detect_format(data: bytes, given: FieldMap) -> str:
     """Returns the name of the format. Raises HistoryError if none matches."""
     if _JSON.match(data):
         return _json_format(data, given)
+    reject_long_edn(data)
     text = decode_utf8(data)
     error = None
     if _EDN.match(text):
@@ -41,12 +44,20 @@ def detect_format(data: bytes, given: FieldMap) -> str:
         return "csv"
     if is_jepsen_log(text):
         return "jepsen-log"
+    if _JEPSEN_LOGGER.search(text, 0, 1 << 16):
+        why = "this is a Jepsen log without operations: pass the history.edn or history.txt next to it"
+        raise HistoryError(1, why)
     if error is None and find_columns(text) is not None:
         return "csv"
     first = text.strip().split("\n")[0][:30].rstrip()
-    raise error or HistoryError(
-        1 + text[: text.index(first)].count("\n"), f"no known format starts with {first!r}: specify one with --format"
-    )
+    line = 1 + text[: text.index(first)].count("\n")
+    raise error or HistoryError(line, f"no known format starts with {first!r}: {WAY_OUT}")
+
+
+def reject_long_edn(data: bytes) -> None:
+    """Rejects an oversized event before parsing it. A long line of many events repeats the first one's first key."""
+    first_key = re.search(rb"\{\s*(:[^\s,]+)", data[:1000])
+    reject_long_lines(data, first_key[1] if first_key else b"{")
 
 
 def _json_format(data: bytes, given: FieldMap) -> str:

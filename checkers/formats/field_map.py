@@ -1,9 +1,11 @@
 """The mapping from a file's field names and values to their meanings. It is printed, and --map overrides it:
 
-    process=proc    the field `proc` holds the process; `Input.Key` is a member of a field, and `3` a CSV column
-    type.ok=Finish  the value `Finish` means ok; any field's value may be declared null, as in `value.null=MISSING`
-    ignore=shard    the field `shard` does not affect the verdict
-    unit=ms         the unit of the time fields whose names do not end with one
+    process=proc           the field `proc` holds the process; `Input.Key` is a member of a field, and `3` a CSV column
+    key=table,key=id       the key has several parts
+    type.ok=Finish         the value `Finish` means ok; any field's value may be null, as in `value.null=MISSING`
+    get:error.absent=no *  the same for one operation, and for all values that match a pattern
+    ignore=shard           the field `shard` does not affect the verdict
+    unit=ms                one of the SETTINGS
 
 This module has all the names and values that are recognized without --map. No decoder interprets a field itself.
 """
@@ -15,6 +17,8 @@ import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
+from fnmatch import fnmatchcase
+from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
 from raftstorm.checkers.errors import BadOption, suggest
@@ -59,7 +63,7 @@ FLAGS: Final = {
     **dict.fromkeys(("true", "t", "yes", "y", "1"), "true"),
     **dict.fromkeys(("false", "f", "no", "n", "0"), "false"),
 }
-READ_MODES: Final = ("linearizable", "lease", "sequential", "stale")
+READ_MODES: Final = ("linearizable", "lease", "sequential", "stale", "eventual")
 VOCABULARY: Final[Mapping[str, Mapping[str, str]]] = {
     "type": {"invoke": "invoke", **OUTCOMES},
     "status": OUTCOMES,
@@ -69,6 +73,19 @@ VOCABULARY: Final[Mapping[str, Mapping[str, str]]] = {
 }
 """For roles with a fixed set of meanings, the spellings that are recognized."""
 OPERATIONS: Final = {"set": "put", "del": "delete"}
+OUTCOME_CARRIERS: Final = ("error", "output", "value")
+"""The roles with free values, of which some may be declared to stand for an outcome."""
+SETTINGS: Final = {"unit": (*UNITS_NS,), "round": ("none", "down"), "ties": ("lines", "reversed")}
+"""The unit of time fields whose names have none; how durations were rounded; the order of rows with equal times."""
+_LIKELY_MEANINGS: Final = {
+    "invoke": re.compile(r"start(ed)?|begin|call|invo\w+|req(uest)?|sen[dt]"),
+    "ok": re.compile(
+        r"ok(ay)?|succe\w+|finish(ed)?|end|ret(urn)?|completed?|done|resp(onse)?|reply|recv|ack|commit(ted)?|true|20[014]"
+    ),
+    "info": re.compile(r".*(time.?.?out|deadline).*|indeterminate|unknown|unavailable|info|err(or)?|50[0-4]|408"),
+    "fail": re.compile(r"fail(ed|ure)?|.*(refused|rejected|conflict).*|abort(ed)?|409|412"),
+    "absent": re.compile(r".*(not.?found|no.?such.?key).*|[<(]?(nil|null|none)[>)]?|miss(ing)?|404"),
+}
 
 
 @dataclass
@@ -76,9 +93,11 @@ class FieldMap:
     fields: dict[str, str] = field(default_factory=dict)
     """Role -> the name of its field."""
     values: dict[str, dict[str, str]] = field(default_factory=dict)
-    """Role -> spelling -> meaning."""
+    """Role, or operation:role -> spelling -> meaning."""
     ignored: list[str] = field(default_factory=list)
-    unit: str | None = None
+    more_keys: list[str] = field(default_factory=list)
+    """The further fields of a key with several parts."""
+    settings: dict[str, str] = field(default_factory=dict)
     exact_operations: bool = False
     """True if operations keep their names. Otherwise READ is read, and SET is put."""
 
@@ -98,22 +117,25 @@ class FieldMap:
         return parsed
 
     def add(self, ours: str, theirs: str) -> None:
-        role, _, meaning = ours.partition(".")
-        meanings = [*dict.fromkeys(VOCABULARY.get(role, {}).values()), "null"]
+        scope, _, meaning = ours.rpartition(".") if "." in ours.rpartition(":")[2] else (ours, "", "")
+        role = scope.rpartition(":")[2] if meaning else scope
+        meanings = [*dict.fromkeys((OUTCOMES if role in OUTCOME_CARRIERS else VOCABULARY.get(role, {})).values())]
+        meanings += [*["absent"] * (role in ("status", "success", *OUTCOME_CARRIERS)), "null"]
         if ours == "ignore":
-            self.ignored.append(theirs)
-        elif ours == "unit":
-            if theirs not in UNITS_NS:
-                raise BadOption(f"--map unit must be one of {', '.join(UNITS_NS)}, not {theirs!r}.")
-            self.unit = theirs
-        elif role not in ROLES:
-            raise BadOption(f"--map has no entry named {role!r}: {suggest(role, (*ROLES, 'ignore', 'unit'))}")
+            self.ignored += [theirs] * (theirs not in self.ignored)
+        elif ours in SETTINGS:
+            if theirs not in SETTINGS[ours]:
+                raise BadOption(f"--map {ours} must be one of {', '.join(SETTINGS[ours])}, not {theirs!r}.")
+            self.settings[ours] = theirs
+        elif role not in ROLES or (role == "f" and scope != role):
+            raise BadOption(f"--map has no entry named {scope!r}: {suggest(role, (*ROLES, 'ignore', *SETTINGS))}")
         elif not meaning:
-            if self.fields.setdefault(role, theirs) != theirs:
+            if self.fields.setdefault(role, theirs) != theirs and role != "key":
                 raise BadOption(f"--map gives {role} two fields, {self.fields[role]!r} and {theirs!r}.")
+            self.more_keys += [theirs] * (role == "key" and theirs not in self.key_fields)
         elif role != "f" and meaning not in meanings:
             raise BadOption(f"--map: {role} has no value {meaning!r}: {suggest(meaning, meanings)}")
-        elif self.values.setdefault(role, {}).setdefault(spelling(theirs), meaning) != meaning:
+        elif self.values.setdefault(scope, {}).setdefault(spelling(theirs), meaning) != meaning:
             raise BadOption(f"--map gives the {role} {theirs!r} two meanings.")
 
     def entries(self) -> dict[str, list[str]]:
@@ -121,11 +143,24 @@ class FieldMap:
         entries: dict[str, list[str]] = {}
         for role in ROLES:
             if role in self.fields:
-                entries[role] = [self.fields[role]]
-            for text, meaning in self.values.get(role, {}).items():
-                entries.setdefault(f"{role}.{meaning}", []).append(text)
-        entries |= {"unit": [self.unit]} if self.unit else {}
+                entries[role] = self.key_fields if role == "key" else [self.fields[role]]
+            for scope in self._scopes(role):
+                for text, meaning in self.values[scope].items():
+                    entries.setdefault(f"{scope}.{meaning}", []).append(text)
+        entries |= {name: [value] for name, value in self.settings.items()}
         return entries | ({"ignore": [*self.ignored]} if self.ignored else {})
+
+    def _scopes(self, role: str) -> list[str]:
+        return [scope for scope in self.values if scope.rpartition(":")[2] == role]
+
+    @property
+    def key_fields(self) -> list[str]:
+        return [self.fields["key"], *self.more_keys] if "key" in self.fields else []
+
+    @property
+    def names(self) -> list[str]:
+        """The fields that are used or ignored."""
+        return [*self.fields.values(), *self.more_keys, *self.ignored]
 
     @property
     def has_rows(self) -> bool:
@@ -135,7 +170,7 @@ class FieldMap:
     def option(self, *more: str) -> str:
         """Returns the --map option for this mapping and further entries, quoted for a shell."""
         entries = [f"{ours}={theirs}" for ours, each in self.entries().items() for theirs in each]
-        return f"--map {shlex.quote(','.join([*entries, *more]))}"
+        return f"--map {shlex.quote(','.join(dict.fromkeys([*entries, *more])))}"
 
     def extended(self, entries: Iterable[str]) -> FieldMap:
         """Returns a copy with further entries, such as process=p."""
@@ -145,32 +180,55 @@ class FieldMap:
         return copy
 
     def unused(self, names: Iterable[str]) -> list[str]:
-        used = [*self.fields.values(), *self.ignored]
-        return [name for name in names if name not in used and name.rpartition(".")[0] not in used]
+        used = self.names
+        return [name for name in names if not any(f"{name}.".startswith(f"{each}.") for each in used)]
 
     def completed(self, names: Iterable[str]) -> FieldMap:
         """Returns a copy in which the remaining roles have the fields that are named after them."""
         free = self.unused(names)
         fields = dict(self.fields)
-        for name in sorted(free, key=lambda name: _letters(name) not in ROLES):
+        for name in sorted(free, key=lambda name: (_letters(name) not in ROLES, not _own_role(name))):
             if role := role_of(name):
                 fields.setdefault(role, name)
         return replace(deepcopy(self), fields=fields)
+
+    def meaning(self, role: str, text: str, f: str | None = None) -> str | None:
+        """Returns the meaning that the entries give to a spelling, on operations named f."""
+        for given in (self.values.get(f"{f}:{role}", {}), self.values.get(role, {})):
+            if text in given:
+                return given[text]
+            for pattern, meaning in given.items():
+                if "*" in pattern and (meaning == "ok" or re.search("[a-z]", pattern)) and _matches(pattern, text):
+                    return meaning
+        return None
+
+    def declared(self, table: Table, role: str) -> list[str | None]:
+        """Returns the meaning that the entries give to each value of a role, or an empty list if there are none."""
+        if not (scopes := self._scopes(role)):
+            return []
+        column = table.hashable(self.fields[role])
+        if scopes == [role]:
+            return [*map({each: self.meaning(role, spelling(each)) for each in {*column}}.__getitem__, column)]
+        pairs = [*zip(self.column(table, "f"), column, strict=True)]
+        return [*map({(f, each): self.meaning(role, spelling(each), f) for f, each in {*pairs}}.__getitem__, pairs)]
 
     def column(self, table: Table, role: str) -> list[Any]:
         """Returns the meanings of a role's values, and adds the spellings that it translated to this mapping.
 
         Raises HistoryError for a value that has no meaning."""
-        column = table.values(self.fields.get(role))
-        given = self.values.get(role, {})
         if role not in self.fields or (role != "f" and role not in VOCABULARY):
-            return [None if spelling(value) in given else value for value in column] if given else column
-        if not {*map(type, column)}.isdisjoint((list, dict)):
-            column = [short_repr(value) if isinstance(value, list | dict) else value for value in column]
+            column = table.joined(self.key_fields) if role == "key" else table.values(self.fields.get(role))
+            kept = (None, "fail", "info") if role == "error" else (None, "ok")
+            if declared := self.declared(table, role):
+                return [value if meaning in kept else None for value, meaning in zip(column, declared, strict=True)]
+            return column
+        column = table.hashable(self.fields[role])
+        declared = self.declared(table, role) if self._scopes(role) not in ([], [role]) else []
+        undeclared = (value for value, each in zip(column, declared, strict=True) if not each) if declared else column
         meanings: dict[Any, Any] = {}
-        for value in dict.fromkeys(column):
+        for value in dict.fromkeys(undeclared):
             text = spelling(value)
-            meaning = given.get(text) or VOCABULARY.get(role, {}).get(text)
+            meaning = self.meaning(role, text) or VOCABULARY.get(role, {}).get(text)
             if meaning is None and role == "f" and isinstance(value, str):
                 meaning = self.operation_name(value)
             if meaning is not None and meaning.lower() != text:
@@ -179,6 +237,8 @@ class FieldMap:
                 why = f"{self.fields[role]!r} has the unrecognized value {short_repr(value)}"
                 raise HistoryError(table.lines[column.index(value)], why)
             meanings[value] = None if meaning == "null" else meaning
+        if declared:
+            return [None if each == "null" else each or meanings[v] for v, each in zip(column, declared, strict=True)]
         return [*map(meanings.__getitem__, column)]
 
     def operation_name(self, text: str) -> str:
@@ -192,7 +252,7 @@ class FieldMap:
         """Returns the unit that the name of a time field ends with, or else the one that the user gave."""
         name = self.fields.get(role, "")
         match = re.search(r"([num]s|[\W_]s|(?<=[a-z])S)\W*$", name.replace("µ", "u").replace("Ms", "ms"))
-        return UNITS_NS[_letters(match[1])] if match else UNITS_NS.get(self.unit or "")
+        return UNITS_NS[_letters(match[1])] if match else UNITS_NS.get(self.settings.get("unit", ""))
 
 
 def spelling(value: Any) -> str:
@@ -201,7 +261,32 @@ def spelling(value: Any) -> str:
     return "" if value is None else re.sub(r"^:|(?<=^\d)\.0$", "", str(value).strip().lower())
 
 
+def _matches(pattern: str, text: str) -> bool:
+    return fnmatchcase(text, re.sub(r"[?[]", r"[\g<0>]", pattern))
+
+
+def likely_meaning(text: str) -> str | None:
+    """Returns what a word or a message usually means: invoke, ok, info, fail or absent."""
+    return next((meaning for meaning, pattern in _LIKELY_MEANINGS.items() if pattern.fullmatch(text[:300])), None)
+
+
 def role_of(name: str) -> str | None:
+    """Returns the role that a field has by default. A member has its own, unless its parent is on the other side."""
+    parent, _, member = name.rpartition(".")
+    if (role := _own_role(name)) or not parent:
+        return role
+    role, side = _own_role(member), _own_role(parent.partition(".")[0])
+    if role == "value":
+        return side if side in ("input", "output") else None
+    if role in ("f", "type", "key", "expected", "new"):
+        return None if side == "output" else role
+    if role in ("status", "success", "error"):
+        return None if side == "input" else role
+    return role if role in ("process", "start", "end") and side is None else None
+
+
+@lru_cache(maxsize=1024)
+def _own_role(name: str) -> str | None:
     letters = _letters(name)
     return next((role for role, pattern in ROLES.items() if re.fullmatch(pattern, letters)), None)
 
@@ -214,8 +299,8 @@ def infer_map(table: Table, given: FieldMap) -> FieldMap:
     """Completes the user's mapping for a table.
 
     Raises BadOption if the user's mapping does not fit the table."""
-    for name in (*given.fields.values(), *given.ignored):
-        if not any(name in (each, each.rpartition(".")[0]) for each in table.columns):
+    for name in given.names:
+        if not any(f"{each}.".startswith(f"{name}.") for each in table.columns):
             raise BadOption(f"--map: the operations have no field {name!r}: {suggest(name, table.columns)}")
     mapping = given.completed(table.columns)
     fields = mapping.fields
@@ -238,7 +323,7 @@ def infer_map(table: Table, given: FieldMap) -> FieldMap:
             others = {role: each for role, each in fields.items() if each != name}
             if others.keys() & {"value", "output"} and spellings(table, name) <= OUTCOMES.keys():
                 mapping.fields = fields = others | {"status": name}
-    for role in given.values.keys() - fields.keys():
+    for role in {scope.rpartition(":")[2] for scope in given.values} - fields.keys():
         raise BadOption(f"--map translates values of {role}, but no field has that role: add {role}=FIELD.")
     if fields.keys() >= {"start", "end", "duration"}:
         raise BadOption("--map duration does not apply to a file with both start and end times.")
@@ -250,13 +335,14 @@ def _match_outcomes(table: Table, mapping: FieldMap) -> None:
     """Applies an entry for 0 to a file that writes false, and so on for all flags.
 
     Raises BadOption if another entry matches nothing, and may have been meant for a value with a default meaning."""
-    for role, text in absent_values(table, mapping):
-        given, defaults = mapping.values[role], VOCABULARY.get(role, {})
+    for scope, text in absent_values(table, mapping):
+        role = scope.rpartition(":")[2]
+        given, defaults = mapping.values[scope], VOCABULARY.get(role, {})
         others = sorted(spellings(table, mapping.fields[role]) & defaults.keys() - given.keys())
         if synonyms := [each for each in others if text in FLAGS and FLAGS.get(each) == FLAGS[text]]:
             given |= dict.fromkeys(synonyms, given.pop(text))
-    for role, text in absent_values(table, mapping):
-        given, defaults = mapping.values[role], VOCABULARY.get(role, {})
+    for role, text in (each for each in absent_values(table, mapping) if each[0] in VOCABULARY):
+        given, defaults = mapping.values[role], VOCABULARY[role]
         for each in sorted(spellings(table, mapping.fields[role]) & defaults.keys() - given.keys()):
             if role in ("type", "status", "success") and defaults[each] not in (given[text], "invoke", "ok", "true"):
                 raise BadOption(
@@ -266,18 +352,16 @@ def _match_outcomes(table: Table, mapping: FieldMap) -> None:
 
 
 def absent_values(table: Table, mapping: FieldMap) -> list[tuple[str, str]]:
-    """Returns the role and spelling of each mapped value that never occurs."""
+    """Returns the scope and spelling of each mapped value that never occurs."""
+    found = {scope: spellings(table, mapping.fields[scope.rpartition(":")[2]]) for scope in mapping.values}
     return [
-        (role, text)
-        for role, given in mapping.values.items()
-        for text in sorted(given.keys() - spellings(table, mapping.fields[role]))
+        (scope, text)
+        for scope, given in mapping.values.items()
+        for text in sorted(given.keys() - found[scope])
+        if "*" not in text or not any(_matches(text, each) for each in found[scope])
     ]
 
 
 def spellings(table: Table, name: str | None) -> set[str]:
     """Returns the distinct spellings of a field's values."""
-    column = table.values(name) if name in table.columns else []
-    try:
-        return {*map(spelling, {*column})}
-    except TypeError:
-        return {*map(spelling, column)}
+    return {*map(spelling, {*table.hashable(name)})} if name in table.columns else set()

@@ -23,7 +23,6 @@ MAX_EVENT_BYTES: Final = 1 << 24
 """The limit for one event: twice the size of a read of a million elements."""
 _CHUNK_BYTES: Final = 1 << 20
 _GZIP: Final = b"\x1f\x8b"
-_JEPSEN: Final = b"JEPSEN\0"
 _MARKS: Final = (
     (b"\xff\xfe\0\0", "utf-32"),
     (b"\0\0\xfe\xff", "utf-32"),
@@ -38,16 +37,30 @@ _CI_PREFIX: Final = re.compile(
 """A timestamp as GitHub Actions and Jenkins add it. `gh run view --log` also puts the job and the step before it."""
 _COLOR: Final = re.compile(rb"\x1b\[[0-9;]*m")
 _BINARY_FILE: Final = "this is a binary file; instead of test.jepsen or test.fressian, use the history.edn next to it"
+_OTHER_FILES: Final = {
+    re.compile(rb"JEPSEN\0"): _BINARY_FILE,
+    re.compile(rb"PK\x03\x04|7z\xbc\xaf|.{257}ustar[\0 ]", re.DOTALL): (
+        "this is an archive: unpack it, and pass the history file or the store directory"
+    ),
+    re.compile(
+        rb"\xfd7zXZ|BZh\d1AY|\x28\xb5\x2f\xfd"
+    ): "this file is compressed, but not with gzip: decompress it first",
+    re.compile(rb"\s*<(?:!doctype html|html)", re.IGNORECASE): (
+        "this is an HTML page, such as Porcupine's visualization: pass the operations that it was made from, "
+        "which in Go are json.Marshal of the []porcupine.Operation"
+    ),
+}
 
 
 def to_utf8(data: bytes) -> bytes:
-    """Returns the content as UTF-8. Raises HistoryError if it is too large, corrupt, or in Jepsen's binary format."""
+    """Returns the content as UTF-8. Raises HistoryError if it is too large, corrupt, or another kind of file."""
     if data.startswith(_GZIP):
         data = _decompress(data)
     if len(data) > MAX_BYTES:
         raise _too_large("the file")
-    if data.startswith(_JEPSEN):
-        raise HistoryError(1, _BINARY_FILE)
+    for signature, reason in _OTHER_FILES.items():
+        if signature.match(data, 0, 1000):
+            raise HistoryError(1, reason)
     encoding = _encoding(data)
     if encoding is not None:
         try:
@@ -70,11 +83,12 @@ def reject_large(data: bytes) -> None:
         )
 
 
-def reject_long_lines(data: bytes) -> None:
-    """Rejects oversized lines cheaply, by checking that every window of MAX_EVENT_BYTES contains a newline."""
+def reject_long_lines(data: bytes, separator: bytes = b"\n") -> None:
+    """Rejects oversized events cheaply, by checking that every window of MAX_EVENT_BYTES has a newline or separator."""
     begin = 0
     while len(data) - begin > MAX_EVENT_BYTES:
         end = data.rfind(b"\n", begin, begin + MAX_EVENT_BYTES)
+        end = data.rfind(separator, begin, begin + MAX_EVENT_BYTES) if end < 0 else end
         if end < 0:
             raise event_too_large(data.count(b"\n", 0, begin) + 1)
         begin = end + 1

@@ -20,19 +20,15 @@ from raftstorm.checkers.formats.field_map import FieldMap, MapOption
 from raftstorm.checkers.formats.independent_keys import extract_keys
 from raftstorm.checkers.formats.micro_operations import TRANSACTION, is_transaction, normalize_transactions
 from raftstorm.checkers.formats.process_numbers import number_processes, with_processes
-from raftstorm.checkers.formats.records import Record
+from raftstorm.checkers.formats.records import FINAL_READ, RETURNING, Record
 from raftstorm.checkers.formats.table import short_repr
 from raftstorm.checkers.history import READS, History, HistoryError, reject_null_padding
 from raftstorm.checkers.nil_reads import apply_nil_meaning
-from raftstorm.checkers.operation import QUERIES
 from raftstorm.checkers.timestamp_order import note_backward_times
 
 EVENT_NS: Final = 1_000_000
 TYPES: Final[dict[str | None, EventType]] = {str(type_): type_ for type_ in EventType}
-FINAL_READ: Final = "final-read"
 NO_OPERATIONS: Final = "the history has no client operations"
-RETURNING: Final = frozenset((*QUERIES, FINAL_READ))
-"""The operations that take no argument and return a value."""
 _WRITING: Final = frozenset(("write", "put", "append", "add", "enqueue", "push"))
 
 
@@ -47,8 +43,8 @@ class ReadOptions(TypedDict, total=False):
     """Whether values are [key value] pairs. None infers it from the events."""
     elle_conventions: bool
     """False prevents transactions from being read with Elle's conventions."""
-    strings: bool
-    """False prevents the numbers that a CSV file puts and gets from being read as text."""
+    strings: bool | None
+    """Whether the numbers that a CSV file puts and gets are read as text. None infers it."""
     verbatim: bool
     """For custom models: do not rename operations, or look for keys or transactions inside values."""
 

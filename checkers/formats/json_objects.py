@@ -83,7 +83,7 @@ def _parse_object(text: str, at: int, line: int) -> tuple[dict[str, Any], int]:
     except json.JSONDecodeError as error:
         raise HistoryError(text.count("\n", 0, error.pos) + 1, f"not JSON: {error.msg}") from None
     except RecursionError:
-        raise HistoryError(line, f"brackets are nested more than {MAX_DEPTH} deep") from None
+        raise too_deep(line) from None
     except ValueError as error:
         raise HistoryError(line, f"not JSON: {error}") from None
     if not isinstance(value, dict):
@@ -93,10 +93,14 @@ def _parse_object(text: str, at: int, line: int) -> tuple[dict[str, Any], int]:
     return value, end
 
 
+def too_deep(line: int) -> HistoryError:
+    return HistoryError(line, f"brackets are nested more than {MAX_DEPTH} deep")
+
+
 def reject_deep(line: int, value: list[Any] | dict[str, Any], depth: int = 0) -> None:
     """Raises HistoryError if a value is nested deeply enough to overflow the stack of later steps."""
     if depth == MAX_DEPTH:
-        raise HistoryError(line, f"brackets are nested more than {MAX_DEPTH} deep")
+        raise too_deep(line)
     for item in value.values() if isinstance(value, dict) else value:
         if isinstance(item, list | dict):
             reject_deep(line, item, depth + 1)

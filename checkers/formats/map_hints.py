@@ -1,143 +1,151 @@
-"""Guesses about fields that a mapping does not explain.
+"""A view of a table with one entry per operation, and suggestions for a mapping that leaves a file unreadable.
 
-Nothing here decides what a file means. A guess only withholds the verdict, or appears in a message as a suggestion.
-Users follow suggestions, so one needs evidence for each entry, and is shown only after a trial on the file.
+Suggestions come from the values of fields, not from their names. Users follow them, so one is shown only after a trial
+on the file.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Collection, Iterator, Sequence
-from itertools import islice, pairwise
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property
+from itertools import compress, islice, permutations, product
 from typing import Any, Final
 
-from raftstorm.checkers.events import EventType
-from raftstorm.checkers.formats.field_map import FLAGS, OUTCOMES, VOCABULARY, FieldMap, role_of, spelling, spellings
-from raftstorm.checkers.formats.records import marks_completions
+from raftstorm.checkers.formats.field_map import VOCABULARY, FieldMap, likely_meaning, role_of, spelling, spellings
+from raftstorm.checkers.formats.records import RETURNING
 from raftstorm.checkers.formats.table import Table, short_repr
 from raftstorm.checkers.formats.timestamps import clock_kind, to_nanoseconds
-from raftstorm.checkers.history import History, HistoryError
-from raftstorm.checkers.operation import QUERIES, READS
-from raftstorm.checkers.timestamp_order import RENUMBERED
+from raftstorm.checkers.history import READS, HistoryError
 
-MAX_OUTCOMES: Final = 10
-"""A field with more distinct values than this is not an outcome."""
 MAX_LISTED: Final = 20
-CONTENTS: Final = {"status": "an outcome", "time": "a time", "key": "a key", "value": "a value", "process": "a process"}
-_DESCRIPTIVE: Final = re.compile(
-    r"(.* )?(node|host|server|endpoint|latency|duration|took|index|seq|uuid|comment|metadata)( .*)?"
-    r"|(op|operation|request|req|trace|span|txn|event) id|unnamed 0|"
-)
-_NAMES: Final = {
-    role: re.compile(pattern)
-    for role, pattern in {
-        "time": r"t|.*(time(?!d? ?out)|stamp|clock|date).*|(.* )?(ts|at|when|[num]s|nanos|micros|millis|start|end)",
-        "status": r".*(stat(us|e)|outcome|result|succe|fail|err|exception|time|abort|commit|unknown).*"
-        r"|(.* )?(ok|code|rc|ack|acked)",
-        "process": r"p|c|who|(proc|actor|caller|session|goroutine).*|[pct]id",
-        "key": r"k|obj|object|reg|register|path",
-        "value": r"v|data|payload|body",
-    }.items()
-}
-_ROW_CLOCKS: Final = {
-    "start": re.compile(r"(.* )?(start|begin|began|sent|send|call|invo).*|t 0"),
-    "end": re.compile(r"(.* )?(end|finish|recv|receiv|return|done|complet).*|t 1"),
-    "duration": re.compile(r"(duration|latency|took)( [num]?s)?"),
-}
-_LIKELY_MEANINGS: Final = {
-    "invoke": re.compile(r"start(ed)?|begin|call|invo\w+|req(uest)?|sen[dt]"),
-    "ok": re.compile(
-        r"okay|succeeded|finish(ed)?|end|ret(urn)?|completed?|done|resp(onse)?|reply|recv|ack|commit(ted)?|true|20[014]"
-    ),
-    "fail": re.compile(r"failure|refused|rejected|abort(ed)?|conflict"),
-    "info": re.compile(r"timed.?out|indeterminate|5\d\d"),
-}
-_OPERATIONS: Final = frozenset((*QUERIES, "write", "put", "set", "cas", "append", "add", "enqueue", "txn", "acquire"))
+SAMPLE_SIZE: Final = 2_000
+REGISTER: Final = frozenset((*READS, "write", "put", "cas", "delete"))
+_OPERATIONS: Final = REGISTER | RETURNING | {"set", "append", "add", "enqueue", "txn", "acquire"}
 
 
-def _words(name: str) -> str:
-    return " ".join(re.findall(r"[a-z]+|\d+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name).lower()))
+class Columns:
+    """The fields of a table by operation. Values that cannot be hashed are replaced by their text."""
+
+    def __init__(self, table: Table, mapping: FieldMap) -> None:
+        self.table, self.mapping = table, mapping
+        self._texts: dict[str | None, list[str]] = {}
+        self.invocations = [] if mapping.has_rows else [each == "invoke" for each in mapping.column(table, "type")]
+        kinds = mapping.column(table, "f")
+        self.kinds: list[Any] = kinds if mapping.has_rows else [kinds[first] for first, _ in self._pairs]
+        self.counts = Counter(self.kinds)
+        self.is_register = self.counts.keys() <= REGISTER
+        self.is_update = [f not in RETURNING for f in self.kinds]
+
+    @cached_property
+    def _pairs(self) -> list[list[int]]:
+        """The rows of each operation's invocation and completion. Without a completion, they are the same."""
+        pairs: list[list[int]] = []
+        pending: dict[Any, list[int]] = {}
+        for row, process in enumerate(self.table.hashable(self.mapping.fields.get("process"))):
+            if self.invocations[row]:
+                pairs.append(pending.setdefault(process, [row, row]))
+            elif process in pending:
+                pending.pop(process)[1] = row
+        return pairs
+
+    def field(self, name: str | None) -> list[Any]:
+        """Returns a field's value for each operation: that of its completion, or else that of its invocation."""
+        values = self.table.hashable(name)
+        if self.mapping.has_rows:
+            return values
+        return [values[first] if values[last] is None else values[last] for first, last in self._pairs]
+
+    def role(self, role: str) -> list[Any]:
+        return self.field(self.mapping.fields.get(role))
+
+    def texts(self, name: str | None) -> list[str]:
+        if name not in self._texts:
+            values = self.field(name)
+            self._texts[name] = [*map({each: spelling(each) for each in {*values}}.__getitem__, values)]
+        return self._texts[name]
+
+    @cached_property
+    def completed(self) -> list[bool]:
+        if not self.mapping.has_rows:
+            return [first != last for first, last in self._pairs]
+        return [each is not None for each in self.role("end" if "end" in self.mapping.fields else "duration")]
+
+    @cached_property
+    def keys(self) -> list[Any]:
+        names = self.mapping.key_fields
+        return [*zip(*map(self.field, names), strict=True)] if len(names) > 1 else self.role("key")
+
+    @cached_property
+    def result_role(self) -> str | None:
+        if "output" in self.mapping.fields and any(compress(self.role("output"), (not u for u in self.is_update))):
+            return "output"
+        return next((role for role in ("value", "output") if role in self.mapping.fields), None)
+
+    @cached_property
+    def results(self) -> list[Any]:
+        """What each read returned, or each operation if none is known to be a read."""
+        values = self.role(self.result_role or "output")
+        if all(self.is_update):
+            return self.role("output")
+        return [None if is_update else value for is_update, value in zip(self.is_update, values, strict=True)]
+
+    @cached_property
+    def arguments(self) -> list[Any]:
+        """What each update wrote. For a cas, that is its new value."""
+        found: list[Any] = [None] * len(self.kinds)
+        for name in filter(None, map(self.mapping.fields.get, ("new", "input", "value"))):
+            values = self.table.values(name)
+            values = values if self.mapping.has_rows else [values[first] for first, _ in self._pairs]
+            if "cas" in self.counts and "expected" not in self.mapping.fields:
+                pairs = zip(self.kinds, values, strict=True)
+                values = [each[-1] if f == "cas" and isinstance(each, list) and each else each for f, each in pairs]
+            rows = zip(found, Table([], {name: values}).hashable(name), self.is_update, strict=True)
+            found = [value if is_update and known is None else known for known, value, is_update in rows]
+        return found
+
+    @cached_property
+    def written(self) -> set[Any]:
+        return {*self.arguments} - {None}
+
+    @cached_property
+    def informative(self) -> list[bool]:
+        """Whether each operation returned something, which for a register must have been written."""
+        return [*map((self.written - {"", 0}).__contains__ if self.is_register else bool, self.results)]
+
+    def holders(self, names: Iterable[str]) -> list[str]:
+        """Returns the fields in which most reads that have a value have one that was written."""
+        found = []
+        for name in names:
+            values = [each for each, u in zip(self.field(name), self.is_update, strict=True) if each and not u]
+            texts = {*map(spelling, islice(self.written, 100 * SAMPLE_SIZE))} if self.table.untyped else self.written
+            seen = sum((spelling(each) if self.table.untyped else each) in texts for each in values[:SAMPLE_SIZE])
+            if 2 * seen >= min(len(values), SAMPLE_SIZE) > 0:
+                found.append(name)
+        return found
 
 
-def likely_role(name: str, values: Sequence[Any], missing: Collection[str]) -> str | None:
-    """Returns the role that an unused field may have, or None if it cannot affect the verdict.
-
-    `missing` are the roles that no field has. Anything that varies is suspected of having one of those."""
-    words, distinct = _words(name), {*map(spelling, {each for each in values if not isinstance(each, list | dict)})}
-    if all(each is None for each in values) or _DESCRIPTIVE.fullmatch(words) or role_of(name) == "process":
-        return None
-    if name == "exception" and "status" not in missing:  # Jepsen's details of an info
-        return None
-    for role, pattern in _NAMES.items():
-        if pattern.fullmatch(words) and (role in missing or role in ("time", "status")):
-            return role
-    is_flag = distinct <= {"", *FLAGS} and (len(distinct) > 1 or "false" in distinct)
-    if is_flag or not distinct.isdisjoint(OUTCOMES):
-        return "status"
-    if "value" in missing and (len(distinct) > 1 or any(isinstance(each, list | dict) for each in values)):
-        return "value"
-    if len(distinct) < 2:
-        return None
-    if "time" in missing and (times := _as_times(values)):
-        if any(later < earlier for earlier, later in pairwise(times)):
-            return "time"
-        if len(distinct) == len(values):  # a counter or a clock that agrees with the order of the lines
-            return None
-    if "status" in missing and len(distinct) <= MAX_OUTCOMES:
-        return "status"
-    if values[0] is None or len(distinct) == len(values) > MAX_OUTCOMES:  # keys repeat, and invocations have them
-        return None
-    return next((role for role in ("key", "process") if role in missing), None)
-
-
-def _as_times(values: Sequence[Any]) -> list[int]:
+def as_times(values: Sequence[Any]) -> list[int]:
+    """Returns the values in nanoseconds, or an empty list if they are not all times."""
     try:
         return to_nanoseconds(values, range(len(values)))
     except HistoryError:
         return []
 
 
-def missing_roles(mapping: FieldMap, history: History) -> set[str]:
-    """Returns the roles that nothing in a history has."""
-    roles = mapping.fields.keys()
-    failures = {"fail", "info"} & {*mapping.values.get("type", {}).values()}
-    present = {
-        "status": roles & {"status", "success"} or ("type" in roles and (failures or not marks_completions(mapping))),
-        "time": roles & {"time", "start", "end"},
-        "value": "value" in roles or roles >= {"input", "output"},
-        "process": "process" in roles,
-        "key": "key" in roles or any(event.key is not None or event.f == "txn" for event in history.events),
-    }
-    return {role for role, found in present.items() if not found}
+def alternates(processes: Iterable[Any], invocations: Iterable[bool]) -> bool:
+    """Returns True if the events of each process are an invocation, a completion, an invocation and so on."""
+    busy: dict[str, bool] = {}
+    for process, is_invocation in zip(map(repr, processes), invocations, strict=True):
+        if busy.get(process, False) == is_invocation:
+            return False
+        busy[process] = is_invocation
+    return True
 
 
-def unused_fields_remark(names: Collection[str]) -> str:
-    return f"These fields were not used: {', '.join(sorted(map(short_repr, names))[:10])}." if names else ""
-
-
-def describe_doubt(
-    table: Table, unused: Sequence[str], missing: Collection[str], given: FieldMap, suggestion: Callable[[], str]
-) -> str:
-    """Returns the reason why unused fields make the verdict unknown, or an empty string if they do not."""
-    roles = {
-        name: "value"
-        if name.lower().startswith(("input.", "output."))
-        else likely_role(name, table.values(name), missing)
-        for name in unused
-    }
-    doubtful = [name for name, role in roles.items() if role]
-    if not doubtful:
-        return ""
-    name, role = doubtful[0], roles[doubtful[0]] or ""
-    use = suggestion() or (
-        f"{given.option(f'MEANING={name}')} (its values include {_samples(table, name)}; no field gives "
-        f"{', '.join(sorted(missing))})"
-        if missing
-        else ""
-    )
-    ignore = given.option(*(f"ignore={each}" for each in doubtful))
-    advice = f"pass {use}{' to use it, or ' * bool(use)}{ignore} if it does not matter"
-    return f"the unused field {short_repr(name)} may hold {CONTENTS[role]}: {advice}"
+def unused_fields_remark(names: Iterable[str]) -> str:
+    listed = ", ".join(sorted(map(short_repr, names))[:10])
+    return f"These fields were not used: {listed}." if listed else ""
 
 
 def describe_fields(table: Table) -> str:
@@ -145,8 +153,7 @@ def describe_fields(table: Table) -> str:
     fields = ", ".join(f"{short_repr(name)} ({_samples(table, name)})" for name in islice(table.columns, MAX_LISTED))
     return (
         f"the fields are {fields}{', ...' * (len(table.columns) > MAX_LISTED)}: name them with --map MEANING=FIELD,... "
-        "(process, f, key, value, status, and either two of start, end and duration, or type and time), and their "
-        "values with entries such as status.ok=TEXT or end.null=TEXT"
+        "(process, f, key, value, status, and either two of start, end and duration, or type and time)"
     )
 
 
@@ -155,108 +162,110 @@ def _samples(table: Table, name: str) -> str:
     return ", ".join(islice(dict.fromkeys(map(short_repr, values)), 3))
 
 
-def unclear_failures(table: Table, mapping: FieldMap, given: FieldMap) -> list[str]:
-    """Returns the spellings of false in a success flag that may stand for timeouts as well as for refusals."""
-    name = mapping.fields.get("success")
-    if name is None or "success" in given.fields or re.search("swap|appl", name.lower()):
-        return []
-    if "status" in mapping.fields or ("type" in mapping.fields and not marks_completions(mapping)):
-        return []
-    chosen = given.values.get("success", {})
-    unclear = [text for text in spellings(table, name) - chosen.keys() if FLAGS.get(text) == "false"]
-    return sorted(text for text in unclear if mapping.values.get("success", {}).get(text, "false") == "false")
-
-
 def likely_entries(table: Table, mapping: FieldMap) -> list[str]:
     """Returns entries that may complete a mapping. They need a trial before they are suggested."""
-    guess = mapping.completed(())
-    entries = []
-    for role, name in _likely_fields(table, guess):
-        if role not in guess.fields and guess.unused([name]):
-            guess.add(role, name)
-            entries.append(f"{role}={name}")
-    for role in filter(guess.fields.__contains__, ("type", "status")):
-        unknown = spellings(table, guess.fields[role]) - {"", *VOCABULARY[role], *guess.values.get(role, ())}
-        entries += [f"{role}.{meaning}={text}" for text in sorted(unknown) if (meaning := _likely_meaning(text))]
-    starts, ends, durations = (table.values(guess.fields.get(role)) for role in _ROW_CLOCKS)
-    for role, column in (("end", ends), ("duration", durations)):
-        marked = [
-            (spelling(a), text) for a, b in zip(starts, column, strict=True) if (text := spelling(b)) in ("0", "-1")
-        ]
-        for text in sorted({text for _, text in marked} - {*guess.values.get(role, ())}):
-            if text == "-1" or (role == "end" and ("0", "0") not in marked):  # otherwise 0 may be a real time
-                entries.append(f"{role}.null={text}")
+    guess, entries = mapping.completed(()), []
+    for find in (_likely_words, _likely_times, _likely_numbers, _likely_process, likely_values):
+        for entry in find(table, guess):
+            guess.add(*entry.split("=", 1))
+            entries.append(entry)
+    return entries
+
+
+def _likely_words(table: Table, guess: FieldMap) -> Iterator[str]:
+    for name in guess.unused(table.columns):
+        texts = spellings(table, name)
+        if "type" not in guess.fields and len(texts) <= MAX_LISTED and "invoke" in map(likely_meaning, texts):
+            yield f"type={name}"
+        elif "f" not in guess.fields and not texts.isdisjoint(_OPERATIONS):
+            yield f"f={name}"
+    yield from likely_types(table, guess)
+
+
+def likely_types(table: Table, guess: FieldMap) -> Iterator[str]:
+    """Yields the meanings of event types such as call and return."""
+    unknown = spellings(table, guess.fields.get("type")) - {"", *VOCABULARY["type"], *guess.values.get("type", ())}
+    yield from (
+        f"type.{each}={text}" for text in sorted(unknown) if (each := likely_meaning(text)) not in (None, "absent")
+    )
+
+
+def _likely_times(table: Table, guess: FieldMap) -> Iterator[str]:
+    """The start and the end are the only two fields that interleave, with one never before the other."""
+    fields = guess.fields
+    if "type" in fields and not guess.has_rows:
+        return
+    if "start" in fields and "end" in fields:
+        marked = {*zip(*(map(spelling, table.values(fields[role])) for role in ("start", "end")), strict=True)}
+        found = {end for _, end in marked} - {*guess.values.get("end", ())}
+        yield from (f"end.null={text}" for text in ("0", "-1") if text in found and (text, text) not in marked)
+    if "duration" in fields and "-1" in spellings(table, fields["duration"]) - {*guess.values.get("duration", ())}:
+        yield "duration.null=-1"
+    if len(fields.keys() & {"start", "end", "duration"}) > 1:
+        return
+    samples = {name: table.values(name)[:SAMPLE_SIZE] for name in table.columns}
+    free = [name for name in guess.unused(samples) if as_times([each for each in samples[name] if each is not None])]
+    spans = {}
+    for start, end in product(*([fields[role]] if role in fields else free for role in ("start", "end"))):
+        rows = [pair for pair in zip(samples[start], samples[end], strict=True) if None not in pair]
+        times = as_times([each for pair in rows for each in pair])
+        starts, ends = times[::2], times[1::2]
+        if start != end and times and all(map(int.__le__, starts, ends)) and max(starts) >= min(ends):
+            if 2 * min(len({*starts}), len({*ends})) <= len(rows):
+                continue
+            spans[start, end] = (sum(ends) - sum(starts)) / (max(ends) - min(starts) or 1)
+    if len(spans) == 1 or (spans and len(table.lines) > MAX_LISTED):
+        names = min(spans, key=spans.__getitem__)
+        yield from (f"{role}={name}" for role, name in zip(("start", "end"), names, strict=True) if role not in fields)
+    elif "start" in fields:
+        is_small = all(clock_kind(each) == "integer" and len(str(each)) < 10 for each in samples[fields["start"]])
+        with_unit = [name for name in free if FieldMap({"duration": name}).unit_ns("duration")]
+        if len(durations := with_unit or free * is_small) == 1:  # without a unit, it must be that of the start
+            yield f"duration={durations[0]}"
+
+
+def _likely_numbers(table: Table, guess: FieldMap) -> Iterator[str]:
     numbers = {text: f for text, f in operation_shapes(table, guess).items() if text not in guess.values.get("f", ())}
-    distinct = len({*numbers.values()}) == len(numbers)  # of two that look like put, one may be append
-    return entries + [f"f.{f}={text}" for text, f in numbers.items() if distinct]
+    if "put" in numbers.values() and len({*numbers.values()}) == len(
+        numbers
+    ):  # of two that look like put, one may be append
+        yield from (f"f.{f}={text}" for text, f in numbers.items())
 
 
-def _likely_fields(table: Table, guess: FieldMap) -> Iterator[tuple[str, str]]:
-    """Yields roles with fields that may have them, the likeliest first. The caller adds them to `guess`."""
-    texts = {name: spellings(table, name) for name in guess.unused(table.columns)}
-    for name, distinct in texts.items():
-        if len(distinct) <= MAX_OUTCOMES and "invoke" in map(_likely_meaning, distinct):
-            yield "type", name
-        elif not distinct.isdisjoint(_OPERATIONS):
-            yield "f", name
-        elif not distinct.isdisjoint(OUTCOMES):
-            yield "status", name
-    if "1" in table.columns:
-        yield from _usual_columns(table, guess)
+def _likely_process(table: Table, guess: FieldMap) -> Iterator[str]:
+    """The process is the only field by which overlapping events pair up."""
+    if "type" in guess.fields and "process" not in guess.fields and not guess.has_rows:
+        invocations = [each == "invoke" for each in guess.column(table, "type")]
+        names = [name for name in (None, *guess.unused(table.columns)) if alternates(table.values(name), invocations)]
+        if len(names) == 1 and names[0] is not None:
+            yield f"process={names[0]}"
+
+
+def likely_values(table: Table, guess: FieldMap, candidates: Iterable[str] = ()) -> Iterator[str]:
+    """Reads return what updates wrote. A key does so too, but it repeats more often."""
+    if "f" not in guess.fields or not (guess.has_rows or "type" in guess.fields):
         return
-    if "type" not in guess.fields or guess.has_rows:
-        for role, pattern in _ROW_CLOCKS.items():
-            names = [name for name in guess.unused(texts) if pattern.fullmatch(_words(name))]
-            if len(names) == 1 and (role != "duration" or _gives_end(table, guess, names[0])):
-                yield role, names[0]
-    has_values = not guess.fields.keys().isdisjoint(("input", "output"))
-    for role in ("process", "key", *["value"] * (not has_values), *["time"] * (not guess.has_rows)):
-        names = [name for name in guess.unused(texts) if _NAMES[role].fullmatch(_words(name))]
-        yield from ((role, name) for name in names if len(names) == 1 and not _DESCRIPTIVE.fullmatch(_words(name)))
-    remaining = [name for name in guess.unused(texts) if not _DESCRIPTIVE.fullmatch(_words(name))]
-    if len(remaining) == 1 and not has_values:
-        yield "value", remaining[0]
-
-
-def _usual_columns(table: Table, guess: FieldMap) -> Iterator[tuple[str, str]]:
-    """Yields the columns of CSV without a header, if they look like process, f, an optional key, value, start, end."""
-    names = [name for name in table.columns if name not in (guess.fields.get("f"), guess.fields.get("status"))]
-    if guess.fields.get("f") != "2" or not all(map(str.isdecimal, spellings(table, "1"))):
+    columns, free = Columns(table, guess), guess.unused(candidates or table.columns)
+    if columns.written:
+        names = [] if any(columns.informative) else columns.holders(free)
+        yield from (f"output={name}" for name in names if len(names) == 1 and "output" not in guess.fields)
         return
-    if len(names) == 4:
-        yield from zip(("process", "value", "start", "end"), names, strict=True)
-    elif len(names) == 5 and len(spellings(table, names[1])) < len(spellings(table, names[2])):
-        yield from zip(("process", "key", "value", "start", "end"), names, strict=True)
-
-
-def _gives_end(table: Table, guess: FieldMap, name: str) -> bool:
-    """Returns True if a duration is needed, and its unit is either stated or likely to be that of the start."""
-    if "start" not in guess.fields or "end" in guess.fields:
-        return False
-    if FieldMap({"duration": name}).unit_ns("duration"):
-        return True
-    texts = (spellings(table, name) | spellings(table, guess.fields["start"])) - {""}
-    return all(clock_kind(text) == "integer" and len(text) < 10 for text in texts)  # longer ones count from 1970
-
-
-def _likely_meaning(text: str) -> str | None:
-    return next((meaning for meaning, pattern in _LIKELY_MEANINGS.items() if pattern.fullmatch(text)), None)
-
-
-def is_plausible(history: History) -> bool:
-    """Returns True if no field is in doubt, each client is sequential, and registers return only what was written."""
-    if history.doubt or RENUMBERED in history.remark:
-        return False
-    if not history.functions <= {*READS, "write", "put", "cas", "delete"}:
-        return True
-    written, read = set(), set()
-    for event in history.events:
-        value = event.value[-1] if event.f == "cas" and isinstance(event.value, list) and event.value else event.value
-        if event.f not in READS:
-            written.add((event.key, spelling(value)))
-        elif event.type is EventType.OK and value:  # an empty value may be the initial one
-            read.add((event.key, spelling(value)))
-    return read <= written
+    fields = {name: columns.field(name)[:SAMPLE_SIZE] for name in (*free, *filter(None, [guess.fields.get("output")]))}
+    written = {name: {*compress(values, columns.is_update)} - {None, "", 0} for name, values in fields.items()}
+    read = {
+        name: {*compress(values, (not u for u in columns.is_update))} - {None, "", 0} for name, values in fields.items()
+    }
+    pairs = [(name, name) for name in free] + [(a, b) for a, b in permutations(fields, 2) if not read[a]]
+    pairs = [(a, b) for a, b in pairs if written[a] and 2 * len(read[b] & written[a]) >= len(read[b]) > 0]
+    most = [(a, b) for a, b in pairs if len(written[a]) == max(len(written[name]) for name, _ in pairs)]
+    arguments = [
+        name for name in free if written[name] and not read[name] and role_of(name.rpartition(".")[2]) == "value"
+    ]
+    if not pairs and len(arguments) == 1:
+        yield f"input={arguments[0]}"
+    for argument, result in most if len(most) == 1 else ():
+        yield f"value={argument}" if argument == result else f"input={argument}"
+        yield from [f"output={result}"] * (argument != result and result in free)
 
 
 def operation_shapes(table: Table, mapping: FieldMap) -> dict[str, str]:

@@ -7,9 +7,8 @@ from typing import Any
 
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.field_map import FieldMap
-from raftstorm.checkers.formats.history_builder import RETURNING
 from raftstorm.checkers.formats.process_numbers import number_processes
-from raftstorm.checkers.formats.records import Record, apply_outcomes, find_arguments, row_times, to_records
+from raftstorm.checkers.formats.records import RETURNING, Record, apply_outcomes, find_arguments, row_times, to_records
 from raftstorm.checkers.formats.table import Table
 from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.timestamp_order import Interval, Timeline, interleave
@@ -42,6 +41,9 @@ def row_records(
         else:
             pairs.append((invocation, row))
             intervals.append(Interval(row.process, start, row.time))
+    if mapping.settings.get("ties") == "reversed":
+        pairs.reverse()
+        intervals.reverse()
     timeline = interleave(intervals, own_order=not doubt_order)
     for endpoint in timeline.endpoints:
         records.append(pairs[endpoint.interval][endpoint.is_end])

@@ -10,11 +10,10 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from raftstorm.checkers.formats.field_map import FieldMap, role_of
-from raftstorm.checkers.formats.history_builder import RETURNING
 from raftstorm.checkers.formats.json_objects import decode_json, parse_objects
 from raftstorm.checkers.formats.map_hints import operation_shapes
 from raftstorm.checkers.formats.table import Table
-from raftstorm.checkers.history import HistoryError
+from raftstorm.checkers.history import Choice, HistoryError, Option
 
 ETCD_REQUESTS: Final = ("range", "txn", "leaseGrant", "leaseRevoke", "compact", "defragment")
 EXAMPLE_NUMBERS: Final = {"0": "get", "1": "put", "2": "append"}
@@ -40,36 +39,25 @@ def decode_porcupine(data: bytes, given: FieldMap, *, verbatim: bool) -> Table:
     return table
 
 
-def name_numbered_operations(table: Table, mapping: FieldMap) -> str | None:
-    """Adds the example's Op numbers to the mapping if the values fit them.
-
-    Returns the entries of another numbering that fits equally well, if there is one."""
+def name_numbered_operations(table: Table, mapping: FieldMap) -> list[Choice]:
+    """Adds the example's Op numbers to the mapping if the values fit them. Returns a choice if others fit too."""
     shapes = operation_shapes(table, mapping)
     fits = {"0": ("get", "delete"), "1": ("put",), "2": ("put",)}  # a get that finds nothing has neither value
     if "f" in mapping.values or "key" not in mapping.fields or any(f not in fits.get(n, ()) for n, f in shapes.items()):
-        return None
+        return []
     mapping.values |= {"f": {number: EXAMPLE_NUMBERS[number] for number in shapes}} if shapes else {}
     if "2" not in shapes:
-        return None
+        return [Choice("", [Option(tuple(f"f.{EXAMPLE_NUMBERS[number]}={number}" for number in shapes), "")])]
     numbers, inputs, outputs = (table.values(mapping.fields.get(role)) for role in ("f", "input", "output"))
     written = {str(value): number for number, value in zip(numbers, inputs, strict=True) if number}
     lengths = {*map(len, written)}
     combined = {text for text in map(str, filter(None, outputs)) if text not in written}
     appends = {written.get(text[-length:]) for text in combined for length in lengths} - {None}
-    return None if appends == {2} else "f.get=0,f.append=1,f.put=2"
-
-
-def drop_zero_values(table: Table, mapping: FieldMap) -> None:
-    """Go writes the zero value into whichever of an operation's input and output is unused."""
-    operations = mapping.column(table, "f")
-    for role, has_value in (("input", False), ("output", True)):
-        if name := mapping.fields.get(role):
-            table.columns[name] = [
-                value
-                if value or (f in RETURNING) == has_value or f == "acquire" or (has_value and value is False)
-                else None
-                for f, value in zip(operations, table.values(name), strict=True)
-            ]
+    options = [
+        Option(("f.get=0", "f.put=1", "f.append=2"), "2 appends"),
+        Option(("f.get=0", "f.append=1", "f.put=2"), "1 appends"),
+    ]
+    return [Choice("which Op is append", options[: 1 if appends == {2} else 2])]
 
 
 def is_etcd_request(value: Any) -> bool:

@@ -14,15 +14,16 @@ from typing import Any, Final, Unpack
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.formats.choices import may_matter
 from raftstorm.checkers.formats.edn import MAX_DEPTH
 from raftstorm.checkers.formats.field_map import READ_MODES, FieldMap, role_of
 from raftstorm.checkers.formats.file_decoding import reject_long_lines
-from raftstorm.checkers.formats.history_builder import FINAL_READ, RETURNING, ReadOptions
+from raftstorm.checkers.formats.history_builder import ReadOptions
 from raftstorm.checkers.formats.independent_keys import may_hold_key
 from raftstorm.checkers.formats.json_objects import is_json_lines, parse_objects, reject_deep
-from raftstorm.checkers.formats.map_hints import likely_role, missing_roles, unused_fields_remark
+from raftstorm.checkers.formats.map_hints import unused_fields_remark
 from raftstorm.checkers.formats.micro_operations import TRANSACTION, expand_reads, is_transaction
-from raftstorm.checkers.formats.records import OWN_FIELDS
+from raftstorm.checkers.formats.records import FINAL_READ, OWN_FIELDS, RETURNING
 from raftstorm.checkers.formats.table import MAX_FIELDS
 from raftstorm.checkers.history import History, HistoryError, as_lazy_events, complete_lines, decode
 from raftstorm.checkers.nil_reads import apply_nil_meaning
@@ -67,7 +68,7 @@ def decode_standard_lines(data: bytes, given: FieldMap, **options: Unpack[ReadOp
         (unknown and all(result is None for result in results))  # the values may be in an unknown field
         or any(f == FINAL_READ or given.operation_name(f) != f for f in functions)
         or not (given.exact_operations or {*history.read_modes} <= {*READ_MODES})
-        or (unknown and _may_matter(unknown, data, missing_roles(mapping, history)))
+        or (unknown and _may_matter(unknown, data, keyed or TRANSACTION in functions))
     ):
         return None
     if (lazy := as_lazy_events(history.events)) is not None:
@@ -83,7 +84,7 @@ def _unknown_fields(data: bytes, history: History) -> Collection[str]:
     return {name for _, event in parse_objects(data) for name in event}.difference(Event.__struct_fields__)
 
 
-def _may_matter(names: Collection[str], data: bytes, missing: Collection[str]) -> bool:
+def _may_matter(names: Collection[str], data: bytes, keyed: bool) -> bool:
     """Returns True if one of the fields has a role, or may have one. Only these fields are decoded."""
     if len(names) > MAX_FIELDS or any(
         role_of(name) not in (None, "process") or not name.replace("-", "_").isidentifier() for name in names
@@ -95,7 +96,7 @@ def _may_matter(names: Collection[str], data: bytes, missing: Collection[str]) -
         rows = msgspec.json.Decoder(struct).decode_lines(data)
     except (ValueError, RecursionError):
         return True
-    return any(likely_role(name, [getattr(row, each) for row in rows], missing) for each, name in renamed.items())
+    return any(may_matter([getattr(row, each) for row in rows], keyed=keyed) for each in renamed)
 
 
 def _may_need_unpacking(event: Event) -> bool:

@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from copy import deepcopy
 from dataclasses import replace
 from functools import partial
 from typing import Final, Unpack
 
+import msgspec
+
 from raftstorm.checkers.errors import BadOption
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formats.choices import Choices, may_matter
 from raftstorm.checkers.formats.csv_rows import decode_csv, parse_cells
+from raftstorm.checkers.formats.detect import reject_long_edn
 from raftstorm.checkers.formats.edn import read_elements
 from raftstorm.checkers.formats.edn_records import transcode_large
 from raftstorm.checkers.formats.field_map import FieldMap, absent_values, infer_map, spellings
@@ -24,34 +30,34 @@ from raftstorm.checkers.formats.history_builder import (
 )
 from raftstorm.checkers.formats.jepsen_log import log_events
 from raftstorm.checkers.formats.json_objects import decode_json
+from raftstorm.checkers.formats.layouts import drop_zero_values, name_completions, split_objects
 from raftstorm.checkers.formats.map_hints import (
-    describe_doubt,
     describe_fields,
-    is_plausible,
     likely_entries,
-    missing_roles,
-    unclear_failures,
+    likely_types,
+    likely_values,
     unused_fields_remark,
 )
 from raftstorm.checkers.formats.micro_operations import elle_records, has_only_completions
 from raftstorm.checkers.formats.operation_rows import row_records
-from raftstorm.checkers.formats.porcupine_json import (
-    decode_porcupine,
-    drop_zero_values,
-    etcd_operations,
-    name_numbered_operations,
-)
+from raftstorm.checkers.formats.porcupine_json import decode_porcupine, etcd_operations, name_numbered_operations
 from raftstorm.checkers.formats.raftstorm import decode_standard_lines, without_cut_line
 from raftstorm.checkers.formats.records import OWN_FIELDS, Record, event_records
-from raftstorm.checkers.formats.table import Table
+from raftstorm.checkers.formats.table import Table, short_repr
 from raftstorm.checkers.formats.timestamps import clock_kind
-from raftstorm.checkers.history import History, HistoryError, Rival
+from raftstorm.checkers.history import READS, History, HistoryError, Readings, Rival
+from raftstorm.checkers.readings import WAY_OUT
 from raftstorm.checkers.timestamp_order import apply_order
 
+CONVERTED: Final = "python"
+"""The format of operations that a user's function yields."""
 EDN_FORMATS: Final = ("jepsen-edn", "porcupine-kv", "elle-edn")
 ROW_FORMATS: Final = ("csv", "json-rows", "porcupine-json", "etcd-report")
 FORMATS: Final = ("raftstorm", *EDN_FORMATS, "jepsen-json", "jepsen-log", *ROW_FORMATS)
-_NEEDS_MAP: Final = re.compile(r"has no '\w+' field$|unrecognized value|field is needed|ends before it starts")
+_JEPSEN_ROLES: Final = ("process", "type", "f", "value")
+_NEEDS_MAP: Final = re.compile(
+    r"has no '\w+' field$|has a value|unrecognized value|field is needed|ends before it starts"
+)
 _EXPLICIT_NIL: Final = re.compile(rb":nil[\s,\]}]")
 
 
@@ -65,21 +71,24 @@ def read_format(format: str, data: bytes, **options: Unpack[ReadOptions]) -> His
     elif format in EDN_FORMATS:
         if options.get("ignore_nil_reads") is None and _EXPLICIT_NIL.search(data):
             options["ignore_nil_reads"] = False
+        reject_long_edn(data)
         json_lines = transcode_large(data)
-    options["verbatim"] = options.get("verbatim", False) or format == "etcd-report"
-    given.exact_operations = options["verbatim"] or format == "raftstorm"
+    given.exact_operations = options.get("verbatim", False) or format == "raftstorm"
     history = None
     if json_lines is not None and format != "elle-edn":
         history = decode_standard_lines(json_lines, given, **options)
-    if history is None:
-        table = _decode(format, data, given, options["verbatim"]) if json_lines is None else decode_json(json_lines)
-        history = _interpret(format, data, table, given, options)
+    if history is not None:
+        history = apply_order(history, options.get("order"))
+    elif json_lines is not None:
+        history = read_table(format, decode_json(json_lines), **options)
+    else:
+        history = read_table(format, decode_table(format, data, given, options.get("verbatim", False)), **options)
     if format == "raftstorm" and all([ours] == theirs for ours, theirs in history.mapping.items()):
         history = history.annotated(mapping={})
-    return apply_order(history.annotated(cut=cut), options.get("order"))
+    return history.annotated(cut=cut)
 
 
-def _decode(format: str, data: bytes, given: FieldMap, verbatim: bool) -> Table:
+def decode_table(format: str, data: bytes, given: FieldMap, verbatim: bool) -> Table:
     reject_large(data)
     match format:
         case "csv":
@@ -93,78 +102,148 @@ def _decode(format: str, data: bytes, given: FieldMap, verbatim: bool) -> Table:
     return Table.of(read_elements(decode_utf8(data))) if format in EDN_FORMATS else decode_json(data)
 
 
-def _interpret(
-    format: str, data: bytes, table: Table, given: FieldMap, options: ReadOptions, *, trial: bool = False
-) -> History:
-    """Maps and validates a table. A `trial` of a suggested mapping makes no suggestions of its own."""
-    named = [*given.fields.values(), *given.ignored]
-    for parent in {name.rpartition(".")[0] for name in named if name not in table.columns} & table.columns.keys():
-        table.split(parent, keep=parent in named)
-    clients = table.clients(given.completed(table.columns).fields.get("process"))
-    if not clients.lines:
-        raise HistoryError(table.lines[0] if table.lines else 1, NO_OPERATIONS)
-    mapping = infer_map(clients, given)
-    other_numbers = name_numbered_operations(table, mapping) if format == "porcupine-json" else None
-    unused = [name for name in mapping.unused(clients.columns) if name not in OWN_FIELDS]
-    unused = [name for name in unused if any(value is not None for value in clients.values(name))]
-    absent = [f"{role}.{mapping.values[role][text]}={text}" for role, text in absent_values(clients, mapping)]
+def read_table(format: str, table: Table, **options: Unpack[ReadOptions]) -> History:
+    given = FieldMap.parse(options.get("map"))
+    options["verbatim"] = options.get("verbatim", False) or format == "etcd-report"
+    given.exact_operations = options["verbatim"] or format == "raftstorm"
+    if format == CONVERTED and options.get("ignore_nil_reads") is None:
+        options["ignore_nil_reads"] = False
+    return _Interpretation(format, table, given, options).history()
 
-    def suggestion() -> str:
+
+class _Interpretation:
+    """A table under the user's mapping. A `trial` of a suggested mapping makes no suggestions of its own."""
+
+    def __init__(self, format: str, table: Table, given: FieldMap, options: ReadOptions, trial: bool = False) -> None:
+        self._format, self._decoded, self._given, self._options, self._trial = format, table, given, options, trial
+        self._builtin, self._table = not options["verbatim"], table.copy()
+        fields = given.completed(table.columns).fields
+        self._has_jepsen_names = all(fields.get(role) == role for role in _JEPSEN_ROLES)
+        self._home_made = format in ("csv", "json-rows", "porcupine-json") or (
+            format == "jepsen-json" and not (self._has_jepsen_names and "index" in fields)
+        )
+        members = split_objects(self._table, given, automatic=self._home_made, values=self._builtin)
+        self._clients = self._table.clients(given.completed(self._table.columns).fields.get("process"))
+        if not self._clients.lines:
+            raise HistoryError(table.lines[0] if table.lines else 1, NO_OPERATIONS)
+        self._mapping = infer_map(self._clients, given)
+        self._found: list[str] = []
+        """The entries that follow from the data, whatever the reading."""
+        if self._home_made and not self._mapping.has_rows:
+            self._conclude(likely_types(self._clients, self._mapping))
+        if members := self._mapping.unused(members):
+            with suppress(HistoryError):
+                self._conclude(likely_values(self._clients, self._mapping, members))
+
+    def _conclude(self, entries: Iterable[str]) -> None:
+        self._found += entries
+        self._mapping = self._mapping.extended(self._found)
+
+    def history(self) -> History:
+        try:
+            return self._first_reading()
+        except HistoryError as error:
+            if option := self._suggestion():
+                raise HistoryError(error.line, f"{error.reason}; try {option}") from None
+            if _NEEDS_MAP.search(error.reason):
+                raise HistoryError(error.line, f"{error.reason}; {describe_fields(self._clients)}; {WAY_OUT}") from None
+            raise HistoryError(error.line, error.reason + f"; {WAY_OUT}" * self._home_made) from None
+
+    def _suggestion(self) -> str:
         """Returns a --map option that was tried and reads the file plausibly, or an empty string."""
-        if not trial and (entries := likely_entries(clients, mapping)):
-            with suppress(BadOption, HistoryError):
-                if is_plausible(_interpret(format, data, table, given.extended(entries), options, trial=True)):
-                    return given.option(*entries)
+        with suppress(BadOption, HistoryError):
+            if not self._trial and (entries := likely_entries(self._clients, self._mapping)):
+                given = self._given.extended(entries)
+                history = _Interpretation(self._format, self._decoded, given, self._options, trial=True).history()
+                if not (history.doubt or history.rival):
+                    return self._given.option(*entries)
         return ""
 
-    try:
-        history = _build(format, replace(table, columns=dict(table.columns)), mapping, given, options)
-        if not options["verbatim"]:
+    def _first_reading(self) -> History:
+        mapping, format = deepcopy(self._mapping), self._format
+        declared = replace(deepcopy(mapping), fields=self._given.fields)
+        absent = [f"{role}.{mapping.values[role][text]}={text}" for role, text in absent_values(self._clients, mapping)]
+        choices = name_numbered_operations(self._table, mapping) if format == "porcupine-json" else []
+        clients = self._prepare(mapping)
+        unused = [name for name in mapping.unused(clients.columns) if name not in OWN_FIELDS]
+        unused = [name for name in unused if any(value is not None for value in clients.values(name))]
+        if format == CONVERTED and unused:
+            raise HistoryError(clients.lines[0], f"an operation has the unknown field {short_repr(unused[0])}")
+        data, keys = None, self._home_made or "key" not in mapping.fields
+        doubtful = [name for name in unused if self._home_made or may_matter(clients.values(name), keyed=not keys)]
+        if format != CONVERTED and (self._home_made or doubtful or mapping.fields.keys() & {"status", "success"}):
+            data = Choices(clients, mapping, declared, builtin=self._builtin)
+            choices += [*data.of_roles(home_made=self._home_made), *data.of_unused(doubtful, keys=keys)]
+            if self._home_made and self._options.get("ignore_nil_reads") is None and data.defines_nil():
+                self._options = self._options | {"ignore_nil_reads": False}
+        self._found += [entry for each in choices if len(each.options) == 1 for entry in each.options[0].entries]
+        choices = [each for each in choices if len(each.options) > 1]
+        history = self._read([entry for each in choices for entry in each.options[0].entries])
+        if self._builtin and format != CONVERTED:
             reject_unusable_values(history, mapping, unused)
-    except HistoryError as error:
-        if option := suggestion():
-            raise HistoryError(error.line, f"{error.reason}; try {option}") from None
-        if _NEEDS_MAP.search(error.reason):
-            raise HistoryError(error.line, f"{error.reason}; {describe_fields(clients)}") from None
-        raise
+        if data is not None:
+            zero = data.zero() if self._home_made else None
+            history = history.annotated(readings=Readings(choices, self._read, self._given.option, zero))
+            if self._builtin and self._home_made and not any(data.informative):
+                history = self._doubt_results(history, data, data.holders(unused))
+        used = FieldMap.parse({**history.mapping, "ignore": []}).names
+        history = history.with_remark(f"These --map entries match no value: {', '.join(absent)}." if absent else "")
+        return history.with_remark(unused_fields_remark(name for name in unused if name not in used))
 
-    def rival(entries: str, advice: str, *, lenient: bool = False) -> Rival:
-        both = given.extended(entries.split(",")).entries()
-        return Rival(partial(read_format, format, data, **options | {"map": both}), advice, lenient)
+    def _prepare(self, mapping: FieldMap) -> Table:
+        """Does what all readings have in common, and returns the records of clients."""
+        table, fields, format = self._table.copy(), mapping.fields, self._format
+        rows = mapping.has_rows or (format in (*ROW_FORMATS, CONVERTED) and "type" not in fields)
+        missing = [role for role in (("f", "start", "end") if rows else ("type",)) if role not in fields]
+        missing += ["key"] * (format == "porcupine-kv" and "key" not in (*fields, *table.columns))
+        if missing and not ("duration" in fields and missing in (["start"], ["end"])):
+            raise HistoryError(table.lines[0], f"the {'row' if rows else 'event'} has no {missing[0]!r} field")
+        if rows and self._options.get("order") == "lines":
+            raise BadOption(f"--order lines does not apply to {format}, where start and end times give the order.")
+        if self._home_made and not rows:
+            name_completions(table, mapping)
+        if table.untyped:
+            parse_cells(table, mapping, strings=self._builtin and self._options.get("strings"))
+        if self._home_made and self._builtin:
+            drop_zero_values(table, mapping)
+        self._table = table
+        return table.clients(fields.get("process"))
 
-    if other_numbers:
-        advice = f"pass {given.option('f.get=0,f.put=1,f.append=2')} or {given.option(other_numbers)}"
-        history = history.annotated(rival=rival(other_numbers, f"the verdict depends on which Op is append: {advice}"))
-    elif failures := unclear_failures(clients, mapping, given):
-        name, entries = mapping.fields["success"], ",".join(f"success.unknown={text}" for text in failures)
+    def _read(self, entries: Sequence[str]) -> History:
+        given = self._given.extended([*self._found, *entries])
+        mapping, options = infer_map(self._clients, given), self._options.copy()
+        if options.get("ignore_nil_reads") is None and any("absent" in each.values() for each in given.values.values()):
+            options["ignore_nil_reads"] = False
+        table = self._table.copy()
+        if mapping.more_keys and not mapping.has_rows:
+            name_completions(table, mapping)
+        history = _build(self._format, table, mapping, given, options)
+        return apply_order(history.annotated(mapping=mapping.entries()), options.get("order"))
+
+    def _doubt_results(self, history: History, data: Choices, holders: Sequence[str]) -> History:
+        """No read returns anything that was written, so its result is probably elsewhere, or in another form."""
+        why = "no read returns anything that was written, so the file may have been misread"
+        if holders and (option := self._suggestion()):
+            ignore = self._given.option(*(f"ignore={name}" for name in holders))
+            return history.annotated(doubt=f"{why}: try {option}, or pass {ignore} if that field is not the result")
+        reads = [op for op in history.operations if op.f in READS and op.outcome is EventType.OK and op.value]
+        role, types = data.result_role or "value", {*map(type, data.written)}
+        if not (data.is_register and data.written and reads) or "ok" in self._given.values.get(role, {}).values():
+            return history
+        if self._has_jepsen_names and all(type(op.value) in types and str(op.value).isalnum() for op in reads):
+            return history
+        unread = (msgspec.structs.replace(op.completion, type=EventType.INFO) for op in reads if op.completion)
         advice = (
-            f"the verdict depends on what {name!r} = {failures[0]} means: pass {given.option(f'success={name}')} if "
-            f"such an operation had no effect, or {given.option(entries)} if it may have had one"
+            f"{why} (line {history.line_of(reads[0].returned)} has {short_repr(reads[0].value)}): pass "
+            f"{self._given.option(f'{role}.ok=*')} if the system returned such values; otherwise {WAY_OUT}"
         )
-        history = history.annotated(rival=rival(entries, advice, lenient=True))
-        if options["verbatim"]:
-            history = history.with_remark(f"If {name!r} is a response that the model needs, use --map output={name}.")
-    doubt = describe_doubt(clients, unused, missing_roles(mapping, history), given, suggestion) if unused else ""
-    history = history.with_remark(f"These --map entries match no value: {', '.join(absent)}." if absent else "")
-    return history.annotated(mapping=mapping.entries(), doubt=doubt).with_remark(unused_fields_remark(unused))
+        return history.annotated(rival=Rival(partial(history.with_events, [*unread]), advice, lenient=True))
 
 
 def _build(format: str, table: Table, mapping: FieldMap, given: FieldMap, options: ReadOptions) -> History:
-    verbatim, fields = options["verbatim"], mapping.fields
-    rows = mapping.has_rows or (format in ROW_FORMATS and "type" not in fields)
-    missing = [role for role in (("f", "start", "end") if rows else ("type",)) if role not in fields]
-    missing += ["key"] * (format == "porcupine-kv" and "key" not in (*fields, *table.columns))
-    if missing and not ("duration" in fields and missing in (["start"], ["end"])):
-        raise HistoryError(table.lines[0], f"the {'row' if rows else 'event'} has no {missing[0]!r} field")
-    if rows and options.get("order") == "lines":
-        raise BadOption(f"--order lines does not apply to {format}, where start and end times give the order.")
-    if table.untyped:
-        parse_cells(table, mapping, strings=options.get("strings", True) and not verbatim)
-    if format == "porcupine-json" and not verbatim:
-        drop_zero_values(table, mapping)
-    if rows:
+    if mapping.has_rows:
         unset = format == "porcupine-json" and "process" not in given.fields  # Go writes 0 for an unset ClientId
-        unset = unset and spellings(table, fields.get("process")) == {"0"}
+        unset = unset and spellings(table, mapping.fields.get("process")) == {"0"}
         keyed = bool(options.get("keyed"))
         records, timeline, remark = row_records(table, mapping, keyed=keyed, doubt_order=unset)
         clock = _settle_clock(format, records, table, mapping)

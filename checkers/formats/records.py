@@ -11,7 +11,7 @@ import msgspec
 from msgspec import UNSET
 
 from raftstorm.checkers.events import NEMESIS
-from raftstorm.checkers.formats.field_map import OUTCOMES, FieldMap
+from raftstorm.checkers.formats.field_map import OUTCOME_CARRIERS, OUTCOMES, FieldMap
 from raftstorm.checkers.formats.table import Table
 from raftstorm.checkers.formats.timestamps import add_durations, to_nanoseconds
 from raftstorm.checkers.history import HistoryError
@@ -26,6 +26,9 @@ OWN_FIELDS: Final = frozenset((*NATIVE_FIELDS, "independent/key", "cas"))
 """The fields of history.jsonl and of exported files that need no mapping."""
 _NO_TIME: Final = (None, 2**63 - 1, str(2**63 - 1))
 """Go programs give the largest integer as the return time of an operation without a response."""
+FINAL_READ: Final = "final-read"
+RETURNING: Final = frozenset((*QUERIES, FINAL_READ))
+"""The operations that take no argument and return a value."""
 CONDITIONAL: Final = ("cas", "add", "remove")
 """The updates that can complete without having an effect."""
 
@@ -105,8 +108,24 @@ def row_times(table: Table, mapping: FieldMap) -> list[int | None]:
         return convert_times(table, mapping, "start", "end")
     role, sign = ("start", 1) if "start" in mapping.fields else ("end", -1)
     column, units = mapping.column(table, role), [mapping.unit_ns(role), mapping.unit_ns("duration")]
-    times = add_durations(column, mapping.column(table, "duration"), table.lines, units, sign)
+    is_cut = mapping.settings.get("round") == "down"
+    times, step = add_durations(column, mapping.column(table, "duration"), table.lines, units, sign)
+    if is_cut:
+        times[len(column) :] = _widened(times, table.hashable(mapping.fields.get("process")), step, sign)
     return times if role == "start" else times[len(column) :] + times[: len(column)]
+
+
+def _widened(times: Sequence[Any], processes: Sequence[Any], step: int, sign: int) -> list[int | None]:
+    """Lengthens each duration by a step, but not into the neighboring operation of the same client."""
+    known, derived = times[: len(processes)], [*times[len(processes) :]]
+    neighbors: dict[Any, int] = {}
+    for row in sorted(range(len(known)), key=known.__getitem__, reverse=sign > 0):
+        if derived[row] is not None:
+            room = sign * (neighbors[processes[row]] - derived[row]) if processes[row] in neighbors else -1
+            derived[row] = max(0, derived[row] + sign * (min(step, max(0, room - 1)) if room >= 0 else step))
+        if processes[row] is not None:
+            neighbors[processes[row]] = known[row]
+    return derived
 
 
 def find_arguments(records: Sequence[Record], table: Table, mapping: FieldMap) -> list[Any]:
@@ -117,6 +136,8 @@ def find_arguments(records: Sequence[Record], table: Table, mapping: FieldMap) -
     olds, news = mapping.column(table, "expected"), mapping.column(table, "new")
     for at, (record, old, new) in enumerate(zip(records, olds, news, strict=True)):
         if record.f == "cas" and "expected" in mapping.fields:
+            if mapping.fields.keys().isdisjoint(("new", "input", "value")):
+                raise HistoryError(record.line, "the cas has no 'new' field")
             if "new" not in mapping.fields:
                 new = record.value if arguments[at] is None else arguments[at]
             is_response = isinstance(record.value, bool) and record.type != "invoke" and not mapping.has_rows
@@ -134,14 +155,23 @@ def apply_outcomes(records: Sequence[Record], table: Table, mapping: FieldMap) -
 
     An error makes an operation indeterminate unless a field says outright that it is ok."""
     fields, only_marks = mapping.fields, marks_completions(mapping)
-    if fields.keys().isdisjoint(("status", "success", "unknown")) and not only_marks and all(r.type for r in records):
+    declared = [each for role in OUTCOME_CARRIERS if (each := mapping.declared(table, role))]
+    has_outcomes = fields.keys() & {"status", "success", "unknown"} or only_marks or declared
+    if not has_outcomes and all(record.type for record in records):
         return
     statuses, flags, unknowns = (mapping.column(table, role) for role in ("status", "success", "unknown"))
     required = "ok" in statuses or ("type" in fields and not only_marks)
+    for meanings in declared:
+        statuses = [old if new in (None, "ok", "null") else new for old, new in zip(statuses, meanings, strict=True)]
     for record, status, flag, unknown in zip(records, statuses, flags, unknowns, strict=True):
         if record.type == "invoke" or record.process == NEMESIS:
             continue
-        if status and record.type not in (None, "ok", status):
+        if status == "absent" or flag == "absent":
+            record.type = "ok" if record.f in RETURNING else "fail"
+            if record.type == "ok":
+                record.value = record.output = record.error = None
+            continue
+        if status and "status" in fields and record.type not in (None, "ok", status):
             raise HistoryError(record.line, f"the type is {record.type}, but {fields['status']!r} is {status}")
         stated = status or (None if only_marks and record.type == "ok" else record.type)
         completed = (record.time is not None or not mapping.has_rows) and (flag == "true" or not record.error)

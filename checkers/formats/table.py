@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, compress, islice, repeat
 from typing import Any, Final
+from urllib.parse import quote
 
 from msgspec import UNSET
 
@@ -50,7 +51,26 @@ class Table:
         """Returns a field's values, with None where it is absent."""
         if name not in self.columns:
             return [None] * len(self.lines)
-        return [None if value is UNSET else value for value in self.columns[name]]
+        column = self.columns[name]
+        return [None if value is UNSET else value for value in column]
+
+    def hashable(self, name: str | None) -> list[Any]:
+        """Returns a field's values, with collections as text."""
+        values = self.values(name)
+        if not any(issubclass(kind, list | dict | tuple) for kind in {*map(type, values)}):
+            return values
+        return [repr(each) if isinstance(each, list | dict | tuple) else each for each in values]
+
+    def joined(self, names: Sequence[str]) -> list[Any]:
+        """Returns the values of a key with several parts, such as users/7."""
+        if len(names) < 2:
+            return self.values(next(iter(names), None))
+        rows = [*zip(*map(self.hashable, names), strict=True)]
+        texts = {row: "/".join(quote("" if each is None else str(each), safe=" :") for each in row) for row in {*rows}}
+        return [*map((texts | {(None,) * len(names): None}).__getitem__, rows)]
+
+    def copy(self) -> Table:
+        return Table(self.lines, dict(self.columns), self.untyped)
 
     def split(self, name: str, *, keep: bool = False) -> None:
         """Turns the members of a field's objects into fields of their own, such as Input.Key."""
@@ -62,9 +82,10 @@ class Table:
 
     def clients(self, process: str | None) -> Table:
         """Returns the table without the nemesis, whose fields never affect a verdict."""
-        keep = [value != NEMESIS and value != f":{NEMESIS}" for value in self.columns.get(process or "", ())]
-        if all(keep):
+        processes, names = self.columns.get(process or "", ()), (NEMESIS, f":{NEMESIS}")
+        if not any(name in processes for name in names):
             return self
+        keep = [value not in names for value in processes]
         columns = {name: [*compress(column, keep)] for name, column in self.columns.items()}
         present = {name: column for name, column in columns.items() if any(each is not UNSET for each in column)}
         return Table([*compress(self.lines, keep)], columns if self.untyped else present, self.untyped)

@@ -38,8 +38,9 @@ def to_nanoseconds(values: Sequence[Any], lines: Sequence[int], unit_ns: int | N
 
 def add_durations(
     times: Sequence[Any], durations: Sequence[Any], lines: Sequence[int], units: Sequence[int | None], sign: int
-) -> list[int | None]:
-    """Returns the times in nanoseconds, followed by each time plus `sign` times its duration, if it has one.
+) -> tuple[list[int | None], int]:
+    """Returns the times in nanoseconds, followed by each time plus `sign` times its duration, if it has one. Also
+    returns the resolution of the durations.
 
     `units` are those of the times and the durations. If neither has one, they share it. Raises HistoryError."""
     numbers = [_number(each) for each in durations]
@@ -54,7 +55,9 @@ def add_durations(
     known = to_nanoseconds(times, lines, time_unit)
     others = [time + sign * int((number or 0) * unit) for time, number in zip(known, numbers, strict=True)]
     both = _rebase(known + others, [*lines, *lines])
-    return [None if value is None else time for time, value in zip(both, [*times, *numbers], strict=True)]
+    decimals = max((-int(number.normalize().as_tuple().exponent) for number in {*numbers} if number), default=0)
+    step = unit // 10 ** max(0, decimals)
+    return [None if value is None else time for time, value in zip(both, [*times, *numbers], strict=True)], step
 
 
 def clock_kind(value: Any) -> str | None:

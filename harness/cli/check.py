@@ -18,6 +18,7 @@ from raftstorm.checkers.errors import BadOption
 from raftstorm.checkers.formats import AUTO, READERS, read
 from raftstorm.checkers.formats.file_decoding import MAX_BYTES
 from raftstorm.checkers.history import History, HistoryError
+from raftstorm.checkers.readings import open_question
 from raftstorm.checkers.timestamp_order import ORDERS
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.options import (
@@ -60,13 +61,21 @@ def _positive(context: click.Context, parameter: click.Parameter, value: float) 
 
 @click.command()
 @click.argument("path", metavar="PATH")
+@click.argument("more", metavar="[FILE]...", nargs=-1, type=click.Path(path_type=Path))
 @click.option(
     "--model",
     metavar="NAME|FILE.py",
     help=f"The model to check against: {', '.join(library.MODELS)}, a Maelstrom workload, or a Python file with a "
     "custom model.  [default: inferred]",
 )
-@click.option("--format", "format_", default=AUTO, help=f"auto, {', '.join(READERS)}.  [default: auto]")
+@click.option(
+    "--format",
+    "format_",
+    metavar="NAME|FILE.py",
+    default=AUTO,
+    help=f"auto, {', '.join(READERS)}, or a Python file whose function operations(file) yields the operations.  "
+    "[default: auto]",
+)
 @map_option
 @click.option("--initial", help="The object's initial value, as JSON.  [default: depends on the model]")
 @click.option(
@@ -117,6 +126,7 @@ def _positive(context: click.Context, parameter: click.Parameter, value: float) 
 @debug_option
 def check(
     path: str,
+    more: Sequence[Path],
     model: str | None,
     format_: str,
     map_: Sequence[str],
@@ -137,7 +147,7 @@ def check(
     as_json: bool,
     debug: bool,
 ) -> None:
-    """Check a stored run, a history file, a Jepsen or Maelstrom store directory, or standard input (-).
+    """Check a stored run, a history file or one per client, a Jepsen or Maelstrom store, or standard input (-).
 
     \b
     raftstorm check latest                                     the newest stored run
@@ -158,7 +168,7 @@ def check(
         jobs=jobs,
     )
     with spinner("checking"):
-        verdict, history, report_path = _check(path, options, results, checker or [], system, plugin or [])
+        verdict, history, report_path = _check(path, more, options, results, checker or [], system, plugin or [])
     write_error: StoreError | None = None
     if out is not None:
         from raftstorm.results.views.report import render_history
@@ -181,17 +191,23 @@ def check(
 
 
 def _check(
-    path: str, options: CheckOptions, results: Path, checkers: Sequence[str], system: str | None, plugin: Sequence[str]
+    path: str,
+    more: Sequence[Path],
+    options: CheckOptions,
+    results: Path,
+    checkers: Sequence[str],
+    system: str | None,
+    plugin: Sequence[str],
 ) -> tuple[dict[str, Any], History, Path | None]:
     """Checks a stored run or a history file. Only checking a stored run without --model updates its verdict."""
-    is_file = _is_history(path)
+    is_file = bool(more) or _is_history(path)
     for flag, given in {"--checker": checkers, "--system": system, "--plugin": plugin}.items():
         if given and (is_file or options.model is not None):
             raise BadInput(f"{flag} applies only to a stored run, and cannot be combined with --model.")
     if not is_file and options.model is not None and not Path(path).exists() and not (results / path).exists():
         raise BadInput(f"There is no file {path}, and no run of that name in {results}.")
     if is_file or options.model is not None:
-        source = _read(path, results)
+        source = _read(path, results, more)
         return *check_file(source.name, source.data, options, source.workload), None
     folder = find(results, path)
     options.reject_model_options(stored_run=True)
@@ -226,8 +242,10 @@ def _is_history(path: str) -> bool:
     return path == STANDARD_INPUT or (not is_run(Path(path)) and bool(history_files(Path(path))))
 
 
-def _read(path: str, results: Path) -> Source:
+def _read(path: str, results: Path, more: Sequence[Path] = ()) -> Source:
     try:
+        if more:
+            return read_source(Path(path), more)
         if path == STANDARD_INPUT:
             return Source("standard input", sys.stdin.buffer.read(MAX_BYTES + 1))
         return read_source(Path(path) if _is_history(path) else find(results, path).history_path)
@@ -267,7 +285,7 @@ def export(
     source = _read(path, results)
     try:
         history, _ = read(source.data, keyed=keyed, map=",".join(map_))
-        if doubt := history.doubt or (history.rival and history.rival.advice):  # an export would make it a fact
+        if doubt := open_question(history):  # an export would make a guess a fact
             raise BadOption(doubt)
         from raftstorm.checkers.formats.export import jepsen_edn
 

@@ -87,7 +87,7 @@ def test_values(write: Any, model: str | None, steps: list[Any], expected: str) 
         (NIL, {"got": 2}, "'got'"),
         (("read", None, 1), {"result": 2}, "the output is 2 and the value is 1"),
         (("read", None, 1), {"actual": 2}, "'actual' is valid only for cas"),
-        (("read", None, 1), {"success": False}, "'success' is false"),
+        (("read", None, 1), {"success": False}, "<valid>"),  # it has a result, so the flag is not about reads
         (("cas", [5, 6], [5, 6]), {"actual": 1}, "<valid>"),
         (("cas", [1, 6], [1, 6]), {"actual": 9}, "<invalid>"),
         (("cas", [1, 6], [1, 6]), {"swapped": False}, "<invalid>"),
@@ -139,7 +139,7 @@ HEADER = "process,f,value,start,end"
         (f"{HEADER}\n0,write,1,5", "line 2: the row has 4 cells"),
         ("process,f,data,start,end\n0,write,1,0,5\n1,read,2,6,7", "'data'"),
         ("process,f,value,start\n0,write,1,0", "the row has no 'end' field"),
-        ('[{"Input": {"Op": 1, "Key": "k", "Version": 3}, "Call": 0, "Return": 1}]', "value=Input.Version"),
+        ('[{"Input": {"Op": 1, "Key": "k", "Version": 3}, "Call": 0, "Return": 1}]', "'Input.Version' (3)"),
         ('[{"Input": {}, "Call": 0, "Output": {}, "Return": 1}]', "only exported"),
     ],
 )  # fmt: skip

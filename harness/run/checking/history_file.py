@@ -7,6 +7,7 @@ file, the model is inferred.
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -16,11 +17,12 @@ from raftstorm.checkers.gaps import assess_file
 from raftstorm.checkers.history import History, HistoryError
 from raftstorm.checkers.library import BadOption, Model, UnknownModel
 from raftstorm.checkers.model_inference import infer_model
+from raftstorm.checkers.readings import check_every_reading, describe_checked
 from raftstorm.checkers.response_validation import validate_transactions
-from raftstorm.checkers.timestamp_order import check_every_reading
-from raftstorm.checkers.verdict import Result
+from raftstorm.checkers.timestamp_order import verdict_of
+from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.checking.history_source import load_model
+from raftstorm.harness.run.checking.history_source import load_format, load_model
 from raftstorm.harness.run.checking.time_budgets import TIME_LIMIT_S, budgets
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -60,7 +62,7 @@ class CheckOptions:
 
 
 def check_file(
-    source: str, data: bytes, options: CheckOptions, workload: str | None = None
+    source: str, data: bytes | Mapping[str, bytes], options: CheckOptions, workload: str | None = None
 ) -> tuple[dict[str, Any], History]:
     """Checks a history file, and returns the object that --json prints together with the history.
 
@@ -74,7 +76,7 @@ def check_file(
         history, format_ = library.load(
             data,
             model,
-            format=options.format,
+            format=load_format(options.format),
             ignore_nil_reads=options.ignore_nil_reads,
             keyed=options.keyed,
             order=options.order,
@@ -91,14 +93,15 @@ def check_file(
     except (UnknownModel, UnknownFormat, BadOption) as error:
         raise BadInput(str(error)) from error
     history = history.with_remark(*(result.details.pop("remark", "") for result in results))
-    verdict = verdict_object(results, history, (), [*assess_file(history)])
+    checked = [describe_checked(history)] if verdict_of(results) is Verdict.VALID else []
+    verdict = verdict_object(results, history, (), [*checked, *assess_file(history)])
     for anomaly in verdict["anomalies"]:
         anomaly["lines"] = [history.line_of(index) for index in anomaly["operations"]]
     if not history.timed:
         verdict["latencies"] = []
     return with_causes(verdict, Evidence.of(history)) | {
         "source": encodable(source),
-        "format": format_,
+        "format": encodable(options.format) if options.format.endswith(".py") else format_,
         "model": None if model is None else encodable(model.name),
         "algorithm": None if model is None else results[0].algorithm,
         "seed": None,

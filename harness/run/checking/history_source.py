@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from raftstorm.checkers.formats import UnknownFormat
 from raftstorm.checkers.formats.file_decoding import MAX_BYTES
+from raftstorm.checkers.formats.layouts import Converter
 from raftstorm.checkers.model_catalog import MAELSTROM_WORKLOADS, Model, UnknownModel, resolve_model
 from raftstorm.harness.errors import BadInput
 
@@ -16,11 +19,14 @@ if TYPE_CHECKING:
 
 STORE_FILES: Final = ("history.edn", "history.edn.gz", "history.json", "history.txt", "jepsen.log")
 """The files of a Jepsen or Maelstrom store directory that hold the history, most complete first."""
+ETCD_FILES: Final = "client-*/operations.json"
+CLIENT_SUFFIXES: Final = (".jsonl", ".ndjson", ".csv", ".tsv", ".edn", ".json")
 
 
 class Source(NamedTuple):
     name: str
-    data: bytes
+    data: bytes | Mapping[str, bytes]
+    """One file, or one per client by name."""
     workload: str | None = None
     """The Maelstrom workload, if the path has the form store/WORKLOAD/TIMESTAMP/history.edn."""
 
@@ -33,37 +39,61 @@ def history_files(path: Path) -> list[Path]:
         for name in STORE_FILES:
             if (directory / name).is_file():
                 return [directory / name]
-    return sorted(path.glob("client-*/operations.json"))
+    for name in ("test.jepsen", "test.fressian"):
+        if (path / name).is_file():
+            raise BadInput(
+                f"{path} has only Jepsen's binary {name}, which raftstorm cannot read. Jepsen writes history.edn next "
+                "to it when the test's operations are over: pass that file."
+            )
+    groups = (sorted(path.glob(pattern)) for pattern in (ETCD_FILES, *(f"*{each}" for each in CLIENT_SUFFIXES)))
+    return next((files for files in groups if len(files) > 1 or (files and files[0].parent != path)), [])
 
 
-def read_source(path: Path) -> Source:
-    """Reads a file, a store directory or an etcd report. Raises OSError, and BadInput if it is too large."""
-    files = history_files(path) or [path / "history.jsonl" if path.is_dir() else path]
+def read_source(path: Path, more: Sequence[Path] = ()) -> Source:
+    """Reads a file, a store directory, an etcd report, or one file per client. Raises OSError and BadInput."""
+    files = [path, *more] if more else history_files(path) or [path / "history.jsonl" if path.is_dir() else path]
     if sum(file.stat().st_size for file in files) > MAX_BYTES:
         raise BadInput(f"{path} is larger than the limit of {MAX_BYTES >> 30} GiB.")
-    name = files[0] if len(files) == 1 else path / "client-*" / "operations.json"
+    if len(files) > 1 and not files[0].match(ETCD_FILES):
+        name = f"{path} and {len(more)} more" if more else str(path / f"*{files[0].suffix}")
+        return Source(name, {str(file) if more else file.name: file.read_bytes() for file in files})
+    name = str(files[0] if len(files) == 1 else path / ETCD_FILES)
     workload = files[0].resolve().parent.parent.name
     in_store = files[0].name in STORE_FILES and workload in MAELSTROM_WORKLOADS
-    return Source(str(name), b"".join(file.read_bytes() for file in files), workload if in_store else None)
+    return Source(name, b"".join(file.read_bytes() for file in files), workload if in_store else None)
+
+
+def load_format(format: str | Path | Converter) -> str | Converter:
+    """Returns the function `operations` if the format is the path of a Python file. Raises UnknownFormat."""
+    if not isinstance(format, Path) and not (isinstance(format, str) and format.endswith(".py")):
+        return format
+    function: Converter | None = getattr(_execute(Path(format), "format", UnknownFormat), "operations", None)
+    if not callable(function):
+        raise UnknownFormat(f"{format} must define a function operations(file) that yields the file's operations.")
+    return function
 
 
 def load_model(model: AnyModel | Path) -> Model:
     """Resolves a model, executing it first if it is the path of a Python file. Raises UnknownModel."""
     if not isinstance(model, Path) and not (isinstance(model, str) and model.endswith(".py")):
         return resolve_model(model)
+    module = _execute(Path(model), "model", UnknownModel)
+    return resolve_model(getattr(module, "MODEL", module), str(Path(model)))
+
+
+def _execute(path: Path, kind: str, error_type: type[ValueError]) -> Any:
     from raftstorm.checkers.custom_model import describe_exception
 
-    path = Path(model)
     if not path.is_file():
-        raise UnknownModel(f"There is no model file {path}.")
-    module: Any = ModuleType(f"raftstorm_model_{path.stem}")
+        raise error_type(f"There is no {kind} file {path}.")
+    module = ModuleType(f"raftstorm_{kind}_{path.stem}")
     module.__file__ = str(path)
     sys.modules[module.__name__] = module  # dataclasses look their module up
     sys.path.append(directory := str(path.resolve().parent))
     try:
         exec(compile(path.read_bytes(), path, "exec", dont_inherit=True), vars(module))
     except (Exception, SystemExit) as error:
-        raise UnknownModel(f"Cannot load {path}: {describe_exception(error)}.") from error
+        raise error_type(f"Cannot load {path}: {describe_exception(error)}.") from error
     finally:
         sys.path.remove(directory)
-    return resolve_model(getattr(module, "MODEL", module), str(path))
+    return module

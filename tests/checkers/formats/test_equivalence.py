@@ -58,10 +58,13 @@ def test_every_format_gives_the_same_verdict(model: str) -> None:
         for name, data in files.items():
             for nil in meanings:
                 result = check_bytes(data, model, ignore_nil_reads=nil)
-                if nil is None and depends_on_nil and name != "raftstorm":
-                    assert (result.verdict, "--nil-reads" in str(result.reason)) == ("unknown", True), (name, calls)
+                if "may have been misread" in str(result.reason):  # too little was read to trust a home-made file
+                    assert name in ("JSON array", "JSON with names and results", "csv", "json-rows", "porcupine-json")
+                elif nil is None and depends_on_nil and name != "raftstorm":
+                    asks = (result.verdict, "--nil-reads" in str(result.reason)) == ("unknown", True)
+                    assert asks or (name in ("csv", "json-rows") and result.verdict == "invalid"), name  # with a status
                 else:
-                    assert result.verdict == expected[nil], (name, nil, calls)
+                    assert result.verdict == expected[nil], (result.reason, name, nil, calls)
     assert min(seen["valid"], seen["invalid"]) >= 3
 
 

@@ -47,15 +47,9 @@ def numbered(*steps):
 
 
 RECORDERS = {
-    "process=proc,type=action,value=data": lambda calls: renamed(
-        calls, {"process": "proc", "type": "action", "value": "data"}
-    ),
-    "type.ok=finish,type.invoke=start": lambda calls: renamed(calls, {}, {"invoke": "Start", "ok": "Finish"}),
-    "process=1,f=2,key=3,value=4,start=5,end=6": lambda calls: rows(calls, ""),
-    "process=p,f=what,key=k,value=v,start=t0,end=t1": lambda calls: rows(calls, "p,what,k,v,t0,t1\n"),
-    "process=who,f=verb,key=reg,value=payload,start=t0,end=t1": lambda calls: rows(
-        calls, "who,verb,reg,payload,t0,t1\n"
-    ),
+    "type=action,value=data": lambda calls: renamed(calls, {"process": "proc", "type": "action", "value": "data"}),
+    "f=2,value=4,start=5,end=6": lambda calls: rows(calls, ""),
+    "f=was,value=inhalt,start=von,end=bis": lambda calls: rows(calls, "wer,was,ding,inhalt,von,bis\n"),
     "duration=took": lambda calls: rows(
         [call._replace(end=call.end - call.start) for call in calls], "client,op,key,value,start,took\n"
     ),
@@ -77,13 +71,12 @@ def test_a_refusal_suggests_the_right_mapping(entries):
 def test_short_names():
     calls = [Call("write", 1, 1, 0, 30, 0), Call("read", None, 1, 10, 20, 1)]
     text = renamed(calls, {"process": "p", "time": "t"})
-    assert suggestions(outcome(text)) == ["process=p,time=t"]
-    assert suggestions(outcome(text, map="process=p")) == ["process=p,time=t", "process=p,ignore=t"]
+    assert suggestions(outcome(text)) == ["process=p"]
     assert "<valid>" in outcome(text, map={"process": "p", "time": "t"})
 
 
 def test_the_mapping_is_printed_and_can_be_passed_back(in_tmp_path, capsys):
-    Path("h.csv").write_text("client,op,value,start_ms,end_ms,t\n0,SET,a,0,1,0\n0,GET,b,2,3,2\n")
+    Path("h.csv").write_text("client,op,value,start_ms,end_ms,t\n0,SET,a,0,1,0\n0,SET,b,2,3,1\n0,GET,a,4,5,0\n")
     assert command("check", "h.csv", "--map", "ignore=t", "--map", "process=client", "--json") == 1
     out, err = capsys.readouterr()
     assert "Read as process=client, f=op, f.put=set, value=value, start=start_ms," in " ".join(err.split())
@@ -106,7 +99,7 @@ def test_the_mapping_is_printed_and_can_be_passed_back(in_tmp_path, capsys):
         ("status.fine=1", "status has no value 'fine'"),
         ("status.ok=1", "no field has that role"),
         ("f.get=a,f.put=A", "two meanings"),
-        ("key=op,key=client", "two fields"),
+        ("f=op,f=client", "two fields"),
         ("time=value", "does not apply"),
         ("duration=value", "does not apply"),
         ("unit=h", "unit must be one of"),
@@ -136,15 +129,16 @@ def with_column(name, cells, seen=1):
         (with_column("status", "ok,failed,ok", seen=2), "status.info=fail", "is never 'fail', but it is 'failed'"),
         (with_column("status", "ok,failed,ok", seen=2), "status.info=504,status.fail=failed", "<invalid>"),
         (with_column("status", "ok,ok,ok"), "status.info=504", "<invalid>"),
-        (with_column("success", "1,0,1", seen=3), "", "<invalid>"),
+        (with_column("success", "1,0,1", seen=3), "", "<unknown> no read returns anything that was written"),
+        (with_column("success", "1,0,1", seen=3), "value.ok=*", "<invalid>"),
         (with_column("success", "1,maybe,1"), "", "line 3: 'success' has the unrecognized value 'maybe'"),
         (with_column("status", "ok,,ok"), "", "line 3: the outcome is empty"),
-        (with_column("status", "200,503,200"), "", "try --map status.ok=200,status.info=503"),
-        (with_column("code", "200,409,200"), "", "<unknown> the unused field 'code' may hold an outcome"),
+        (with_column("status", "200,503,200"), "", "<valid>"),
+        (with_column("code", "200,409,200"), "", "<valid>"),
         (with_column("code", "200,409,200"), "status=code,status.ok=200,status.fail=409", "<valid>"),
         (with_column("code", "200,409,200"), "ignore=code", "<invalid>"),
-        (with_column("ergebnis", "gut,schlecht,gut"), "", "may hold an outcome"),
-        (with_column("wall_clock", "7,8,9"), "", "may hold a time"),
+        (with_column("ergebnis", "gut,schlecht,gut"), "", "status=ergebnis,status.ok=gut,status.fail=schlecht"),
+        (with_column("wall_clock", "7,8,9"), "", "<invalid>"),
         (with_column("latency_ms", "1,2,3"), "", "<invalid>"),
         (with_column("run", "a,a,a"), "", "<invalid>"),
         (with_column("node", "a,b,c", seen="MISSING"), "value.null=MISSING", "line 4 reads nil"),
@@ -155,10 +149,10 @@ def with_column(name, cells, seen=1):
         ("type,op,expected,value\ninvoke,write,,1\nok,,,\ninvoke,cas,1,2\nok,cas,,false", "", "<invalid>"),
         (
             "a,write,one,10:00:00,10:00:01\nb,read,two,10:00:02,10:00:03",
-            "f=2,value=3,start=4,end=5,process=1",
+            "f=2,value=3,start=4,end=5,process=1,value.ok=two",
             "<invalid>",
         ),
-        ("client,type,op,value\n0,invoke,write,1\n0,ok,,\n0,invoke,read,\n0,ok,,2", "", "<invalid>"),
+        ("client,type,op,value\n0,invoke,write,1\n0,ok,,\n0,invoke,read,\n0,ok,,2", "value.ok=2", "<invalid>"),
     ],
 )
 def test_columns(text, entries, expected):
@@ -185,7 +179,8 @@ DATES = [f"2024-01-01T00:00:0{second}Z" for second in (0, 2, 4)]
         (timed("start,d", "0,1", "2,-3", "9,1"), "duration=d", "line 3: the operation ends before it starts"),
         (timed("start,d", "0,1", "2,1s", "9,1"), "duration=d", "line 3: cannot read the duration '1s'"),
         (timed("ts,d", "1,2", "5,2", "9,5"), "end=ts,duration=d", "<valid>"),
-        (timed("ts,d", "1,2", "5,2", "9,3"), "end=ts,duration=d", "<invalid>"),
+        (timed("ts,d", "1,2", "5,2", "9,3"), "end=ts,duration=d", "whether the durations were rounded"),
+        (timed("ts,d", "1,2", "5,2", "9,3"), "end=ts,duration=d,round=none", "<invalid>"),
         (timed("start,d_ms", "0,9", "2,900", "4,9"), "duration=d_ms", "add unit="),
         (timed("start,d_ms", "0,9", "2,900", "4,9"), "duration=d_ms,unit=s", "<invalid>"),
         (timed("start,d_ms", "0,9", "2,900", "4,9"), "duration=d_ms,unit=ms", "<valid>"),
@@ -212,12 +207,10 @@ def test_the_suggested_placeholder_for_no_end_is_the_one_in_the_file(placeholder
 @pytest.mark.parametrize(
     "text",
     [
-        "1700000000,1700000010,0,write,1\n1700000020,1700000030,1,read,1",
         "0,write,1,x,0,1\n0,write,2,x,2,3\n0,read,1,x,4,5",  # the value precedes the key
         "0,write,1,5,7\n0,read,6,8,9",  # the value comes last
         timed("timestamp,duration_ms", "0,10", "20,10", "40,10"),  # it may be the start or the end
         timed("start,duration", *(f"170000000{second},500" for second in (0, 2, 4))),  # the units differ
-        timed("a,b", "0,10", "20,100", "110,115"),
         timed("start,end", "1,2", "4,3", "5,6"),
         "client,op,value,t0,t1\n0,write,1,0,9\n0,read,1,2,12",  # one client's operations overlap
         with_column("status", "200,200,404"),
@@ -230,10 +223,10 @@ def test_without_a_plausible_mapping_the_fields_are_listed(text):
     assert suggestions(message) == ["MEANING=FIELD,..."]
 
 
-def test_a_field_of_unknown_meaning_gets_a_placeholder():
-    message = outcome(with_column("wer", "a,b,a"))
-    assert suggestions(message) == ["MEANING=wer", "ignore=wer"]
-    assert "its values include 'a', 'b'" in message
+def test_a_field_of_unknown_meaning_gets_an_option_for_each_reading():
+    text = with_column("wer", "a,b,a")
+    verdicts = {option: outcome(text, map=option).split()[0] for option in suggestions(outcome(text))}
+    assert verdicts.items() >= {"key=wer": "<valid>", "ignore=wer": "<invalid>"}.items()
 
 
 @pytest.mark.parametrize(("seen", "expected"), [(1, "<valid>"), (2, "<invalid>")])
@@ -261,7 +254,7 @@ def test_the_unit_of_event_times(entries, first_end_ns, remark):
 @pytest.mark.parametrize("indexed", [False, True])
 @pytest.mark.parametrize(
     ("fields", "expected"),
-    [({"status": "timeout"}, "<valid>"), ({"x": "timeout"}, "may hold an outcome"), ({"note": "retried"}, "<invalid>")],
+    [({"status": "timeout"}, "<valid>"), ({"x": "timeout"}, "status=x,"), ({"note": "retried"}, "<invalid>")],
 )
 def test_an_outcome_in_another_field_of_one_event(indexed, fields, expected):
     history = [event | ({"index": at} if indexed else {}) for at, event in enumerate(events(STALE))]
@@ -276,7 +269,7 @@ def test_a_finish_with_an_error_is_indeterminate():
 
 @pytest.mark.parametrize(
     ("clock", "expected"),
-    [*((name, "pass --order") for name in ("time_ns", "t_ns", "timestamp_ms")), ("zeit", "may hold a time")],
+    [*((name, "pass --order") for name in ("time_ns", "t_ns", "timestamp_ms")), ("zeit", "--map time=zeit")],
 )
 def test_clocks(clock, expected):
     lines = renamed([call._replace(process=at) for at, call in enumerate(STALE)], {"time": clock}).splitlines(True)

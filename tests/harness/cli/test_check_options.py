@@ -34,8 +34,8 @@ def txn_read(result: Any) -> Step:
 TXN_WRITE = update("txn", [["w", "x", 1]])
 ACQUIRE, RELEASE = query(None, "acquire"), query(None, "release")
 CASES: dict[str, tuple[list[Step], Any]] = {
-    **dict.fromkeys(("register", "cas-register"), ([query(7), update("write")], 7)),
-    "kv": ([query("a", "get"), update("put", "b")], "a"),
+    **dict.fromkeys(("register", "cas-register"), ([query(7), update("write"), query(1)], 7)),
+    "kv": ([query("a", "get"), update("put", "b"), query("b", "get")], "a"),
     "list-append": ([update("txn", [["append", "x", 1]]), txn_read([])], 7),
     "rw-register": ([txn_read(1), TXN_WRITE], 1),
     "multi-register": ([txn_read(7), TXN_WRITE], {"x": 7}),
@@ -90,7 +90,7 @@ def test_the_cases_cover_every_option_format_and_model() -> None:
         "jobs",
         "checker",
     }
-    input_and_output = {"path", "results", "explain", "out", "as_json", "debug", "verbose"}
+    input_and_output = {"path", "more", "results", "explain", "out", "as_json", "debug", "verbose"}
     assert {parameter.name for parameter in check.params} == by_matrix | input_and_output | {"system", "plugin"}
 
 

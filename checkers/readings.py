@@ -1,0 +1,158 @@
+"""Checks a history file under every plausible reading, and gives a verdict only if they agree.
+
+A home-made file can leave choices open: a field may or may not be part of the key, and an error on a read may mean
+"not found". formats/choices.py finds them. A reading is one option of each choice, and a reader returns the history
+with every first option.
+
+A reading under which no read succeeded, or all operations of a kind failed, is implausible and gives no verdict. If the
+first reading is implausible, the verdict is unknown whatever the others say.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import islice, product
+from math import prod
+from typing import Final
+
+from raftstorm.checkers.errors import BadOption, HistoryError
+from raftstorm.checkers.history import History, Readings
+from raftstorm.checkers.operation import QUERIES
+from raftstorm.checkers.stats import count
+from raftstorm.checkers.timestamp_order import Check, check_both_orders, verdict_of, withhold
+from raftstorm.checkers.verdict import Result, Verdict
+
+MAX_READINGS: Final = 48
+MIN_EVIDENCE: Final = 5
+"""The number of operations from which a pattern is no longer taken for chance."""
+WAY_OUT: Final = "a Python file as --format can read any layout (see `raftstorm docs checking`)"
+NO_READS: Final = "no read succeeded"
+Reading = tuple[int, ...]
+"""The position of the option that is taken for each choice."""
+
+
+def check_every_reading(history: History, check: Check) -> list[Result]:
+    """Checks a history from a file. The verdict is unknown if it rests on a guess about what the file means."""
+    results = check_both_orders(history, check)
+    verdict, rival = verdict_of(results), history.rival
+    if history.doubt:
+        return withhold(results, history.doubt)
+    if verdict is Verdict.UNKNOWN and " --" not in (results[0].reason or ""):  # advice may hold for one reading only
+        return results
+    is_implied = verdict is Verdict.UNKNOWN or (rival is not None and rival.lenient and verdict is Verdict.VALID)
+    if rival is not None and not is_implied and verdict_of(check_both_orders(rival.read(), check)) is not verdict:
+        return withhold(results, rival.advice)
+    if history.readings is None:
+        return results
+    reason = implausibility(history, verdict)
+    question = _Comparison(history.readings, check, Verdict.UNKNOWN if reason else verdict).question()
+    if reason:
+        return withhold(results, f"{reason}, so the file may have been misread; {question or WAY_OUT}")
+    return withhold(results, question) if question else results
+
+
+def open_question(history: History) -> str:
+    """Returns what a file leaves open, whether or not a verdict depends on it."""
+    if history.doubt or history.rival or not history.readings or not history.readings.choices:
+        return history.doubt or (history.rival.advice if history.rival else "")
+    choice = history.readings.choices[0]
+    answers = (f"{history.readings.option(*option.entries)} if {option.meaning}" for option in choice.options)
+    return f"its meaning depends on {choice.subject}: pass {', or '.join(answers)}"
+
+
+def implausibility(history: History, verdict: Verdict) -> str:
+    """Returns why a verdict is more likely to come from misreading the file than from the system, if it is."""
+    counts = count(history.operations)
+    reads = [counts[f]["ok"] for f in counts if f in QUERIES]
+    if verdict is Verdict.VALID and reads and not any(reads):
+        return NO_READS
+    for f, outcomes in counts.items():
+        if f in ("write", "put") and outcomes["fail"] == sum(outcomes.values()) > 1:
+            return f"every {f} failed"
+        if verdict is Verdict.VALID and not outcomes["ok"] and sum(outcomes.values()) >= MIN_EVIDENCE:
+            return f"no {f} succeeded"
+    return ""
+
+
+class _Comparison:
+    def __init__(self, readings: Readings, check: Check, first: Verdict) -> None:
+        self._readings, self._choices, self._check = readings, readings.choices, check
+        self._first = (0,) * len(self._choices)
+        self._verdicts: dict[Reading, Verdict | None] = {self._first: first}
+
+    def question(self) -> str:
+        """Returns the choice on which the verdict depends, with the option for each answer, or "" if there is none."""
+        first = self._verdicts[self._first]
+        # A lenient option cannot spoil a pass, so a pass needs only the others.
+        needed = [
+            [at for at, option in enumerate(choice.options) if not (at and option.lenient and first is Verdict.VALID)]
+            for choice in self._choices
+        ]
+        for reading in islice(_nearest_first(needed), MAX_READINGS):
+            if self._verdict(reading) not in (None, first):
+                return self._ask(reading)
+        if prod(map(len, needed)) <= MAX_READINGS:
+            return ""
+        option = self._readings.option(*self._entries(self._first))
+        subjects = "; ".join(choice.subject for choice in self._choices)
+        return f"the file has too many readings to check ({subjects}): the likeliest is {option} ({first})"
+
+    def _ask(self, differing: Reading) -> str:
+        """Asks about one choice in which the reading differs. An answer's verdict is stated if nothing else is open."""
+        at = next(at for at, position in enumerate(differing) if position)
+        choice, answers = self._choices[at], []
+        for position, option in enumerate(choice.options):
+            ranges = [[position] if each is choice else [*range(len(each.options))] for each in self._choices]
+            verdicts = {*map(self._verdict, islice(_nearest_first(ranges), MAX_READINGS // 2))} - {None}
+            is_settled = len(verdicts) == 1 and prod(map(len, ranges)) <= MAX_READINGS // 2
+            if verdicts:
+                outcome = f" ({verdicts.pop()})" if is_settled else ""
+                answers.append(f"{self._readings.option(*option.entries)} if {option.meaning}{outcome}")
+        return f"the verdict depends on {choice.subject}: pass {', or '.join(answers)}"
+
+    def _entries(self, reading: Reading) -> list[str]:
+        options = (choice.options[at] for choice, at in zip(self._choices, reading, strict=True))
+        return [entry for option in options for entry in option.entries]
+
+    def _verdict(self, reading: Reading) -> Verdict | None:
+        """Returns None for a reading that is implausible, or that does not fit the file."""
+        if reading not in self._verdicts:
+            stricter = (
+                (*reading[:at], 0, *reading[at + 1 :])
+                for at, position in enumerate(reading)
+                if position and self._choices[at].options[position].lenient
+            )
+            implied = any(self._verdict(each) is Verdict.VALID for each in stricter)
+            self._verdicts[reading] = Verdict.VALID if implied else self._check_reading(reading)
+        return self._verdicts[reading]
+
+    def _check_reading(self, reading: Reading) -> Verdict | None:
+        try:
+            history = self._readings.read(self._entries(reading))
+            verdict = verdict_of(check_both_orders(history, self._check))
+        except BadOption:
+            return None
+        except HistoryError as error:
+            return Verdict.UNKNOWN if "--order" in error.reason else None
+        return {"": verdict, NO_READS: Verdict.UNKNOWN}.get(implausibility(history, verdict))
+
+
+def _nearest_first(ranges: Sequence[Sequence[int]]) -> Iterator[Reading]:
+    """Yields the first reading, then those that differ from it in one choice, and then the rest."""
+    first = tuple(each[0] for each in ranges)
+    near = [first, *((*first[:at], other, *first[at + 1 :]) for at, each in enumerate(ranges) for other in each[1:])]
+    yield from near
+    yield from (reading for reading in product(*ranges) if reading not in near)
+
+
+def describe_checked(history: History) -> str:
+    """Returns how many operations of each kind were checked, and how many tell nothing and were left out."""
+    checked, left_out = [], []
+    for f, outcomes in count(history.operations).items():
+        indeterminate = 0 if f in QUERIES else outcomes["info"]
+        used = outcomes["ok"] + indeterminate
+        checked.append(f"{used:,} {f}" + f" ({indeterminate:,} indeterminate)" * bool(indeterminate))
+        if unused := sum(outcomes.values()) - used:
+            left_out.append(f"{unused:,} {f}")
+    failed = f"Left out {', '.join(left_out)} that failed or had no result." if left_out else "Left out none."
+    return f"Checked {', '.join(checked)}. {failed}"
