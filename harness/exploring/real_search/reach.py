@@ -23,9 +23,9 @@ from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import mapping, mappings
 
-MIN_STALL_NS: Final = NS // 4
-STALL_IN_GAPS: Final = 20
-"""Under a light load, a stall is also this many times as long as the usual time between two writes."""
+STALL_IN_GAPS: Final = 10
+STALL_NS: Final = (NS // 4, NS)
+"""A stall is STALL_IN_GAPS times as long as the usual time between two writes, within these bounds."""
 AFTERMATH_NS: Final = 2 * NS
 """What happens this soon after a fault is healed is attributed to it."""
 MAX_LINES: Final = 20_000
@@ -106,9 +106,7 @@ def measure(folder: RunFolder) -> Reach | None:
     writes = [op for op in served if op.outcome is EventType.OK]
     calm = sorted(op.done_ns - op.invoke.time for op in writes if not _within(op.done_ns, active))
     gaps = [Gap(*each) for each in pairwise([main.begin, *sorted(op.done_ns for op in served), main.end])]
-    stall_ns = (
-        max(MIN_STALL_NS, STALL_IN_GAPS * median(gap.length for gap in gaps)) if len(gaps) > STALL_IN_GAPS else NS
-    )
+    stall_ns = min(max(STALL_NS[0], STALL_IN_GAPS * median(gap.length for gap in gaps)), STALL_NS[1])
     changes = (each.begin for group in run.groups.values() for each in group.elections)
     elections = sorted(time_ns for time_ns in changes if main.begin < time_ns <= main.end)
     has_leaders = any(group.leaderships for group in run.groups.values())

@@ -61,13 +61,15 @@ def calibration_s(runs: Sequence[Observed]) -> float | None:
 
 def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timing:
     """Returns the timing for a run that changes these parameters."""
-    latencies = [run.reach.latency_s for run in runs if run.reach.latency_s is not None][-RECENT_RUNS:]
+    # Small thresholds make a server slower.
+    alike = ([run for run in runs if bool(run.changed) == bool(changed)] or runs)[-RECENT_RUNS:]
+    latencies = [run.reach.latency_s for run in alike if run.reach.latency_s is not None]
     costs = {}
     for kind in {kind for run in runs for kind in run.reach.costs_s}:
         recent = [run.reach.costs_s[kind] for run in runs if kind in run.reach.costs_s][-RECENT_RUNS:]
         costs[kind] = (median(inject for inject, _ in recent), median(heal for _, heal in recent))
-    served_per_s = max((run.reach.served_per_s for run in runs[-RECENT_RUNS:]), default=0.0)
-    latency_s = median_low(latencies) if latencies else DEFAULT_LATENCY_S
+    served_per_s = max((run.reach.served_per_s for run in alike), default=0.0)
+    latency_s = median(latencies) if latencies else DEFAULT_LATENCY_S
     return Timing(max(MIN_FAILOVER_S, _failover_s(runs, changed)), latency_s, served_per_s, _rest(runs), costs)
 
 
