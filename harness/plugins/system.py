@@ -22,6 +22,8 @@ SUPPORTING: Final = "supporting"
 """The role of a running node whose tier serves no clients. The leader of that tier is not the cluster's leader."""
 
 
+PROBE_KEY: Final = "raftstorm-probe"
+"""No workload uses this key."""
 _BUILTIN: Final = frozenset({int, str, bool, float, type(None)})
 
 

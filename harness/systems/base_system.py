@@ -17,6 +17,7 @@ from raftstorm.harness.plugins.declarations import Parameter, declared_parameter
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.bundle import pack
 from raftstorm.harness.plugins.system import (
+    PROBE_KEY,
     READY,
     UNAVAILABLE,
     Bug,
@@ -30,8 +31,6 @@ from raftstorm.harness.plugins.system import (
 from raftstorm.harness.shell.server import log_path, run_checked, server_pid
 from raftstorm.harness.world import Disconnected, Unreachable, World
 
-KEY: Final = "raftstorm-probe"
-"""No workload uses this key."""
 LINGER_S: Final = 0.1
 """Docker's port proxy accepts connections for a dead server too, but closes them within this time."""
 
@@ -144,9 +143,9 @@ async def try_operation(session: Any, mode: str) -> None:
     Raises Definite (no effect) or Indefinite (unknown outcome)."""
     for name in ("read", "set_read", "counter_read", "published", "owners", "read_together"):
         if hasattr(session, name):
-            await getattr(session, name)([KEY] if name == "read_together" else KEY, mode=mode, min_index=0)
+            await getattr(session, name)([PROBE_KEY] if name == "read_together" else PROBE_KEY, mode=mode, min_index=0)
             return
-    for name, arguments in {"dequeue": [KEY], "generate": [], "acquire": [KEY]}.items():
+    for name, arguments in {"dequeue": [PROBE_KEY], "generate": [], "acquire": [PROBE_KEY]}.items():
         if hasattr(session, name):
             with suppress(Refused):
                 await getattr(session, name)(*arguments)

@@ -28,13 +28,12 @@ from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, FaultKind, Injection, NoTarget, has_single_target
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
-from raftstorm.harness.plugins.system import READY, UNAVAILABLE, LocatesKeys, System, traits
+from raftstorm.harness.plugins.system import PROBE_KEY, READY, UNAVAILABLE, LocatesKeys, System, traits
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, describe_nodes, describe_status
 from raftstorm.harness.run.driver.status_monitor import FAST_INTERVAL_S, Monitor
 from raftstorm.harness.run.progress import Display, Progress
 from raftstorm.harness.shell.server import log_tail
-from raftstorm.harness.systems.base_system import KEY
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import RunFolder
@@ -225,9 +224,9 @@ async def check_leadership(system: System, leadership: Leadership) -> AsyncItera
     if not isinstance(system, LocatesKeys):
         yield Check("group_of", None, "not implemented; outages and failovers are not measured per group")
         return
-    await leadership.locate([KEY])
-    found = leadership.key_groups.get(KEY)
-    text = f"gave no group for the key {KEY}" if found is None else f"the key {KEY} is in group {found}"
+    await leadership.locate([PROBE_KEY])
+    found = leadership.key_groups.get(PROBE_KEY)
+    text = f"gave no group for the key {PROBE_KEY}" if found is None else f"the key {PROBE_KEY} is in group {found}"
     yield Check("group_of", found in groups, text, "it must return one of the names that status() reports")
 
 

@@ -125,7 +125,7 @@ def _trigger_actions(kinds: Mapping[str, FaultKind], script: Script | None, back
     if script is None:
         return action_kinds([None] * len(names), simulated=backend.simulated)
     triggers = [fault for fault in script.faults if fault.kind in names]
-    if not (backend.simulated):
+    if not backend.simulated:
         for fault in triggers:
             if sum(other.at_s <= fault.at_s < other.until_s for other in triggers) > MAX_ARMED:
                 raise BadInput(f"The schedule has more than {MAX_ARMED} triggers at {fault.at_s:g} s: remove some.")

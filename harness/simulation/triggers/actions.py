@@ -99,7 +99,7 @@ class _Burst:
 
     async def apply(self) -> Evidence:
         for port in self._ports:
-            if not (port.closed):
+            if not port.closed:
                 for request in BURST_REQUESTS:
                     self._connections.append((port, port.submit(request, lambda response: None)))
         return Evidence(effective=bool(self._connections), reason="no target is running")

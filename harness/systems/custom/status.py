@@ -11,8 +11,8 @@ import msgspec
 
 from raftstorm.harness.plugins.declarations import declared_operations
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import READY, Definite, Indefinite, Status
-from raftstorm.harness.systems.base_system import KEY, try_operation, unavailable
+from raftstorm.harness.plugins.system import PROBE_KEY, READY, Definite, Indefinite, Status
+from raftstorm.harness.systems.base_system import try_operation, unavailable
 from raftstorm.harness.systems.custom.operations import BadResult
 from raftstorm.harness.systems.custom.session import ClientErrors, ClientSession, NotConnected
 from raftstorm.harness.world import World
@@ -83,7 +83,7 @@ class StatusPoller:
         mode = client.read_modes[0]
         for name, operation in declared_operations(client).items():
             if operation.reads_everything:
-                await self._session.call(name, KEY, **operation.keywords(None, mode))
+                await self._session.call(name, PROBE_KEY, **operation.keywords(None, mode))
                 return
         await try_operation(self._session, mode)
 

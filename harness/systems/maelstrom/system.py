@@ -18,6 +18,7 @@ from raftstorm.harness.on_nodes.maelstrom import PROTOCOL_ERROR, SEND_TIMEOUT_S
 from raftstorm.harness.on_nodes.maelstrom.bridge import Config
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import (
+    PROBE_KEY,
     READY,
     Definite,
     Indefinite,
@@ -29,7 +30,7 @@ from raftstorm.harness.plugins.system import (
     Status,
 )
 from raftstorm.harness.shell.server import start_server
-from raftstorm.harness.systems.base_system import KEY, BaseSystem
+from raftstorm.harness.systems.base_system import BaseSystem
 from raftstorm.harness.systems.request_guard import MALFORMED, RequestGuard
 from raftstorm.harness.world import Connection, World
 
@@ -161,8 +162,8 @@ def key_number(key: str) -> int:
     return _OTHER_KEYS + zlib.crc32(key.encode()) % _OTHER_KEYS
 
 
-READ: Final = {"type": "read", "key": key_number(KEY)}
-READ_TRANSACTION: Final = {"type": "txn", "txn": [["r", key_number(KEY), None]]}
+READ: Final = {"type": "read", "key": key_number(PROBE_KEY)}
+READ_TRANSACTION: Final = {"type": "txn", "txn": [["r", key_number(PROBE_KEY), None]]}
 
 
 class MaelstromSystem(BaseSystem):
