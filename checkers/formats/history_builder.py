@@ -115,6 +115,8 @@ class _EventBuilder:
         return event
 
     def _key(self, line: int, key: Any) -> str:
+        if type(key) is str and type(self._keys.get(key)) is str:
+            return key
         key = int(key) if type(key) is float and key.is_integer() else key
         name = str(key) if type(key) is int else name_of(line, key)
         known = self._keys.setdefault(name, key)

@@ -37,6 +37,8 @@ def extract_keys(records: Sequence[Record], keyed: bool | None = None) -> Sequen
     """
     if keyed is False:
         return records
+    if keyed is None and {type(record.value) for record in records} <= {int, float, str, type(None)}:
+        return records
     if _keys_in_maps(records, keyed):
         return [*map(_split_map, records)]
     if keyed and (own := next((record for record in records if record.key is not None), None)):
