@@ -133,7 +133,7 @@ def join_limited(descriptions: Sequence[str], most: int = MAX_DESCRIBED) -> str:
 
 def join_and(descriptions: Sequence[str]) -> str:
     """Joins descriptions as 'one, two and three'."""
-    return ", ".join(descriptions[:-1]) + " and " + descriptions[-1]
+    return " and ".join(filter(None, [", ".join(descriptions[:-1]), descriptions[-1]]))
 
 
 def at_most(times: int) -> str:

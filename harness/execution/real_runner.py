@@ -3,7 +3,8 @@
     start the cluster -> install and start the system -> coordinator -> collect logs and traces -> tear down
 
 An error before the first operation is raised: the run was not possible. A later harness error is stored as `trouble` in
-run.json; the run is still checked, but cannot be valid. A server's crash ends the main phase early.
+run.json; the run is still checked, but cannot be valid. A server's crash ends the main phase early. Its second crash
+ends the run, and `crash_loop` then names the node, because that `trouble` is no harness error.
 """
 
 from __future__ import annotations
@@ -316,6 +317,7 @@ class Runner:
         self._control.publish({"event": "crash", "at_s": round(crash.time / 1e9, 3), "text": text})
         self._save_run(exits=msgspec.to_builtins(watcher.exits))
         if crash.node in self._crashed:
+            self._save_run(crash_loop=crash.node)
             raise CannotRun(f"The run ended early, because {crash.node} keeps crashing.")
         self._crashed.add(crash.node)
         if self._phases[-1]["name"] == "main" and not self._experiment.steered:

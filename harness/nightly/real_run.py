@@ -163,7 +163,7 @@ def _read_entry(run: PlannedRun, child: ChildResult) -> JournalEntry:
 def stored_entry(run: PlannedRun, verdict: Mapping[str, Any], lag_ms: float = 0.0) -> JournalEntry:
     """Creates the entry for a checked run in its directory. Raises StoreError."""
     metadata = RunFolder(run.folder).run()
-    error = plain(metadata.get("trouble") or "", 600)
+    error = "" if metadata.get("crash_loop") else plain(metadata.get("trouble") or "", 600)
     return verdict_entry(_with_recorded_version(run, metadata), verdict, lag_ms=lag_ms, error=error)
 
 

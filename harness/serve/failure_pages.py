@@ -17,7 +17,8 @@ from raftstorm.harness.serve.run_store import NotFound, RunStore, read_file
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, merge_groups, restore_groups
 from raftstorm.results.index import FailureStats, Filters
 from raftstorm.results.nightly.history import FailureHistory, cell_histories, failure_histories
-from raftstorm.results.nightly.reader import read_result
+from raftstorm.results.nightly.reader import NightlyResult, read_result
+from raftstorm.results.storage.recorded_cluster import display_names
 
 MAX_RUNS: Final = 200
 
@@ -79,7 +80,8 @@ def failure_list(request: Request) -> Response:
             *(group for result in nightly for run in result.runs for group in run.groups),
         ]
     )
-    return render(request, "failures.html.j2", groups=_group(_merge(in_runs, failure_histories(nightly)), bugs))
+    groups = _group(_merge(in_runs, failure_histories(nightly)), bugs)
+    return render(request, "failures.html.j2", groups=groups, system_names=_system_names(store, nightly))
 
 
 def failure_page(request: Request) -> Response:
@@ -91,19 +93,27 @@ def failure_page(request: Request) -> Response:
         in_runs = [one for one in index.failures(Filters(system=failure.system)) if one.failure == failure]
         names = {name for one in in_runs for name in one.runs[-MAX_RUNS:]}
         found = [run for run in index.runs(filters) if run.name in names][::-1]
-    seen = _merge(in_runs, [one for one in failure_histories(store.nightly_results()) if one.failure == failure])
+    nightly = store.nightly_results()
+    seen = _merge(in_runs, [one for one in failure_histories(nightly) if one.failure == failure])
     if not seen:
         raise NotFound("No run has shown this failure.")
     return render(
         request,
         "failure.html.j2",
         seen=seen[0],
+        system_names=_system_names(store, nightly),
         rows=rows(store, found, filters),
         words=[],
         first=False,
         total=0,
         shown=0,
     )
+
+
+def _system_names(store: RunStore, nightly: Sequence[NightlyResult]) -> dict[str, str]:
+    tested = [(run.tested.system, run.tested.name) for result in nightly for run in result.runs]
+    with store.index() as index:
+        return display_names([*index.system_names(), *tested])
 
 
 def _group(symptoms: Sequence[Occurrences], bugs: Sequence[FailureGroup]) -> list[Group]:

@@ -17,6 +17,7 @@ from raftstorm.harness.serve.run_store import RunStore
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.index import Entry, Filters
 from raftstorm.results.index.query import terms
+from raftstorm.results.storage.recorded_cluster import display_names
 from raftstorm.results.storage.store import RunFolder
 
 PAGE_SIZE: Final = 60
@@ -39,6 +40,7 @@ def run_list(request: Request) -> Response:
         found = index.runs(filters, newest=PAGE_SIZE, skip=skip)[::-1]
         counts = index.counts(filters)
         choices = {} if part else index.choices()
+        system_names = {} if part else display_names(index.system_names())
         is_empty = not found and not index.counts()
     return render(
         request,
@@ -55,6 +57,7 @@ def run_list(request: Request) -> Response:
         more=request_params.query_string(filters, part=skip + len(found)),
         filters=filters,
         choices=choices,
+        system_names=system_names,
         options=options,
         is_empty=is_empty,
         folder=str(store.runs),

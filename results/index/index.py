@@ -13,7 +13,15 @@ from zlib import crc32
 
 from raftstorm.results.index.database import Damaged, Database, InMemoryDatabase
 from raftstorm.results.index.entry import Entry
-from raftstorm.results.index.query import FailureStats, Filters, count_runs, find_choices, find_failures, find_runs
+from raftstorm.results.index.query import (
+    FailureStats,
+    Filters,
+    count_runs,
+    find_choices,
+    find_failures,
+    find_runs,
+    find_system_names,
+)
 from raftstorm.results.index.update import Progress, update
 from raftstorm.results.storage.errors import StoreError
 
@@ -66,6 +74,10 @@ class Index:
     def choices(self) -> dict[str, list[str]]:
         """Returns the values that occur for each filter."""
         return self._query(find_choices)
+
+    def system_names(self) -> list[tuple[str, str]]:
+        """Returns each `--system` option with the name that its newest run recorded."""
+        return self._query(find_system_names)
 
     def failures(self, filters: Filters | None = None) -> list[FailureStats]:
         """Returns the failures of the matching runs, most recent first."""

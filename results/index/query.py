@@ -112,6 +112,11 @@ def find_choices(connection: sqlite3.Connection) -> dict[str, list[str]]:
     return {name: sorted(values) for name, values in choices.items()}
 
 
+def find_system_names(connection: sqlite3.Connection) -> list[tuple[str, str]]:
+    newest = connection.execute("SELECT entry, max(created) FROM runs GROUP BY system")
+    return [(entry.system, entry.system_name) for entry in (_ENTRIES.decode(text) for text, _ in newest)]
+
+
 def find_failures(connection: sqlite3.Connection, filters: Filters) -> list[FailureStats]:
     """Returns statistics for each failure among the selected runs.
 

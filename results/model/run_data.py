@@ -146,8 +146,8 @@ def _note_absent(data: RunData, path: Path, missing: list[str]) -> None:
     if data.model.run.get("start_failure"):  # which explains everything else that is missing
         missing[:] = [f"The system did not start. {plain(data.model.run.get('trouble'), 1200)}"]
         return
-    if data.model.run.get("trouble"):
-        missing.append(f"Harness error: {plain(data.model.run['trouble'], 600)}")
+    if error := plain(data.model.run.get("trouble") or "", 600):
+        missing.append(error if data.model.run.get("crash_loop") else f"Harness error: {error}")
     if not data.model.statuses:
         missing.append("There is no status.jsonl, so the monitor's polls of the nodes are missing.")
     if data.verdict is not None:

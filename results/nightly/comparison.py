@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 import msgspec
@@ -23,6 +23,7 @@ from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Out
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression, confirmed_regressions
 from raftstorm.results.nightly.versions import version_key, version_keys
+from raftstorm.results.storage.recorded_cluster import display_names
 
 
 class Status(StrEnum):
@@ -95,6 +96,7 @@ class Comparison:
     regressions: Sequence[Regression]
     unmatched: Sequence[str] = ()
     """The `expected` patterns that matched no failure."""
+    system_names: Mapping[str, str] = field(default_factory=dict)
 
 
 def nightly_verdict(result: NightlyResult, expected: Sequence[str]) -> Verdict:
@@ -132,6 +134,7 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
         sorted(absent, key=lambda each: (each.more, each.failure)),
         confirmed_regressions(current, earlier),
         [pattern for pattern in expected if not expected_groups([*groups, *of_cells], [pattern])],
+        display_names((run.tested.system, run.tested.name) for run in [*past, *current.runs]),
     )
 
 

@@ -135,7 +135,8 @@ def title(failure: Failure, comparison: Comparison) -> str:
     listed = [each.failure for each in comparison.failures] + [each.failure for each in comparison.absent]
     namesakes = [other for other in listed if other != failure and failure_title(other) == name]
     namesakes = [other for other in namesakes if other.pattern == failure.pattern]
-    qualifiers = [failure.system] if any(other.system != failure.system for other in namesakes) else []
+    system = comparison.system_names.get(failure.system, failure.system)
+    qualifiers = [system] if any(other.system != failure.system for other in namesakes) else []
     if any(other.system == failure.system for other in namesakes):
         qualifiers.append(failure.workload or failure.checker)
     return f"{name} ({plain(' '.join(qualifiers), 40)})" if qualifiers else name

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 import msgspec
@@ -29,11 +30,16 @@ def recorded_backend(run: Mapping[str, Any]) -> RecordedBackend:
 
 def system_name(run: Mapping[str, Any]) -> str:
     """Returns the name of a run's system. That of a client file comes from its class, and not from its path."""
-    option, recorded = (
-        plain(mapping(run.get("options")).get("system") or "", 80),
-        mapping(run.get("system")).get("name"),
-    )
-    return plain(recorded, 80) if recorded else option
+    return plain(mapping(run.get("system")).get("name") or mapping(run.get("options")).get("system") or "", 80)
+
+
+def display_names(recorded: Iterable[tuple[str, str | None]]) -> dict[str, str]:
+    """Maps `--system` options to their last recorded names. Systems that share a name also show their option."""
+    names = {option: name for option, name in recorded if name}
+    uses = Counter(names.values())
+    return {
+        option: name if uses[name] == 1 or name == option else f"{name} in {option}" for option, name in names.items()
+    }
 
 
 def bundled_backend(name: str) -> RecordedBackend:

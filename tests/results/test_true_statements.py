@@ -20,8 +20,8 @@ from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_causes
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups
 from raftstorm.results.analysis.read_consistency import stale_reads
-from raftstorm.results.model.run_data import RunData, from_history
-from raftstorm.results.storage.recorded_cluster import system_name
+from raftstorm.results.model.run_data import RunData, from_history, load_run
+from raftstorm.results.storage.recorded_cluster import display_names, system_name
 from raftstorm.results.storage.stored_verdict import CheckerResult, decode_verdict
 from raftstorm.results.views.formatting import guarantee
 from raftstorm.results.views.report.page import page
@@ -215,3 +215,14 @@ def test_every_failure_has_an_id_that_expected_accepts():
     [failure] = with_causes(verdict, evidence)["failures"]
     assert failure == {"id": "register:stale-read", "title": "stale read", "anomalies": [0]}
     assert with_expected(verdict, [failure["id"]], "raft", evidence)["anomalies"][0]["expected"]
+
+
+def test_systems_with_the_same_class_name_stay_distinct():
+    names = display_names([("a.py", "store"), ("b.py", "store"), ("c.py", "valkey"), ("c.py", None)])
+    assert names == {"a.py": "store in a.py", "b.py": "store in b.py", "c.py": "valkey"}
+
+
+@pytest.mark.parametrize(("fields", "note"), [({"crash_loop": "n1"}, "It ended."), ({}, "Harness error: It ended.")])
+def test_a_server_that_keeps_crashing_is_no_harness_error(tmp_path, fields, note):
+    (tmp_path / "run.json").write_bytes(msgspec.json.encode({"trouble": "It ended.", **fields}))
+    assert note in load_run(tmp_path).missing

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.canonical_json import canonical
+from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import Operation
@@ -40,7 +41,6 @@ from raftstorm.results.analysis.cause.formatting import (
     describe_operation,
     format_duration,
     format_time,
-    join_names,
     leader_claim,
     operation_claim,
     trace_claim,
@@ -206,7 +206,7 @@ def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
 def _describe_crash(fault: Fault) -> str:
     nodes = fault.names("targets")
     verb = CRASH_VERBS[crash_effect(fault) or Effect.STOPS_PROCESS][len(nodes) > 1]
-    return f"{join_names(nodes)} {verb} ({_label(fault)})"
+    return f"{join_and(nodes)} {verb} ({_label(fault)})"
 
 
 def _label(fault: Fault) -> str:
@@ -300,7 +300,7 @@ def disagreement(miss: Miss, evidence: Evidence) -> list[Claim]:
     sides = [[read for read in last if shows(read, miss.write) is side] for side in (True, False)]
     if not all(sides):
         return []
-    have, lack = (join_names([read.node or "" for read in reads]) for reads in sides)
+    have, lack = (join_and([read.node or "" for read in reads]) for reads in sides)
     return [
         operation_claim(f". In their last reads, {have} returned it", sides[0][0], "returned"),
         operation_claim(f", and {lack} did not", sides[1][0], "missed"),
@@ -348,7 +348,7 @@ def _during_two_leaders(operations: Sequence[Operation], evidence: Evidence) -> 
             text = f"{describe_operation(operation)} was served through {operation.node}"
             claims = [
                 operation_claim(f"{text} at {format_time(operation.done_ns)}", operation),
-                leader_claim(f", while {join_names(nodes)} each reported being the leader", leaders[-1], operation),
+                leader_claim(f", while {join_and(nodes)} each reported being the leader", leaders[-1], operation),
             ]
             return Circumstance(TWO_LEADERS, operation, claims, nodes)
     return None

@@ -8,9 +8,7 @@ from typing import Final
 from raftstorm.checkers.node_logs import DECLARED
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
-from raftstorm.results.storage.stored_verdict import (
-    StoredAnomaly,
-)
+from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import plain, whole
 
 SIMULATION: Final = "simulation"
@@ -56,7 +54,7 @@ def from_simulator(anomaly: StoredAnomaly) -> Cause | None:
 def is_final_check(anomaly: StoredAnomaly, model: RunModel) -> bool:
     """Returns True for a finding of the simulator's final checks, which see only the late symptoms of a bug."""
     begins = [phase.begin for phase in model.phases if phase.name == PROBING and phase.begin is not None]
-    late = any((_time_of(anomaly) or 0) + ROUNDING_NS // 2 >= begin for begin in begins)
+    late = any((stated_time(anomaly) or 0) + ROUNDING_NS // 2 >= begin for begin in begins)
     return anomaly.checker == SIMULATION and (anomaly.kind == "quiescence" or late)
 
 
@@ -81,14 +79,14 @@ def first_words(text: str) -> str:
     return _NUMBERS.sub("#", text.split(" s: ", 1)[-1].split(":", 1)[0])
 
 
-def _time_of(anomaly: StoredAnomaly) -> int | None:
+def stated_time(anomaly: StoredAnomaly) -> int | None:
     """The simulator's findings have always stored their time only as the start of their text."""
     timestamp = _AT.match(anomaly.text)
     return None if timestamp is None else round(float(timestamp[1]) * 1e9)
 
 
 def _create_cause(rule: str, text: str, anomaly: StoredAnomaly) -> Cause:
-    details, time = anomaly.details, _time_of(anomaly)
+    details, time = anomaly.details, stated_time(anomaly)
     node = details.get("node")
     log_line = whole(details.get("line")) if anomaly.kind == NODE_FAILED else None
     claim = Claim(text=text, time=time, node=node if isinstance(node, str) else None, log_line=log_line)

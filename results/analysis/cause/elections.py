@@ -9,10 +9,11 @@ from collections.abc import Iterator, Sequence
 from itertools import combinations
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.node_timelines import Leadership, NodeState, NodeTimeline
 from raftstorm.results.analysis.cause.evidence import Evidence, end_of
-from raftstorm.results.analysis.cause.formatting import join_names, trace_claim
+from raftstorm.results.analysis.cause.formatting import trace_claim
 from raftstorm.results.storage.claims import Cause, cause
 
 COMPLETE: Final = "voters-compare-logs"
@@ -142,9 +143,7 @@ def _double_vote_cause(first: NodeState, second: NodeState) -> Cause:
 
 def _minority_cause(leadership: Leadership, possible_voters: Sequence[str], voters: int) -> Cause:
     who = (
-        f"nobody but {possible_voters[0]} itself"
-        if len(possible_voters) == 1
-        else f"only {join_names(possible_voters)}"
+        f"nobody but {possible_voters[0]} itself" if len(possible_voters) == 1 else f"only {join_and(possible_voters)}"
     )
     return cause(
         QUORUM,

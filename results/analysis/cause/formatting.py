@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.node_timelines import LEADER, Leadership, NodeState
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -31,11 +29,6 @@ def describe_operation(operation: Operation) -> str:
     else:
         what = plain(operation.f, 20) + ("" if value is None else f" {show(value, 40)}")
     return f"{what}{'' if operation.key is None else f' of {plain(operation.key, 40)}'}"
-
-
-def join_names(names: Sequence[str]) -> str:
-    """Joins names as "n1, n2 and n3"."""
-    return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
 
 
 def operation_claim(text: str, operation: Operation, fact: str = "operation") -> Claim:

@@ -11,20 +11,20 @@ from collections.abc import Sequence
 from typing import Final
 
 from raftstorm.checkers.canonical_json import canonical
+from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operation import OBSERVING
+from raftstorm.checkers.operation import ADDITIONS, OBSERVING
 from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.results.analysis.cause.disruptions import may_be_lost_unseen
 from raftstorm.results.analysis.cause.evidence import Evidence, last_write, writes
-from raftstorm.results.analysis.cause.formatting import describe_operation, join_names, operation_claim
+from raftstorm.results.analysis.cause.formatting import describe_operation, operation_claim
 from raftstorm.results.storage.claims import Cause, Claim, cause
 from raftstorm.results.storage.untrusted_values import plain
 
 ONCE: Final = "retries-take-effect-once"
 IN_ORDER: Final = "the-log-decides"
 OWN_ENTRY: Final = "answers-are-of-the-own-entry"
-REQUESTS: Final = ("send", "add", "enqueue", "append")
 ATOMIC: Final = "refused-changes-nothing"
 TIMES: Final = {2: "twice", 3: "three times"}
 
@@ -38,7 +38,7 @@ def executed_twice(operation: Operation, evidence: Evidence) -> Cause | None:
     sent = [
         other
         for other in evidence.on_key(operation.key)
-        if other.f in REQUESTS
+        if other.f in ADDITIONS
         and canonical(other.invoke.value) == canonical(value)
         and other.invoked < operation.returned
         and other.outcome is not EventType.FAIL
@@ -47,7 +47,7 @@ def executed_twice(operation: Operation, evidence: Evidence) -> Cause | None:
     if value is None or times > len(sent) or len(sent) < 2:
         return None
     entries = sorted({at for other in sent if (at := other.log_index) is not None})
-    where = f", as entries {join_names([f'{at:,}' for at in entries])}" if len(entries) == times else ""
+    where = f", as entries {join_and([f'{at:,}' for at in entries])}" if len(entries) == times else ""
     key = "" if operation.key is None else f" of {plain(operation.key, 40)}"
     return cause(
         ONCE,
@@ -61,7 +61,7 @@ def executed_twice(operation: Operation, evidence: Evidence) -> Cause | None:
 def conflicting_retry_responses(operation: Operation, evidence: Evidence) -> Cause | None:
     """Detects two attempts of one request that were acknowledged with different log indexes."""
     index, session = operation.log_index, _session(operation)
-    if operation.f not in REQUESTS or operation.outcome is not EventType.OK or index is None or session is None:
+    if operation.f not in ADDITIONS or operation.outcome is not EventType.OK or index is None or session is None:
         return None
     for other in evidence.on_key(operation.key):
         same = other.f == operation.f and _session(other) == session and other.invoke.value == operation.invoke.value
@@ -114,7 +114,7 @@ def aborted_but_applied(kind: str, operations: Sequence[Operation]) -> Cause | N
 def _is_same(one: Operation, other: Operation) -> bool:
     """Returns True if the operations are attempts of the same request."""
     same = (one.f, one.key, one.invoke.value) == (other.f, other.key, other.invoke.value)
-    return one.invoked == other.invoked or (same and (one.f in REQUESTS or _session(one) == _session(other)))
+    return one.invoked == other.invoked or (same and (one.f in ADDITIONS or _session(one) == _session(other)))
 
 
 def _session(operation: Operation) -> str | None:

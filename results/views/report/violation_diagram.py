@@ -14,9 +14,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from raftstorm.checkers.node_timelines import LEADER, RolePeriod
-from raftstorm.results.storage.stored_verdict import (
-    StoredAnomaly,
-)
+from raftstorm.results.analysis.cause.direct_violations import stated_time
+from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import listing, plain, shorten, whole
 from raftstorm.results.views.report.anomaly_diagram import (
     GUTTER,
@@ -42,7 +41,6 @@ ROW: Final = 44.0
 FEW_NODES: Final = 3
 TALL_ROW: Final = 78.0
 """Diagrams with few nodes get taller rows, so that labels cover less of the arrows."""
-_FOUND_AT: Final = re.compile(r"at (\d+\.\d+) s: ")
 _ABOUT_ELECTIONS: Final = re.compile("vote|elect|leader-a-term|lease|depose|terms")
 _VOTES: Final = ("RequestVote", "VoteResponse")
 _ROUTINE: Final = ("Heartbeat", "Forward", "ReadIndex", "RequestPreVote", "PreVote")
@@ -71,8 +69,7 @@ class _Message:
 def draw_violation(path: Path, nodes: Sequence[str], anomaly: StoredAnomaly, scene: Scene) -> Drawing | None:
     """Draws an anomaly from verdict.json. Returns None if there are no relevant messages. Raises OSError."""
     details = anomaly.details
-    at = _FOUND_AT.match(anomaly.text)
-    found_ns = round(float(at[1]) * 1e9) if at else scene.end_ns
+    found_ns = scene.end_ns if (time := stated_time(anomaly)) is None else time
     named = {name for value in details.values() for name in (value, *listing(value)) if isinstance(name, str)}
     reader = _Reader({*nodes} & named or {*nodes}, plain(details.get("rule") or ""), whole(details.get("term")))
     reader.read(path, found_ns + 500_000)  # the time was rounded to milliseconds

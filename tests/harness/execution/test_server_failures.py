@@ -77,6 +77,8 @@ def test_a_server_that_cannot_recover_from_a_kill_has_crashed(tmp_path):
     code, verdict, err = outcome(tmp_path, *RUN, *kill_schedule(tmp_path))
     assert (code, "n1 keeps crashing" in err) == (1, True)
     assert "signal 6 (SIGABRT)" in checker(verdict, "server-exits")["anomalies"][0]["text"]
+    report = next(tmp_path.rglob("report.html")).read_text()
+    assert ("n1 keeps crashing" in report, "Harness error" in report) == (True, False)
 
 
 def test_a_panic_ends_the_run_although_a_fault_excuses_the_exit(tmp_path):

@@ -10,10 +10,12 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from raftstorm.harness.live.control_server import ControlServer
 from raftstorm.results.nightly.outputs import write_outputs
+from raftstorm.results.nightly.reader import JOURNAL
 from raftstorm.results.storage.comments import read_comments
 from tests.harness.serve.serving import Served, served
 from tests.results.nightly.fake_results import CELLS, STALE, VOTE, write_nightly
@@ -32,6 +34,29 @@ def with_nights(runs: Path) -> Iterator[Served]:
     (nights / "latest").symlink_to(folders[-1].name)
     with served(runs) as it:
         yield it
+
+
+def test_a_client_file_is_called_by_its_class(tmp_path: Path) -> None:
+    run = write(tmp_path / "runs", "own", 1, [TWICE], system="system.py") / "run.json"
+    run.write_text(json.dumps(json.loads(run.read_text()) | {"system": {"name": "valkey"}}))
+    own = msgspec.structs.replace(STALE, system="nightly.py")
+    night = write_nightly(tmp_path / "nights", 1, {own: 1, STALE: 1}, runs=2, system="nightly.py")
+    journal = night / JOURNAL
+    journal.write_text(journal.read_text().replace('"name":null', '"name":"garage"'))
+    terminal = write_outputs(night, [night], [])
+    for text in (terminal, *((night / name).read_text() for name in ("index.html", "summary.md"))):
+        assert ("garage" in text, "nightly.py" in text) == (True, False)
+    with served(tmp_path / "runs") as server:
+        pages = {
+            "/": ["valkey"],
+            "/failures/": ["valkey", "garage"],
+            "/" + FAILURE.replace("raft", "nightly.py"): ["garage"],
+        }
+        for path, names in pages.items():
+            visible = re.sub(r"<[^>]*>", " ", server.get(path).text)
+            assert all(name in visible for name in names)
+            assert not re.search(r"(system|nightly)\.py", visible)
+        assert '<option value="system.py">valkey<' in server.get("/").text
 
 
 def test_nights_are_a_grid(with_nights: Served) -> None:
