@@ -75,6 +75,11 @@ class ReplicationGroup:
         return newest[0] if len(newest) == 1 and self.leaderships else None
 
 
+def of_highest_term(terms: Mapping[str, int]) -> list[str]:
+    """Given the terms of the nodes that claim to lead, returns those that no higher term has deposed."""
+    return [name for name, term in terms.items() if term == max(terms.values())]
+
+
 def _newest(claims: Sequence[NodeState]) -> list[NodeState]:
     highest = max((state.term for state in claims), default=0)
     return [state for state in claims if state.term == highest]

@@ -38,6 +38,10 @@ ADDITIONS: Final = ("send", "add", "enqueue", "append")
 """The operations that add their value to a collection."""
 
 
+REMOVALS: Final = ("dequeue", "pop")
+"""The operations that take one element out of a queue or a stack."""
+
+
 BLIND_WRITES: Final = frozenset({"write", "put", "append", "add", "remove", "enqueue", "push", "send", "transfer"})
 """Their response says nothing about the state, so they are worthless without a read."""
 
@@ -45,6 +49,11 @@ BLIND_WRITES: Final = frozenset({"write", "put", "append", "add", "remove", "enq
 def is_declared_read(f: str, read_mode: str | None) -> bool:
     """Returns whether an operation is marked as read-only by having a read mode, as a user's own reads are."""
     return read_mode is not None and f not in BLIND_WRITES and f not in ("cas", "txn")
+
+
+def is_read_only(f: str, value: Any, read: str | None = None) -> bool:
+    """Returns whether an operation only reads, so that it has no effect even if its response is lost."""
+    return f in OBSERVING or is_declared_read(f, read) or (f == "txn" and all(step[0] == "r" for step in value or ()))
 
 
 class Operation(msgspec.Struct, frozen=True, gc=False):

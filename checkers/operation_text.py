@@ -10,7 +10,7 @@ import msgspec
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
-from raftstorm.checkers.operation import PUTS, REGISTER_UPDATES
+from raftstorm.checkers.operation import PUTS, REGISTER_UPDATES, REMOVALS
 
 MAX_VALUE_LENGTH: Final = 60
 """The maximum number of characters shown for a value."""
@@ -94,7 +94,7 @@ def verb_phrase(op: Operation) -> str:
         return f"found {value(observed_value(op))} instead of {value(op.value[0])}"
     if op.f == "cas":
         return f"replaced {value(op.value[0])} by {value(op.value[1])}"
-    if op.f in ("dequeue", "pop") and op.value is None:
+    if op.f in REMOVALS and op.value is None:
         return f"found the {'queue' if op.f == 'dequeue' else 'stack'} empty"
     if op.f == "contains":
         return f"{'saw' if op.value[1] else 'missed'} {value(op.value[0])}"

@@ -20,15 +20,14 @@ import msgspec
 from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.checkers.operation import BLIND_WRITES, READS, Operation, Table, is_declared_read
+from raftstorm.checkers.operation import BLIND_WRITES, READS, REMOVALS, Operation, Table, is_declared_read
 from raftstorm.checkers.transaction_conditions import CONDITIONS
 
 Key = str | None
 
 FULL_READS: Final = (*READS, "drain", "catch-up")
-TAKES: Final = ("dequeue", "pop")
 NOT_WRITES: Final = frozenset(
-    {*FULL_READS, *TAKES, "contains", "watch", "acquire", "release", "renew", "use", "generate"}
+    {*FULL_READS, *REMOVALS, "contains", "watch", "acquire", "release", "renew", "use", "generate"}
 )
 READ_STEPS: Final = ("r", "read")
 
@@ -43,7 +42,7 @@ def unread_writes(history: History, *, since: int = 0) -> dict[Key, int]:
     for op in operations:
         if op.invoked >= since:
             last_read.update(dict.fromkeys(_observed_keys(op), op.invoked))
-        if op.f in TAKES:  # even a concurrent one shows that the element was stored
+        if op.f in REMOVALS:  # even a concurrent one shows that the element was stored
             last_seen[op.key, canonical(op.value)] = len(history.events)
         elif op.f == "contains":
             last_seen[op.key, canonical(op.invoke.value)] = op.invoked
@@ -87,7 +86,7 @@ def _is_own_full_read(invoke: Event) -> bool:
 
 
 def _observed_keys(op: Operation) -> Sequence[Key]:
-    shows_state = op.f == "cas" or (op.f in TAKES and op.value is None)
+    shows_state = op.f == "cas" or (op.f in REMOVALS and op.value is None)
     return (op.key,) if shows_state else read_keys(op.invoke)
 
 
@@ -125,5 +124,5 @@ def _undecided(operations: Sequence[Operation], since: int) -> tuple[Sequence[Op
     reads = ok & table.with_f(*FULL_READS) & (table.invoked >= since)
     last_read = np.full(len(table.keys), -1)
     np.maximum.at(last_read, table.key[reads], table.invoked[reads])
-    needed = (table.returned > last_read[table.key]) | table.with_f("txn", *TAKES)
+    needed = (table.returned > last_read[table.key]) | table.with_f("txn", *REMOVALS)
     return list(table.take(np.flatnonzero(ok & needed))), names

@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 
 from raftstorm.checkers.events import NOT_LEADER, EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operation import OBSERVING, is_declared_read
+from raftstorm.checkers.operation import is_read_only
 
 Times = NDArray[np.int64]
 REJECTIONS: Final = frozenset(
@@ -87,9 +87,7 @@ def _follower_rejections(operations: Sequence[Operation]) -> Iterator[Operation]
 
 def is_write(op: Operation) -> bool:
     """Returns True if the operation may change state and therefore goes through the log."""
-    if op.f == "txn":
-        return any(step[0] != "r" for step in op.invoke.value or ())
-    return op.f not in OBSERVING and not is_declared_read(op.f, op.invoke.read)
+    return not is_read_only(op.f, op.invoke.value, op.invoke.read)
 
 
 def width_s(end_ns: int) -> int:

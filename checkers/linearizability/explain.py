@@ -33,6 +33,7 @@ from raftstorm.checkers.linearizability.actions import APPEND, CAS, IMPOSSIBLE, 
 from raftstorm.checkers.linearizability.live_values import UNOBSERVED
 from raftstorm.checkers.linearizability.prefix_states import PrefixStates
 from raftstorm.checkers.linearizability.shrink import Counterexample
+from raftstorm.checkers.operation import PUTS
 from raftstorm.checkers.verdict import Anomaly
 
 
@@ -245,6 +246,6 @@ def _completed_at(op: Operation) -> str:
 
 
 def _would_write(op: Operation, value: Value) -> bool:
-    if op.f in ("write", "put", "append"):
+    if op.f in (*PUTS, "append"):
         return canonical(op.value) == value
     return op.f == "cas" and canonical(op.value[1]) == value

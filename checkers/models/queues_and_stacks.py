@@ -39,9 +39,9 @@ from raftstorm.checkers.models.model import (
     response_of,
     unsupported_operation,
 )
+from raftstorm.checkers.operation import REMOVALS
 
 ADDS: Final = ("enqueue", "push")
-REMOVALS: Final = ("dequeue", "pop")
 DRAIN: Final = "drain"
 
 

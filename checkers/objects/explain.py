@@ -42,9 +42,16 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models import Action, Model
 from raftstorm.checkers.models.model import Value, argument_of, initial_actions, read_actions
-from raftstorm.checkers.models.queues_and_stacks import ADDS, Container, found_empty, known_elements, observes_absence
+from raftstorm.checkers.models.queues_and_stacks import (
+    ADDS,
+    Container,
+    found_empty,
+    known_elements,
+    observes_absence,
+)
 from raftstorm.checkers.models.sets import duplicate_element
 from raftstorm.checkers.objects.algorithm_selection import decide
+from raftstorm.checkers.operation import REMOVALS
 from raftstorm.checkers.operation_text import argument, at, value
 from raftstorm.checkers.verdict import Anomaly
 
@@ -332,7 +339,7 @@ def _guess_initial(model: Model, op: Operation, before: Sequence[Operation]) -> 
         return op.value
     if model.name == "multi-register":
         return {key: value for f, key, value in op.value if f in ("r", "read") and value is not None} or None
-    sent = {canonical(other.invoke.value) for other in before if other.f in ("add", "enqueue", "push")}
+    sent = {canonical(other.invoke.value) for other in before if other.f in (*ADDS, "add")}
     return [
         element for element in _returned_elements(op) if element is not None and canonical(element) not in sent
     ] or None
@@ -340,7 +347,7 @@ def _guess_initial(model: Model, op: Operation, before: Sequence[Operation]) -> 
 
 def _returned_elements(op: Operation) -> Sequence[Any]:
     """Returns the elements in the response of a container or set operation."""
-    if op.f in ("dequeue", "pop"):
+    if op.f in REMOVALS:
         return [op.value]
     if op.f == "contains":
         return [op.value[0]]

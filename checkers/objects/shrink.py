@@ -27,9 +27,10 @@ from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.counterexample import Counterexample, Violation
 from raftstorm.checkers.models import UNKNOWN, Action, Model
 from raftstorm.checkers.models.model import Value
-from raftstorm.checkers.models.queues_and_stacks import ADDS, DRAIN, REMOVALS, known_elements
+from raftstorm.checkers.models.queues_and_stacks import ADDS, DRAIN, known_elements
 from raftstorm.checkers.objects.algorithm_selection import decide
 from raftstorm.checkers.objects.prefix_removal import can_be_cut, start_states, suffix_from, weaken
+from raftstorm.checkers.operation import REMOVALS
 from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget, Shrinker, last_invalid_cut
 
 EFFORT: Final = 25

@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.leadership import polled_groups
+from raftstorm.checkers.leadership import of_highest_term, polled_groups
 from raftstorm.harness.plugins.client import keys_of
 from raftstorm.harness.plugins.fault import ClusterView, Group
 from raftstorm.harness.plugins.node import Node
@@ -100,7 +100,7 @@ class Leadership:
         terms = {name: status.term for name, status in self._statuses().items() if status and status.role == LEADER}
         if len(terms) > 1 and self.several_leaders:
             return list(terms)
-        return [name for name, term in terms.items() if term == max(terms.values())]
+        return of_highest_term(terms)
 
     def group_statuses(self) -> dict[str, dict[str, Status | None]]:
         """Returns the status of each member in each group. It is None for a member that does not respond."""

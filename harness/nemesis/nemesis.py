@@ -13,6 +13,7 @@ from random import Random
 from typing import Any, Final, Protocol
 
 from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, EventType
+from raftstorm.checkers.leadership import of_highest_term
 from raftstorm.harness.errors import BadInput, ControlError, HealFailed
 from raftstorm.harness.nemesis.commands import (
     Begin,
@@ -248,7 +249,7 @@ class Nemesis:
 def leader_of(statuses: Mapping[str, Status | None]) -> str | None:
     """Returns the leader of the highest term."""
     terms = {name: status.term for name, status in statuses.items() if status is not None and status.role == LEADER}
-    return max(terms, key=lambda name: terms[name], default=None)
+    return next(iter(of_highest_term(terms)), None)
 
 
 class QuorumRecovery:

@@ -12,7 +12,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.operation import OBSERVING, is_declared_read
+from raftstorm.checkers.operation import is_read_only as is_read_only
 from raftstorm.harness.world import World
 
 
@@ -51,11 +51,6 @@ NULL: Final = object()
 """The value of a response or completion whose result is null. With None, the history repeats the argument."""
 READ_MODES: Final = ("linearizable", "lease", "sequential", "stale", "eventual")
 """From the strongest guarantee to the weakest."""
-
-
-def is_read_only(f: str, value: Any, read: str | None = None) -> bool:
-    """Returns whether an operation only reads, so that it has no effect even if its response is lost."""
-    return f in OBSERVING or is_declared_read(f, read) or (f == "txn" and all(step[0] == "r" for step in value))
 
 
 def keys_of(f: str, key: str | None, value: Any) -> Sequence[str]:

@@ -12,11 +12,10 @@ import msgspec
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect, Effects
-from raftstorm.checkers.invariants.outages import NS, Gap, is_served
+from raftstorm.checkers.invariants.outages import NS, Gap, is_served, is_write
 from raftstorm.harness.exploring.real_search.log_events import OTHER, STATUS_EVENTS, log_event, topic_of
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.targets import without_leader
-from raftstorm.harness.plugins.client import is_read_only
 from raftstorm.harness.run.driver.status_monitor import INTERVAL_S as POLL_INTERVAL_S
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.run_model import RunModel
@@ -101,7 +100,7 @@ def measure(folder: RunFolder) -> Reach | None:
     triggers = {fault.id: step for fault in paired if (step := _first_step(fault))}
     faults = [fault for fault in paired if fault.effective and fault.id not in triggers]
     active = [Gap(*fault.surely_ns(main.end)) for fault in faults]
-    updates = [op for op in run.operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)]
+    updates = [op for op in run.operations if is_write(op)]
     served = [op for op in updates if is_served(op) and main.begin <= op.done_ns <= main.end]
     writes = [op for op in served if op.outcome is EventType.OK]
     calm = sorted(op.done_ns - op.invoke.time for op in writes if not _within(op.done_ns, active))

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.events import FINAL_RESTART, LOAD, NOTE, Event, EventType
 from raftstorm.checkers.fault_effects import Effect, Effects, effects_of
+from raftstorm.checkers.leadership import of_highest_term
 from raftstorm.checkers.server_exits import FORCED
 from raftstorm.checkers.version_changes import VERSIONS
 from raftstorm.harness.plugins.system import READY
@@ -146,7 +147,7 @@ def leadership_text(status: Mapping[str, Any]) -> str:
         led = sum(bool(group["leaders"]) for group in groups.values())
         return ", ".join([f"{led} of {len(groups)} groups have a leader", *contested[:1]])
     terms = {node["name"]: node.get("term") or 0 for node in nodes if node.get("role") == "leader"}
-    leaders = status.get("leaders") or [name for name, term in terms.items() if term == max(terms.values())]
+    leaders = status.get("leaders") or of_highest_term(terms)
     if len(leaders) > 1:
         return f"{len(leaders)} nodes lead: {', '.join(leaders)}"
     return leader_text(leaders[0], terms.get(leaders[0])) if leaders else "no leader"
