@@ -72,6 +72,10 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     interrupted: tuple[tuple[str, str], ...] = ()
     """Those of the triggers that fired."""
 
+    @property
+    def stalled_share(self) -> float:
+        return self.stalled_s / max(self.seconds, 1.0)
+
 
 class Moment(NamedTuple):
     time_ns: int | None
@@ -206,7 +210,9 @@ def _attribute(
         # What a node logs as it restarts says nothing about the faults of other nodes.
         own = [fault for fault, cause in recent if cause == CRASH and node in fault.targets.split()]
         suspects = own or [fault for fault, cause in recent if cause] or [fault for fault, _ in recent]
-        followed[event].update({fault.id: fault for fault in suspects} or {"": None})
+        followed[event].update({fault.id: fault for fault in suspects})
+        if not suspects:
+            followed[event][""] = None
     topics = {event: topic_of(event) for event in followed}
     kept = sorted(followed, key=lambda event: (topics[event] == OTHER, -len(followed[event])))[:MAX_EVENTS]
     events = {

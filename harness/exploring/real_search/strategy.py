@@ -40,7 +40,8 @@ NODES: Final = (3, 3, 3, 5)
 STYLES: Final = ((1, False), (1, True), (1, True), (0.5, False), (1, True), (0, True), (1, True), (0.5, True))
 """In turn, the share of parameters that a run changes, and whether it has triggers. Some runs keep the defaults,
 because a small threshold can hide a bug too: a snapshot from the leader repairs a replica that has diverged."""
-TWO_WORKLOADS_PROBABILITY: Final = 0.8
+MIN_TURN: Final = 0.3
+TWO_WORKLOADS_PROBABILITY: Final = 0.9
 MIN_LENGTH_S: Final = 15.0
 USUAL_MAX_LENGTH_S: Final = 30.0
 MAX_LENGTH_S: Final = 240.0
@@ -119,8 +120,13 @@ class RealStrategy:
         return [*usual, *self._space.workloads][:1]
 
     def _workloads(self, rng: Random) -> list[str]:
-        tried = Counter(name for outcome in self._outcomes[1:] for name in outcome.choices.get("workload", ()))
-        order = sorted(self._space.workloads, key=lambda name: (tried[name], rng.random()))
+        """Chooses those with the fewest turns. A run that was stalled counts as less than a turn."""
+        turns = dict.fromkeys(self._space.workloads, 0.0)
+        for outcome in self._outcomes[1:]:
+            stalled = outcome.reach.stalled_share if outcome.reach else 0.0
+            for name in turns.keys() & outcome.choices.get("workload", ()):
+                turns[name] += max(MIN_TURN, 1 - stalled)
+        order = sorted(turns, key=lambda name: turns[name] + MIN_TURN * rng.random())
         return order[: 2 if rng.random() < TWO_WORKLOADS_PROBABILITY else 1]
 
     def _kinds(self, workloads: Sequence[str], timing: Timing, rng: Random) -> list[str]:

@@ -99,6 +99,6 @@ def _rest(runs: Sequence[Observed]) -> float:
     """Lengthens the pauses after each run that stalled too much, and shortens them after the others."""
     rest = 1.0
     for run in runs[1:]:
-        stalled = run.reach.stalled_s / max(run.reach.seconds, 1.0)
+        stalled = run.reach.stalled_share
         rest = min(max(rest * (1 + min(stalled - TARGET_STALL, TARGET_STALL)), REST_RANGE[0]), REST_RANGE[1])
     return rest
