@@ -19,7 +19,6 @@ import msgspec
 
 from benchmarks import check_register
 from benchmarks.check_search import Mix, Simulation
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.counterexample import Linearizable
 from raftstorm.checkers.events import Event, EventType
@@ -27,6 +26,7 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.linearizability import check_register as check_one_register
 from raftstorm.checkers.linearizability.actions import actions
 from raftstorm.checkers.linearizability.register import decide
+from raftstorm.checkers.operations.canonical_json import canonical
 
 SIZES: Final = (300, 1_000, 10_000)
 HistoryFactory = Callable[[int, int], Sequence[Event]]

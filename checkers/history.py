@@ -15,13 +15,12 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from raftstorm.checkers.errors import HistoryError
+from raftstorm.checkers.errors import HistoryError, describe_validation_error
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.operation import PENDING, READS, Operation, Table, is_irregular, operation
-from raftstorm.checkers.validation_messages import describe_validation_error
+from raftstorm.checkers.operations.operation import PENDING, READS, Operation, Table, is_irregular, operation
 
 if TYPE_CHECKING:
-    from raftstorm.checkers.event_columns import LazyEvents
+    from raftstorm.checkers.operations.event_columns import LazyEvents
 
 __all__ = ["LONG", "PENDING", "READS", "History", "HistoryError", "Operation", "decode", "encode", "pair"]
 
@@ -88,7 +87,7 @@ class History:
     remark: str = ""
     """Notes for the user on how the file was interpreted."""
     ambiguous_nil: bool = False
-    """True if the file does not say what a read of nil means (see nil_reads.py)."""
+    """True if the file does not say what a read of nil means (see catalog/nil_reads.py)."""
     conflicting_times: Sequence[int] = ()
     """The recorded timestamp of each event, if they contradict the order of the events (see timestamp_order.py)."""
     split_clients: Mapping[int, int] = field(default_factory=dict)
@@ -125,7 +124,7 @@ class History:
     def operations(self) -> Sequence[Operation]:
         """Client operations in order of invocation. Raises HistoryError if pairing fails."""
         if len(self.events) >= LONG:
-            from raftstorm.checkers.operation_columns import Operations, PairingError  # imports numpy
+            from raftstorm.checkers.operations.operation_columns import Operations, PairingError  # imports numpy
 
             with contextlib.suppress(PairingError):
                 return Operations.paired(self.events)
@@ -164,7 +163,7 @@ def as_lazy_events(events: Sequence[Event]) -> LazyEvents | None:
     """Returns the events if they are stored in columns, otherwise None."""
     if isinstance(events, list | tuple):
         return None
-    from raftstorm.checkers.event_columns import LazyEvents
+    from raftstorm.checkers.operations.event_columns import LazyEvents
 
     return events if isinstance(events, LazyEvents) else None
 
@@ -195,7 +194,7 @@ def _decode_bulk(data: bytes, end: int) -> Sequence[Event] | None:
     """Decodes in bulk. Returns None for blank or invalid lines, whose numbers this path cannot report."""
     try:
         if end >= LARGE_BYTES:
-            from raftstorm.checkers.event_columns import LazyEvents
+            from raftstorm.checkers.operations.event_columns import LazyEvents
 
             with paused_gc():
                 return LazyEvents.decoded(data, end)

@@ -6,7 +6,7 @@
     result = check_bytes(data, MyModel(), format="csv")
     print(result.verdict, result.algorithm, [anomaly.text for anomaly in result.anomalies])
 
-A model is a name from `MODELS`, or an object with an initial state and a step function (see custom_model.py).
+A model is a name from `MODELS`, or an object with an initial state and a step function (catalog/custom_model.py).
 
 Invalid arguments raise a subclass of ValueError with a one-sentence message:
 
@@ -27,7 +27,23 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import msgspec
 
+from raftstorm.checkers.catalog.model_catalog import (
+    MODELS,
+    Model,
+    UnknownModel,
+    infer_model,
+    model_named,
+    resolve_model,
+)
+from raftstorm.checkers.catalog.nil_reads import check_both_meanings
+from raftstorm.checkers.catalog.response_validation import (
+    has_false_response,
+    normalize_responses,
+    unused_input_remarks,
+    validate_transactions,
+)
 from raftstorm.checkers.checker import Budget, Checker, ModelMismatch, Recording
+from raftstorm.checkers.coverage.stats import require_success
 from raftstorm.checkers.errors import BadOption, suggest
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formats import AUTO, UnknownFormat, read
@@ -35,22 +51,12 @@ from raftstorm.checkers.formats.field_map import MapOption
 from raftstorm.checkers.formats.layouts import Converter
 from raftstorm.checkers.history import READS, History, HistoryError
 from raftstorm.checkers.isolation_levels import ALIASES, WEAKER_LEVELS, canonical_model
-from raftstorm.checkers.model_catalog import MODELS, Model, UnknownModel, model_named, resolve_model
-from raftstorm.checkers.model_inference import infer_model
-from raftstorm.checkers.nil_reads import check_both_meanings
 from raftstorm.checkers.readings import check_every_reading, describe_checked
-from raftstorm.checkers.response_validation import (
-    has_false_response,
-    normalize_responses,
-    unused_input_remarks,
-    validate_transactions,
-)
 from raftstorm.checkers.runner import run_checker
-from raftstorm.checkers.stats import require_success
 from raftstorm.checkers.verdict import Result, Verdict, merge
 
 if TYPE_CHECKING:
-    from raftstorm.checkers.custom_model import StepModel
+    from raftstorm.checkers.catalog.custom_model import StepModel
 
 AnyModel: TypeAlias = "str | Model | StepModel"
 DEFAULT: Final = msgspec.UNSET
@@ -129,7 +135,7 @@ def check_all(
     budget: Callable[[], Budget],
     clock: Callable[[], float],
 ) -> list[Result]:
-    """Like `check`, but returns a separate result for reads in weaker modes (see read_modes.py)."""
+    """Like `check`, but returns a separate result for reads in weaker modes (see catalog/read_modes.py)."""
     checker = checker_for(model, initial=initial, expect=expect)
     zero = history.readings.zero if history.readings and model.ignore_nil_reads and initial is DEFAULT else None
     initial = model.initial if initial is DEFAULT else initial
@@ -144,7 +150,7 @@ def check_all(
     def check_once(candidate: History) -> list[Result]:
         strong, weak = _normalize(_zero_as_nil(candidate, zero), model, booleans), []
         if not STRONG_READS.issuperset(strong.read_modes):
-            from raftstorm.checkers.read_modes import split_by_read_mode, weak_read_checker  # slow to import
+            from raftstorm.checkers.catalog.read_modes import split_by_read_mode, weak_read_checker  # slow to import
 
             split = split_by_read_mode(strong, model.name)
             strong, weak = split.strong, [] if split.weaker is None else [split.weaker]
@@ -171,15 +177,16 @@ def check_all(
 def _zero_as_nil(history: History, zero: Any) -> History:
     """Replaces the zero value that a typed language returns for a missing key, in reads and in conditions."""
     changed = []
-    for event in history.events if zero is not None else ():
-        if event.f in READS and event.value == zero:
-            changed.append(msgspec.structs.replace(event, value=None))
-        elif event.f == "cas":
-            is_zero = isinstance(event.value, list) and event.value[:1] == [zero]
-            value = [None, *event.value[1:]] if is_zero else event.value
-            changed.append(
-                msgspec.structs.replace(event, value=value, actual=None if event.actual == zero else event.actual)
-            )
+    if zero is not None:
+        for event in history.events:
+            if event.f in READS and event.value == zero:
+                changed.append(msgspec.structs.replace(event, value=None))
+            elif event.f == "cas":
+                is_zero = isinstance(event.value, list) and event.value[:1] == [zero]
+                value = [None, *event.value[1:]] if is_zero else event.value
+                changed.append(
+                    msgspec.structs.replace(event, value=value, actual=None if event.actual == zero else event.actual)
+                )
     return history.with_events(changed)
 
 

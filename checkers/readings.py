@@ -15,11 +15,11 @@ from itertools import islice, product
 from math import prod
 from typing import Final
 
+from raftstorm.checkers.coverage.stats import count
 from raftstorm.checkers.errors import BadOption, HistoryError
 from raftstorm.checkers.history import History, Readings
-from raftstorm.checkers.operation import QUERIES
-from raftstorm.checkers.stats import count
-from raftstorm.checkers.timestamp_order import Check, check_both_orders, verdict_of, withhold
+from raftstorm.checkers.operations.operation import QUERIES
+from raftstorm.checkers.operations.timestamp_order import Check, check_both_orders, verdict_of, withhold
 from raftstorm.checkers.verdict import Result, Verdict
 
 MAX_READINGS: Final = 48

@@ -12,13 +12,13 @@ from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import FINAL_RESTART, EventType
+from raftstorm.checkers.formatting.operation_text import value
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns, listing
-from raftstorm.checkers.operation_text import value
-from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "Once faults and writes have ended, all nodes return the same value for each key."

@@ -6,7 +6,7 @@ import traceback
 from collections.abc import Callable, Sequence
 
 from raftstorm.checkers.checker import Budget, Checker, OutOfTime, Recording
-from raftstorm.checkers.exception_text import describe_exception
+from raftstorm.checkers.formatting.exception_text import describe_exception
 from raftstorm.checkers.verdict import Result, Verdict
 
 

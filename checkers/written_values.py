@@ -9,11 +9,11 @@ from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import with_key
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.operation_text import with_key
+from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 

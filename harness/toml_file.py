@@ -11,7 +11,7 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, Final
 
-from raftstorm.checkers.text_encoding import NotText, decode_text
+from raftstorm.checkers.formatting.text_encoding import NotText, decode_text
 from raftstorm.harness.errors import BadInput
 
 MB: Final = 1_000_000

@@ -11,8 +11,8 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.stats import Statistics
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator.base import NS, Context, Generator, Step

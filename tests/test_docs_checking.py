@@ -42,6 +42,7 @@ def run_command(command: str, capsys: pytest.CaptureFixture[str]) -> tuple[int, 
     return int(exit_.value.code or 0), capsys.readouterr().out
 
 
+@pytest.mark.processes
 def test_documented_output_is_current(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -11,11 +11,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from raftstorm.checkers.catalog.read_modes import GUARANTEES
 from raftstorm.checkers.checker import Budget, Checker, Recording
 from raftstorm.checkers.consistency import ReadConsistency
 from raftstorm.checkers.history import History
 from raftstorm.checkers.linearizability import Linearizability
-from raftstorm.checkers.read_modes import GUARANTEES
 from raftstorm.checkers.replica_agreement import settled_reads
 from raftstorm.checkers.sequential import LinearizableByIndex, SequentialByIndex, SequentialByValue, StaleByIndex
 from raftstorm.checkers.verdict import Result

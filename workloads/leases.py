@@ -15,10 +15,10 @@ from functools import partial
 from typing import Final, cast
 
 from raftstorm.checkers.checker import Checker
+from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.invariants import FencedLocks, LeaseExpiry, LeaseTimes
 from raftstorm.checkers.invariants.lease_expiry import GRACE_S
-from raftstorm.checkers.stats import Statistics
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import ClientFactory, Invocation
 from raftstorm.harness.plugins.generator import Context, Generator, Rng, Source

@@ -12,8 +12,8 @@ from functools import partial
 from typing import Final
 
 from raftstorm.checkers.checker import Checker
+from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.stats import Statistics
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import ClientFactory, Invocation, keys_of
 from raftstorm.harness.plugins.generator import Generator, Source

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from raftstorm.checkers.checker import Checker
+from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.stats import Statistics
 from raftstorm.harness.plugins.client import ClientFactory
 from raftstorm.harness.plugins.generator import Generator
 from raftstorm.harness.plugins.node import Node

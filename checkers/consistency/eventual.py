@@ -22,8 +22,8 @@ from math import inf
 
 from raftstorm.checkers.consistency.reads_from import is_write
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
+from raftstorm.checkers.formatting.operation_text import when, with_key
 from raftstorm.checkers.history import READS, History, Operation
-from raftstorm.checkers.operation_text import when, with_key
 from raftstorm.checkers.replica_agreement import settled_reads
 from raftstorm.checkers.sequential.steps import Step
 from raftstorm.checkers.verdict import Anomaly

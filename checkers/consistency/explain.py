@@ -10,13 +10,13 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
-from raftstorm.checkers import operation_text as fmt
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.consistency.causal_violations import find_cycle
 from raftstorm.checkers.consistency.levels import Level
 from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom
 from raftstorm.checkers.consistency.visibility import server_of
 from raftstorm.checkers.consistency.write_order import Constraint, Cycle
+from raftstorm.checkers.formatting import operation_text as fmt
 from raftstorm.checkers.history import READS
 from raftstorm.checkers.shrinking import remove_chunks
 from raftstorm.checkers.verdict import Anomaly

@@ -24,7 +24,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import CRASHES, Effect, effects_of
 from raftstorm.checkers.history import READS, History
 from raftstorm.checkers.linearizability import Linearizability
-from raftstorm.checkers.operation import REGISTER_UPDATES
+from raftstorm.checkers.operations.operation import REGISTER_UPDATES
 from raftstorm.checkers.sequential.steps import INITIAL, Step, encode, steps
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.checkers.written_values import invented_value

@@ -21,7 +21,7 @@ from raftstorm.checkers.consistency.reads_from import ReadsFrom, is_write
 from raftstorm.checkers.consistency.total_order import TotalOrder, every_reader
 from raftstorm.checkers.consistency.write_order import Constraint
 from raftstorm.checkers.counterexample import join_limited
-from raftstorm.checkers.operation_text import with_key
+from raftstorm.checkers.formatting.operation_text import with_key
 from raftstorm.checkers.sequential.by_value import is_witness, reported_order
 from raftstorm.checkers.sequential.explain import explain
 from raftstorm.checkers.sequential.forced_order import ForcedOrder

@@ -22,8 +22,8 @@ from typing import Any, Final, NamedTuple
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom, is_write
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import with_key
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.operation_text import with_key
 
 BUCKETS_MS: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000)
 """Upper ends of the histogram's buckets; there is one more for larger values."""

@@ -217,17 +217,18 @@ class Choices(Columns):
         }
         written = [*map(str, islice(self.written, SAMPLE_SIZE))]
         shapes, longest = {*map(_shape, written)}, max(map(len, written), default=0)
-        for text in sorted(filter(partial(self._is_open, role), texts)) if len(texts) <= MAX_OUTCOMES else ():
-            is_odd = _shape(texts[text]) not in shapes or len(text) > 2 * longest + 1
-            likely = likely_meaning(text) if not text.isdecimal() else None
-            if likely in ("info", "absent"):
-                yield self._choice(role, text, [likely])
-            elif likely == "fail":
-                yield self._choice(role, text, ["fail", "info"])
-            elif likely is None and any(self.informative) and is_odd:
-                literal = Option((f"{role}.ok={text}",), "the system returned it")
-                others = self._choice(role, text, ["absent", "info"])
-                yield Choice(others.subject, [literal, *(each._replace(lenient=True) for each in others.options)])
+        if len(texts) <= MAX_OUTCOMES:
+            for text in sorted(filter(partial(self._is_open, role), texts)):
+                is_odd = _shape(texts[text]) not in shapes or len(text) > 2 * longest + 1
+                likely = likely_meaning(text) if not text.isdecimal() else None
+                if likely in ("info", "absent"):
+                    yield self._choice(role, text, [likely])
+                elif likely == "fail":
+                    yield self._choice(role, text, ["fail", "info"])
+                elif likely is None and any(self.informative) and is_odd:
+                    literal = Option((f"{role}.ok={text}",), "the system returned it")
+                    others = self._choice(role, text, ["absent", "info"])
+                    yield Choice(others.subject, [literal, *(each._replace(lenient=True) for each in others.options)])
 
     @property
     def _succeeded_reads(self) -> Iterator[bool]:
@@ -312,10 +313,11 @@ class Choices(Columns):
             both = as_times([*self.role("start")[:SAMPLE_SIZE], *self.role("end")[:SAMPLE_SIZE]])
             spans = [end - start for start, end in zip(both, both[len(sample[0]) :], strict=False)]
             numbers = [float(each) for each in values[:SAMPLE_SIZE] if re.fullmatch(r"[\d.e-]+", str(each))]
-            for scale in (1000.0**power for power in range(-3, 4)) if len(numbers) == len(spans) else ():
-                errors = [abs(number - span * scale) for number, span in zip(numbers, spans, strict=True)]
-                if max(errors) < 1e-6 or (max(errors) <= 1 and len({*numbers}) >= MIN_EVIDENCE):
-                    return True
+            if len(numbers) == len(spans):
+                for scale in (1000.0**power for power in range(-3, 4)):
+                    errors = [abs(number - span * scale) for number, span in zip(numbers, spans, strict=True)]
+                    if max(errors) < 1e-6 or (max(errors) <= 1 and len({*numbers}) >= MIN_EVIDENCE):
+                        return True
         pairs = zip(values, self.arguments, self.results, strict=True)
         return all(spelling(size) == str(len(str(argument or result or ""))) for size, argument, result in pairs)
 

@@ -20,11 +20,11 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.formats.edn import MAX_DEPTH, Keyword
 from raftstorm.checkers.history import History, HistoryError
-from raftstorm.checkers.transaction_conditions import without_conditions
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.transaction_conditions import without_conditions
 
 REGISTER: Final = frozenset(("read", "write", "cas", "get", "put"))
 NIL_KEYWORD: Final = Keyword("nil")

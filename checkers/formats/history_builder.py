@@ -13,7 +13,7 @@ from typing import Any, Final, TypedDict, Unpack
 
 import msgspec
 
-from raftstorm.checkers.canonical_json import canonical
+from raftstorm.checkers.catalog.nil_reads import apply_nil_meaning
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.formats.edn_values import as_json, as_text, name_of
 from raftstorm.checkers.formats.field_map import FieldMap, MapOption
@@ -23,8 +23,8 @@ from raftstorm.checkers.formats.process_numbers import number_processes, with_pr
 from raftstorm.checkers.formats.records import FINAL_READ, RETURNING, Record
 from raftstorm.checkers.formats.table import short_repr
 from raftstorm.checkers.history import READS, History, HistoryError, reject_null_padding
-from raftstorm.checkers.nil_reads import apply_nil_meaning
-from raftstorm.checkers.timestamp_order import note_backward_times
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.timestamp_order import note_backward_times
 
 EVENT_NS: Final = 1_000_000
 TYPES: Final[dict[str | None, EventType]] = {str(type_): type_ for type_ in EventType}

@@ -16,12 +16,12 @@ from msgspec import UNSET
 
 from raftstorm.checkers.errors import BadOption, HistoryError
 from raftstorm.checkers.events import NEMESIS
-from raftstorm.checkers.exception_text import describe_exception
 from raftstorm.checkers.formats.field_map import FieldMap, role_of, spellings
 from raftstorm.checkers.formats.file_decoding import to_utf8
 from raftstorm.checkers.formats.json_objects import reject_deep
 from raftstorm.checkers.formats.records import RETURNING
 from raftstorm.checkers.formats.table import MAX_FIELDS, Table, short_repr
+from raftstorm.checkers.formatting.exception_text import describe_exception
 from raftstorm.checkers.readings import WAY_OUT
 
 Converter: TypeAlias = Callable[[TextIO], Iterable[Mapping[str, Any]]]
@@ -197,16 +197,17 @@ def drop_zero_values(table: Table, mapping: FieldMap) -> None:
         role: name for role in ("output", "input", "value", "new", "expected") if (name := mapping.fields.get(role))
     }
     kinds = mapping.column(table, "f")
-    for f in {*kinds} - {None} if len(names) > 1 or "delete" in kinds else ():
-        mask = [each == f for each in kinds]
-        columns = {role: [*compress(table.values(name), mask)] for role, name in names.items()}
-        is_result = f in RETURNING or f == "acquire"
-        carriers = ("output", "value") if is_result else () if f == "delete" else ("input", "value", "new")
-        present = [role for role in carriers if any(each is not None for each in columns.get(role, ()))]
-        used = next((role for role in present if any(columns[role])), next(iter(present), None))
-        for role, values in columns.items():
-            is_zero = not any(values) and any(each is not None for each in values)
-            is_response = any(each is False for each in values)
-            if is_zero and role != used and not is_response and (f, role) != ("cas", "expected"):
-                column = table.columns[names[role]]
-                table.columns[names[role]] = [None if own else each for own, each in zip(mask, column, strict=True)]
+    if len(names) > 1 or "delete" in kinds:
+        for f in {*kinds} - {None}:
+            mask = [each == f for each in kinds]
+            columns = {role: [*compress(table.values(name), mask)] for role, name in names.items()}
+            is_result = f in RETURNING or f == "acquire"
+            carriers = ("output", "value") if is_result else () if f == "delete" else ("input", "value", "new")
+            present = [role for role in carriers if any(each is not None for each in columns.get(role, ()))]
+            used = next((role for role in present if any(columns[role])), next(iter(present), None))
+            for role, values in columns.items():
+                is_zero = not any(values) and any(each is not None for each in values)
+                is_response = any(each is False for each in values)
+                if is_zero and role != used and not is_response and (f, role) != ("cas", "expected"):
+                    column = table.columns[names[role]]
+                    table.columns[names[role]] = [None if own else each for own, each in zip(mask, column, strict=True)]

@@ -263,9 +263,10 @@ def likely_values(table: Table, guess: FieldMap, candidates: Iterable[str] = ())
     ]
     if not pairs and len(arguments) == 1:
         yield f"input={arguments[0]}"
-    for argument, result in most if len(most) == 1 else ():
-        yield f"value={argument}" if argument == result else f"input={argument}"
-        yield from [f"output={result}"] * (argument != result and result in free)
+    if len(most) == 1:
+        for argument, result in most:
+            yield f"value={argument}" if argument == result else f"input={argument}"
+            yield from [f"output={result}"] * (argument != result and result in free)
 
 
 def operation_shapes(table: Table, mapping: FieldMap) -> dict[str, str]:

@@ -11,7 +11,7 @@ from raftstorm.checkers.formats.process_numbers import number_processes
 from raftstorm.checkers.formats.records import RETURNING, Record, apply_outcomes, find_arguments, row_times, to_records
 from raftstorm.checkers.formats.table import Table
 from raftstorm.checkers.history import HistoryError
-from raftstorm.checkers.timestamp_order import Interval, Timeline, interleave
+from raftstorm.checkers.operations.timestamp_order import Interval, Timeline, interleave
 
 
 def row_records(

@@ -27,9 +27,10 @@ def decode_porcupine(data: bytes, given: FieldMap, *, verbatim: bool) -> Table:
     for line, argument in zip(table.lines, arguments, strict=True):
         if argument in (None, {}):
             raise HistoryError(line, "Input is missing or empty: Go marshals only exported (capitalized) fields")
-    for role in ("input", "output") if not verbatim else ():
-        if role in fields:
-            table.split(fields[role], keep=fields[role] in given.fields.values())
+    if not verbatim:
+        for role in ("input", "output"):
+            if role in fields:
+                table.split(fields[role], keep=fields[role] in given.fields.values())
     if verbatim and given.fields.get("f", "Input.Op") == "Input.Op":
         names = [
             {name.lower(): each for name, each in one.items()}.get("op") if isinstance(one, dict) else None

@@ -13,6 +13,7 @@ from typing import Any, Final, Unpack
 
 import msgspec
 
+from raftstorm.checkers.catalog.nil_reads import apply_nil_meaning
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.formats.choices import may_matter
 from raftstorm.checkers.formats.edn import MAX_DEPTH
@@ -26,8 +27,7 @@ from raftstorm.checkers.formats.micro_operations import TRANSACTION, expand_read
 from raftstorm.checkers.formats.records import FINAL_READ, OWN_FIELDS, RETURNING
 from raftstorm.checkers.formats.table import MAX_FIELDS
 from raftstorm.checkers.history import History, HistoryError, as_lazy_events, complete_lines, decode
-from raftstorm.checkers.nil_reads import apply_nil_meaning
-from raftstorm.checkers.timestamp_order import note_backward_times
+from raftstorm.checkers.operations.timestamp_order import note_backward_times
 
 SAMPLE_SIZE: Final = 100
 REQUIRED: Final = ("index", "time", "process", "type", "f", "value")

@@ -46,8 +46,8 @@ from raftstorm.checkers.formats.records import OWN_FIELDS, Record, event_records
 from raftstorm.checkers.formats.table import Table, short_repr
 from raftstorm.checkers.formats.timestamps import clock_kind
 from raftstorm.checkers.history import READS, History, HistoryError, Readings, Rival
+from raftstorm.checkers.operations.timestamp_order import apply_order
 from raftstorm.checkers.readings import WAY_OUT
-from raftstorm.checkers.timestamp_order import apply_order
 
 CONVERTED: Final = "python"
 """The format of operations that a user's function yields."""

@@ -15,7 +15,7 @@ from raftstorm.checkers.formats.field_map import OUTCOME_CARRIERS, OUTCOMES, Fie
 from raftstorm.checkers.formats.table import Table
 from raftstorm.checkers.formats.timestamps import add_durations, to_nanoseconds
 from raftstorm.checkers.history import HistoryError
-from raftstorm.checkers.operation import QUERIES
+from raftstorm.checkers.operations.operation import QUERIES
 
 NATIVE_FIELDS: Final[dict[str, type]] = {
     **dict.fromkeys(("node", "session", "fault"), str),

@@ -11,7 +11,9 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.cluster.replication_groups import operations_by_group, was_in_demand
 from raftstorm.checkers.events import FINAL_RESTART
+from raftstorm.checkers.formatting.operation_text import fault_label
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.failover_time import measure_failovers, summarize_failovers
 from raftstorm.checkers.invariants.findings import Findings
@@ -23,8 +25,6 @@ from raftstorm.checkers.invariants.outages import (
     without_follower_rejections,
 )
 from raftstorm.checkers.invariants.recovery_time import Recovery, by_kind
-from raftstorm.checkers.operation_text import fault_label
-from raftstorm.checkers.replication_groups import operations_by_group, was_in_demand
 from raftstorm.checkers.verdict import Result
 
 INFORMATIONAL: Final = "Informational: the share of operations served, and the recovery time after faults."

@@ -20,11 +20,11 @@ from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import MAX_LISTED, Description, Findings, completed_ns, listing
 from raftstorm.checkers.invariants.subset_sum import Balances, Change, IndeterminateTransfers, Undecided
-from raftstorm.checkers.operation_text import at, value
-from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "Money is conserved: every read is a snapshot of all accounts."

@@ -21,14 +21,14 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, ModelMismatch, Recording
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
 from raftstorm.checkers.invariants.read_write_transactions import qualified_key, transactions_of
-from raftstorm.checkers.operation_text import at, value
-from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "A read that sees an insert also sees every insert acknowledged before that one was sent."

@@ -12,14 +12,14 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import Final
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, ModelMismatch, Recording
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Findings, listing
 from raftstorm.checkers.invariants.set_full import SetFull
-from raftstorm.checkers.operation_text import value
-from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.replica_agreement import is_final, settled_reads
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 

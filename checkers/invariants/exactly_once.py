@@ -20,15 +20,15 @@ from typing import Final
 import msgspec
 import numpy as np
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.invariants.findings import MAX_LISTED, Description, Findings, completed_ns, times
 from raftstorm.checkers.invariants.set_full import Outcomes
 from raftstorm.checkers.invariants.set_observations import SetObservations
-from raftstorm.checkers.operation_text import at, value
-from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "A request that is sent several times takes effect once, and its responses agree."

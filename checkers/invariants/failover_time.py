@@ -23,13 +23,13 @@ from operator import attrgetter
 from statistics import median_high
 from typing import Any, Final, NamedTuple
 
+from raftstorm.checkers.cluster.leadership import MAX_POLL_AGE_NS, ReplicationGroup
+from raftstorm.checkers.cluster.node_timelines import NodeState, timelines_from_statuses
+from raftstorm.checkers.cluster.replication_groups import operations_by_group, polls_by_group, was_in_demand
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.outages import NS, is_served, is_write
 from raftstorm.checkers.invariants.recovery_time import Window, any_overlaps
-from raftstorm.checkers.leadership import MAX_POLL_AGE_NS, ReplicationGroup
-from raftstorm.checkers.node_timelines import NodeState, timelines_from_statuses
-from raftstorm.checkers.replication_groups import operations_by_group, polls_by_group, was_in_demand
 
 STOPPING: Final = frozenset({Effect.STOPS_PROCESS, Effect.PAUSES_PROCESS})
 OPAQUE: Final = frozenset({Effect.CHANGES_MEMBERSHIP, Effect.RESTARTS_PROCESS})

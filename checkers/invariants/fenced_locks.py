@@ -23,10 +23,10 @@ from typing import Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import at, seconds, value
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
-from raftstorm.checkers.operation_text import at, seconds, value
-from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 PLAIN_GUARANTEE: Final = "A lock has one holder at a time. Fencing tokens increase, and stale ones are rejected."

@@ -12,8 +12,8 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers import isolation_levels as levels
+from raftstorm.checkers.formatting.operation_text import value
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operation_text import value
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 MAX_DESCRIBED: Final = 5

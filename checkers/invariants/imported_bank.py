@@ -16,15 +16,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from raftstorm.checkers.canonical_json import is_integer
 from raftstorm.checkers.checker import Budget, ModelMismatch, Recording
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.bank import change_of
 from raftstorm.checkers.invariants.findings import MAX_LISTED, Description, Findings, completed_ns, listing
 from raftstorm.checkers.invariants.subset_sum import Balances, Undecided, find_subset
-from raftstorm.checkers.operation_text import at, value
-from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.operations.canonical_json import is_integer
+from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 MAX_TRANSFERS: Final = 200

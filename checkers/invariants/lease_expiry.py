@@ -17,14 +17,14 @@ from itertools import accumulate
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.cluster.leadership import polled_groups
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
 from raftstorm.checkers.invariants.recovery_time import Window, windows
-from raftstorm.checkers.leadership import polled_groups
-from raftstorm.checkers.operation_text import at, value
-from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "Under a stable leader, a lease expires soon after its time to live."

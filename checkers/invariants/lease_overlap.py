@@ -23,11 +23,11 @@ from typing import Any, Final, NamedTuple
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.formatting.operation_text import at, seconds, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
 from raftstorm.checkers.invariants.recovery_time import Window, windows
-from raftstorm.checkers.operation_text import at, seconds, value
-from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "A lease lasts for its time to live, unless its holder releases it."

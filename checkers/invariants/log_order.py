@@ -13,13 +13,13 @@ from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
-from raftstorm.checkers.operation_text import at, value
-from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "All readers see the same messages in the same order, which respects real time."

@@ -15,14 +15,14 @@ from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
 from raftstorm.checkers.invariants.read_write_transactions import qualified_key, transactions_of
 from raftstorm.checkers.invariants.snapshot_reads import Snapshot, SnapshotGraph, advanced_object
-from raftstorm.checkers.operation_text import at, value
+from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "All readers see the inserts in one order."

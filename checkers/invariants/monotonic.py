@@ -16,11 +16,11 @@ from typing import Any, Final, Literal
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import READS, Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
 from raftstorm.checkers.invariants.read_write_transactions import qualified_key, transactions_of
 from raftstorm.checkers.invariants.snapshot_reads import Snapshot, SnapshotGraph, advanced_object
-from raftstorm.checkers.operation_text import at, value
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "No read sees an increasing number decrease."

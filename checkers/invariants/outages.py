@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 
 from raftstorm.checkers.events import NOT_LEADER, EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operation import is_read_only
+from raftstorm.checkers.operations.operation import is_read_only
 
 Times = NDArray[np.int64]
 REJECTIONS: Final = frozenset(

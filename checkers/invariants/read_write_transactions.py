@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable
 from typing import Any
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import ModelMismatch
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operations.canonical_json import canonical
 
 
 def qualified_key(op: Operation, key: Any) -> Hashable:

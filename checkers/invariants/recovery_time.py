@@ -16,9 +16,9 @@ from typing import Any, Final
 
 import numpy as np
 
+from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, fault_intervals
 from raftstorm.checkers.events import LOAD, Event, EventType
 from raftstorm.checkers.fault_effects import Effects, effects_of
-from raftstorm.checkers.fault_intervals import HEAL, FaultInterval, fault_intervals
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.outages import NS, Times, idle_periods, is_served, is_write
 

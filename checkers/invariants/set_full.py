@@ -20,15 +20,15 @@ from typing import Any, Final
 
 import numpy as np
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.coverage.stats import quantiles
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns, times
 from raftstorm.checkers.invariants.set_observations import NEVER, NO_TIME, Numbers, SetObservations
-from raftstorm.checkers.operation_text import at, value
-from raftstorm.checkers.per_key import by_key
-from raftstorm.checkers.stats import quantiles
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "Added elements stay until they are removed, and reads contain no unexpected or duplicate elements."

@@ -17,10 +17,10 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
+from raftstorm.checkers.operations.canonical_json import canonical
 
 Numbers = NDArray[np.int64]
 Scope = slice | Numbers

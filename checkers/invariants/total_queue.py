@@ -29,13 +29,14 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import at, value
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns, times
-from raftstorm.checkers.operation_text import at, value
-from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "Every enqueued element is dequeued exactly once, and nothing else is."
@@ -89,7 +90,7 @@ def _unknown_reason(tally: dict[str, int]) -> str | None:
         return "no enqueue was acknowledged and nothing was dequeued"
     if tally["unsettled"]:
         count = tally["unsettled"]
-        return f"{count:,} acknowledged element{'s' * (count > 1)} may remain: the queue was not seen empty since"
+        return f"{plural(count, 'acknowledged element')} may remain: the queue was not seen empty since"
     return None
 
 

@@ -6,12 +6,12 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
-from raftstorm.checkers.operation_text import at, value
+from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "No id is generated twice."

@@ -20,11 +20,11 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import ModelMismatch
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, READS, Operation
-from raftstorm.checkers.operation import PUTS
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import PUTS
 
 Value = Hashable
 """A canonical value."""

@@ -10,8 +10,15 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability.register import LONG, check_long, check_short
 from raftstorm.checkers.linearizability.versioned_values import find_version_anomaly, without_versions
-from raftstorm.checkers.operation import Table
-from raftstorm.checkers.per_key import Certified, KeyOutcome, KeyResult, by_key, check_each_key, merge_key_results
+from raftstorm.checkers.operations.operation import Table
+from raftstorm.checkers.operations.per_key import (
+    Certified,
+    KeyOutcome,
+    KeyResult,
+    by_key,
+    check_each_key,
+    merge_key_results,
+)
 from raftstorm.checkers.verdict import Verdict
 
 VERSIONS: Final = "the order of versions"
@@ -53,7 +60,7 @@ class Linearizability:
         import numpy as np  # already loaded for a Table
 
         from raftstorm.checkers.linearizability.many_keys import check_in_batches
-        from raftstorm.checkers.operation_columns import Operations
+        from raftstorm.checkers.operations.operation_columns import Operations
 
         assert isinstance(operations, Operations)
         names = operations.key_names()

@@ -11,12 +11,12 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
-from raftstorm.checkers.canonical_json import canonical
-from raftstorm.checkers.event_columns import ABSENT, NULL, SCALAR
 from raftstorm.checkers.history import PENDING, READS
 from raftstorm.checkers.linearizability.actions import CAS, IMPOSSIBLE, READ, WRITE, Value
-from raftstorm.checkers.operation import PUTS
-from raftstorm.checkers.operation_columns import (
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.event_columns import ABSENT, NULL, SCALAR
+from raftstorm.checkers.operations.operation import PUTS
+from raftstorm.checkers.operations.operation_columns import (
     FAIL,
     INFO,
     NONE,
@@ -43,7 +43,7 @@ _SPARSE: Final = 8
 
 # Assigns dense codes to integer and null values, without creating Python objects.
 #
-# `Names` (checkers/event_columns.py) numbers values of all kinds, and is the reference for this in the tests.
+# `Names` (operations/event_columns.py) numbers values of all kinds, and is the reference for this in the tests.
 
 
 class IntegerCodes:

@@ -18,7 +18,7 @@ from raftstorm.checkers.linearizability.actions import CAS, IMPOSSIBLE, READ
 from raftstorm.checkers.linearizability.column_actions import INITIAL, ActionColumns
 from raftstorm.checkers.linearizability.write_clusters import Ambiguous
 from raftstorm.checkers.linearizability.zones import BEFORE_ALL
-from raftstorm.checkers.operation_columns import NONE, Column, Mask
+from raftstorm.checkers.operations.operation_columns import NONE, Column, Mask
 
 AFTER_ALL = np.iinfo(np.int64).max
 

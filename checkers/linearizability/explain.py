@@ -24,16 +24,16 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Any
 
-from raftstorm.checkers import operation_text as fmt
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.counterexample import MAX_DESCRIBED, Case, Description, at_most, join_and, join_limited
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting import operation_text as fmt
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability.actions import APPEND, CAS, IMPOSSIBLE, READ, Action, Value, required_values
 from raftstorm.checkers.linearizability.live_values import UNOBSERVED
 from raftstorm.checkers.linearizability.prefix_states import PrefixStates
 from raftstorm.checkers.linearizability.shrink import Counterexample
-from raftstorm.checkers.operation import PUTS
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import PUTS
 from raftstorm.checkers.verdict import Anomaly
 
 

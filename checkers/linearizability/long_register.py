@@ -13,7 +13,6 @@ from typing import Any, overload
 
 import numpy as np
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.counterexample import Violation
 from raftstorm.checkers.history import Operation
@@ -24,8 +23,9 @@ from raftstorm.checkers.linearizability.column_zones import Order, Suspects
 from raftstorm.checkers.linearizability.explain import explain
 from raftstorm.checkers.linearizability.shortest_prefix import prefix_until, shortest_invalid_prefix
 from raftstorm.checkers.linearizability.shrink import ViolationTest, shrink
-from raftstorm.checkers.operation import READS
-from raftstorm.checkers.operation_columns import FAIL, Column, Operations
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import READS
+from raftstorm.checkers.operations.operation_columns import FAIL, Column, Operations
 from raftstorm.checkers.verdict import Anomaly
 
 

@@ -13,14 +13,14 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.history import PENDING
 from raftstorm.checkers.linearizability import column_zones
 from raftstorm.checkers.linearizability.actions import WRITE
 from raftstorm.checkers.linearizability.column_actions import INITIAL, ActionColumns, IntegerCodes, action_columns
 from raftstorm.checkers.linearizability.register import ONE_WRITER, ZONES, check_register
-from raftstorm.checkers.operation_columns import NONE, Column, Mask, Operations
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation_columns import NONE, Column, Mask, Operations
 from raftstorm.checkers.verdict import Verdict
 
 MAX_KEY_OPERATIONS: Final = 10_000

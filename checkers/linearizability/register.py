@@ -8,7 +8,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.counterexample import Linearizable, Outcome
 from raftstorm.checkers.history import Operation
@@ -18,7 +17,8 @@ from raftstorm.checkers.linearizability.explain import explain
 from raftstorm.checkers.linearizability.shortest_prefix import first_violation
 from raftstorm.checkers.linearizability.shrink import ViolationTest, shrink, shrink_prefix
 from raftstorm.checkers.linearizability.write_clusters import Ambiguous
-from raftstorm.checkers.per_key import KeyResult
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.per_key import KeyResult
 from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget
 from raftstorm.checkers.verdict import Verdict
 
@@ -44,7 +44,7 @@ def check_register(operations: Sequence[Operation], initial: Any = None, budget:
 def check_long(operations: Sequence[Operation], initial: Any, budget: Budget) -> KeyResult | None:
     """Checks with the vectorised algorithm, or returns None if it does not apply."""
     from raftstorm.checkers.linearizability.long_register import decide_long
-    from raftstorm.checkers.operation_columns import Operations  # imports numpy, which short histories avoid
+    from raftstorm.checkers.operations.operation_columns import Operations  # imports numpy, which short histories avoid
 
     shrink_budget = ShrinkBudget.after(CheckCounter(budget), len(operations), budget)
     try:

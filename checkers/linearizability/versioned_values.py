@@ -15,11 +15,11 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import READS, Operation
 from raftstorm.checkers.linearizability.actions import NotARegister
-from raftstorm.checkers.operation import REGISTER_UPDATES, Table
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import REGISTER_UPDATES, Table
 from raftstorm.checkers.verdict import Anomaly
 
 _KINDS: Final = {"index-behind": "old-version", "shared-index": "shared-version", "impossible-index": "wrong-value"}
@@ -50,7 +50,7 @@ def _first_informative(operations: Sequence[Operation]) -> Operation | None:
     if isinstance(operations, Table):
         import numpy as np  # already loaded for a Table
 
-        from raftstorm.checkers.operation_columns import FAIL, Operations
+        from raftstorm.checkers.operations.operation_columns import FAIL, Operations
 
         assert isinstance(operations, Operations)
         rows = np.flatnonzero(operations.with_f(*REGISTER_UPDATES) & (operations.outcome != FAIL))
@@ -64,7 +64,7 @@ def _clearly_unversioned(operations: Table) -> bool:
     """Rules out versions in a long history without creating its Operation objects, where that is possible."""
     import numpy as np  # already loaded for a Table
 
-    from raftstorm.checkers.operation_columns import OK, Operations
+    from raftstorm.checkers.operations.operation_columns import OK, Operations
 
     assert isinstance(operations, Operations)
     completed = operations.outcome == OK

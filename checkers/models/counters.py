@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, cast
 
-from raftstorm.checkers.canonical_json import is_integer
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models.model import Action, Call, Model, State, argument_of, unsupported_operation
+from raftstorm.checkers.operations.canonical_json import is_integer
 
 MAX_START_STATES: Final = 64
 

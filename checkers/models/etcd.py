@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from raftstorm.checkers.canonical_json import canonical
-from raftstorm.checkers.custom_model import Op
+from raftstorm.checkers.catalog.custom_model import Op
+from raftstorm.checkers.operations.canonical_json import canonical
 
 Message = dict[str, Any]
 

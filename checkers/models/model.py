@@ -14,10 +14,10 @@ from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 import msgspec
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import ModelMismatch
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
+from raftstorm.checkers.operations.canonical_json import canonical
 
 State: TypeAlias = Hashable
 Value: TypeAlias = Hashable

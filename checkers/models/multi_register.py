@@ -16,11 +16,11 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, cast
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import ModelMismatch
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models.model import UNKNOWN, Action, Call, Model, State, Value, unsupported_operation
+from raftstorm.checkers.operations.canonical_json import canonical
 
 _KINDS: Final = {"r": "r", "read": "r", "w": "w", "write": "w"}
 Micro = tuple[str, Value, Value]

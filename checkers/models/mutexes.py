@@ -21,7 +21,6 @@ from collections import Counter
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, cast
 
-from raftstorm.checkers.canonical_json import is_integer
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models.model import (
@@ -34,6 +33,7 @@ from raftstorm.checkers.models.model import (
     response_of,
     unsupported_operation,
 )
+from raftstorm.checkers.operations.canonical_json import is_integer
 
 NO_TOKEN: Final = float("-inf")
 """Below every token, and so is its successor: the token of an unknown first acquire can be any number."""

@@ -24,7 +24,6 @@ from typing import Any, Final, cast
 
 import msgspec
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models.model import (
@@ -39,7 +38,8 @@ from raftstorm.checkers.models.model import (
     response_of,
     unsupported_operation,
 )
-from raftstorm.checkers.operation import REMOVALS
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import REMOVALS
 
 ADDS: Final = ("enqueue", "push")
 DRAIN: Final = "drain"

@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, cast
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models.model import (
@@ -27,6 +26,7 @@ from raftstorm.checkers.models.model import (
     elements_of,
     unsupported_operation,
 )
+from raftstorm.checkers.operations.canonical_json import canonical
 
 Elements = frozenset[Value]
 MAX_UNKNOWN_ELEMENTS: Final = 7

@@ -7,8 +7,8 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.checkers.canonical_json import canonical
-from raftstorm.checkers.custom_model import Op
+from raftstorm.checkers.catalog.custom_model import Op
+from raftstorm.checkers.operations.canonical_json import canonical
 
 
 class BooleanCasRegister:

@@ -15,7 +15,7 @@ from raftstorm.checkers.models.model import initial_actions, read_actions
 from raftstorm.checkers.objects.algorithm_selection import decide
 from raftstorm.checkers.objects.explain import explain
 from raftstorm.checkers.objects.shrink import shrink
-from raftstorm.checkers.per_key import Certified, KeyResult, by_key, check_each_key, merge_key_results
+from raftstorm.checkers.operations.per_key import Certified, KeyResult, by_key, check_each_key, merge_key_results
 from raftstorm.checkers.shrinking import CheckCounter
 from raftstorm.checkers.verdict import Verdict
 

@@ -21,11 +21,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from raftstorm.checkers import operation_text as fmt
-from raftstorm.checkers.canonical_json import from_canonical
 from raftstorm.checkers.counterexample import NotApplicable, Violation
+from raftstorm.checkers.formatting import operation_text as fmt
 from raftstorm.checkers.models import UNKNOWN, Action
 from raftstorm.checkers.models.queues_and_stacks import ADDS, DRAIN, drop_unobserved, known_elements, observes_absence
+from raftstorm.checkers.operations.canonical_json import from_canonical
 
 NEVER: Final = 1 << 80
 """A moment after all others."""

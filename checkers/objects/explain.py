@@ -24,8 +24,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final, cast
 
-from raftstorm.checkers import operation_text as fmt
-from raftstorm.checkers.canonical_json import canonical, from_canonical
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.counterexample import (
     MAX_DESCRIBED,
@@ -39,6 +37,8 @@ from raftstorm.checkers.counterexample import (
     join_limited,
 )
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting import operation_text as fmt
+from raftstorm.checkers.formatting.operation_text import argument, at, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models import Action, Model
 from raftstorm.checkers.models.model import Value, argument_of, initial_actions, read_actions
@@ -51,8 +51,8 @@ from raftstorm.checkers.models.queues_and_stacks import (
 )
 from raftstorm.checkers.models.sets import duplicate_element
 from raftstorm.checkers.objects.algorithm_selection import decide
-from raftstorm.checkers.operation import REMOVALS
-from raftstorm.checkers.operation_text import argument, at, value
+from raftstorm.checkers.operations.canonical_json import canonical, from_canonical
+from raftstorm.checkers.operations.operation import REMOVALS
 from raftstorm.checkers.verdict import Anomaly
 
 MAX_BUDGET_CHECKS: Final = 20

@@ -30,7 +30,7 @@ from raftstorm.checkers.models.model import Value
 from raftstorm.checkers.models.queues_and_stacks import ADDS, DRAIN, known_elements
 from raftstorm.checkers.objects.algorithm_selection import decide
 from raftstorm.checkers.objects.prefix_removal import can_be_cut, start_states, suffix_from, weaken
-from raftstorm.checkers.operation import REMOVALS
+from raftstorm.checkers.operations.operation import REMOVALS
 from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget, Shrinker, last_invalid_cut
 
 EFFORT: Final = 25

@@ -24,8 +24,8 @@ from dataclasses import dataclass
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import with_key
 from raftstorm.checkers.history import READS, Operation
-from raftstorm.checkers.operation_text import with_key
 from raftstorm.checkers.sequential.explain import false_mismatches
 from raftstorm.checkers.sequential.steps import INITIAL, Step, steps
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict

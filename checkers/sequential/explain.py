@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import with_key
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operation_text import with_key
+from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.sequential.forced_order import Edge, EdgeReason, ForcedOrder
 from raftstorm.checkers.sequential.steps import Step, observed
 from raftstorm.checkers.verdict import Anomaly

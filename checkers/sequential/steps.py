@@ -13,10 +13,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
-from raftstorm.checkers.operation import PUTS
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import PUTS
 
 KeyedValue = tuple[str | None, bytes]
 """A key and an encoded value."""

@@ -12,8 +12,8 @@ from typing import Any, NamedTuple, TypeAlias
 import msgspec
 import numpy as np
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.isolation_levels import (
     canonical_model,
     implies,
@@ -23,6 +23,7 @@ from raftstorm.checkers.isolation_levels import (
     strongest,
     weakest,
 )
+from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.transactions import (
     list_edges,
     list_findings,
@@ -340,5 +341,5 @@ def _describe(table: Table, writers: list[int], reads: int) -> str:
         how = f"is both the initial value and written (event {second})"
     return (
         f"{fmt.value(value)} of key {fmt.name(key)} {how}, so reads cannot identify the writer; "
-        f"{reads:,} read{'s' * (reads > 1)} of such values could not be checked, and the rest has no anomaly"
+        f"{plural(reads, 'read')} of such values could not be checked, and the rest has no anomaly"
     )

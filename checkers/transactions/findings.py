@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final, TypeAlias
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.transaction_table import Table
 from raftstorm.checkers.verdict import Anomaly

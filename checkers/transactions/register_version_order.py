@@ -24,7 +24,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from raftstorm.checkers.canonical_json import canonical
+from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.transactions import scalar_loops
 from raftstorm.checkers.transactions.graph import components, concatenate_ranges
 from raftstorm.checkers.transactions.transaction_table import (

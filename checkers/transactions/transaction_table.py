@@ -19,11 +19,11 @@ from typing import Any, Final, TypeAlias
 import numpy as np
 import numpy.typing as npt
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import ModelMismatch
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operation_columns import FAIL, INFO, OK, Operations
-from raftstorm.checkers.transaction_conditions import without_conditions
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation_columns import FAIL, INFO, OK, Operations
+from raftstorm.checkers.operations.transaction_conditions import without_conditions
 
 Integers: TypeAlias = npt.NDArray[np.int64]
 Bools: TypeAlias = npt.NDArray[np.bool_]

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import seconds
+from raftstorm.checkers.formatting.operation_text import value as value
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operation_text import seconds
-from raftstorm.checkers.operation_text import value as value
 
 A, B, C, D = "\0a", "\0b", "\0c", "\0d"
 """Placeholders for transaction names, which are assigned later. Formatted keys and values never contain NUL."""

@@ -11,11 +11,11 @@ import click
 import msgspec
 from tabulate import tabulate
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness import plugins
 from raftstorm.harness.cli.hunt import hunt
 from raftstorm.harness.cli.options import debug_option, json_option
 from raftstorm.harness.plugins.system import Bug, System
-from raftstorm.results.storage.plural import plural
 
 WIDTHS: Final = [None, 50, 56]
 SHOW: Final = "show"

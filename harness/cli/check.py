@@ -18,8 +18,8 @@ from raftstorm.checkers.errors import BadOption
 from raftstorm.checkers.formats import AUTO, READERS, read
 from raftstorm.checkers.formats.file_decoding import MAX_BYTES
 from raftstorm.checkers.history import History, HistoryError
+from raftstorm.checkers.operations.timestamp_order import ORDERS
 from raftstorm.checkers.readings import open_question
-from raftstorm.checkers.timestamp_order import ORDERS
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.options import (
     EXIT_CODES,

@@ -14,7 +14,7 @@ from typing import Any, Final, NoReturn, TextIO
 
 import click
 
-from raftstorm.checkers.durations import format_duration
+from raftstorm.checkers.formatting.durations import format_duration
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.do import follow, format_event
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 
-from raftstorm.checkers.durations import parse_duration
+from raftstorm.checkers.formatting.durations import parse_duration
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.selection import load_backend
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import click
 
-from raftstorm.checkers.durations import to_seconds
+from raftstorm.checkers.formatting.durations import to_seconds
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.storage.store import DEFAULT_ROOT
 

@@ -13,6 +13,7 @@ from typing import Any
 
 import msgspec
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
 from raftstorm.harness.errors import CannotRun
@@ -32,7 +33,6 @@ from raftstorm.harness.run.config.experiment import Experiment, run_command
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.results.analysis.failure_signature import merge_groups
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
 
 

@@ -10,6 +10,7 @@ from typing import Any, Final, NoReturn
 import click
 import msgspec
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
 from raftstorm.harness.cli.batch_options import jobs_option, node_command_option, require_positive
@@ -37,7 +38,6 @@ from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.writing import toml
 from raftstorm.results.analysis.failure_signature import failure_title
 from raftstorm.results.nightly.artifacts import portable_path
-from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import RunFolder, create, find
 

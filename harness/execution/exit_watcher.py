@@ -20,7 +20,7 @@ import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event
 from raftstorm.checkers.fault_effects import Effect
-from raftstorm.checkers.server_exits import Downtime, ServerExit, downtimes, is_crash
+from raftstorm.checkers.servers.server_exits import Downtime, ServerExit, downtimes, is_crash
 from raftstorm.harness.errors import CannotRun, ControlError, PluginError, StartFailed
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import UNAVAILABLE, System, traits

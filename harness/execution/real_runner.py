@@ -19,12 +19,12 @@ from typing import Any, BinaryIO
 import msgspec
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.coverage.run_outline import SchedulingDelay
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import History
-from raftstorm.checkers.node_logs import NodeLogs
-from raftstorm.checkers.run_outline import SchedulingDelay
-from raftstorm.checkers.server_exits import ServerExit
+from raftstorm.checkers.servers.node_logs import NodeLogs
+from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, RaftstormError, ServerEnded, StartFailed
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
@@ -36,8 +36,7 @@ from raftstorm.harness.execution.log_collection import (
     logs_notice,
 )
 from raftstorm.harness.execution.tcpdump import PacketCapture
-from raftstorm.harness.live.control_server import ControlServer
-from raftstorm.harness.live.idle_timeout import wait_until_idle
+from raftstorm.harness.live.control_server import ControlServer, wait_until_idle
 from raftstorm.harness.live.online_checker_process import run_online_checker
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.variant_subset import restrict_variants

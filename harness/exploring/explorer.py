@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from itertools import count, islice
 from typing import Any, Final, Protocol
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution.batch.progress import BatchProgress
@@ -18,7 +19,6 @@ from raftstorm.harness.exploring.strategy import Strategy
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.nightly.journal_entry import is_conclusive
-from raftstorm.results.storage.plural import plural
 
 MIN_CONCLUSIVE_SHARE: Final = 0.1
 """Unknown runs are routine in a search, where a randomly chosen fault often finds no target."""

@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.trigger import restrict_steps
 from raftstorm.harness.plugins.client import Invocation
@@ -15,7 +16,6 @@ from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import node_names
 from raftstorm.harness.schedules import Script, ScriptedFault
-from raftstorm.results.storage.plural import plural
 
 MIN_DURATION_S: Final = 1.0
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.shrinking import minimize
 from raftstorm.checkers.verdict import Verdict, merge
@@ -39,7 +40,6 @@ from raftstorm.harness.run.config.plan import Plan, node_names
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.from_history import exact_script
 from raftstorm.results.analysis.failure_signature import Failure
-from raftstorm.results.storage.plural import plural
 
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_coverage import FaultCoverage
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.harness.errors import BadInput, RaftstormError

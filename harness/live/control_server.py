@@ -38,6 +38,11 @@ CommandHandler = Callable[[Sequence[str]], Coroutine[Any, Any, Mapping[str, Any]
 _encode: Final = msgspec.json.Encoder(enc_hook=str).encode
 
 
+FIRST_CLIENT_TIMEOUT_S: Final = 60.0
+"""The minimum time allowed for the first client to connect."""
+POLL_S: Final = 0.25
+
+
 class Request(msgspec.Struct):
     do: list[str]
     id: int | str | None = None
@@ -220,3 +225,18 @@ async def _close_connection(writer: asyncio.StreamWriter) -> None:
             await writer.wait_closed()
     except (OSError, TimeoutError):
         writer.transport.abort()
+
+
+# Detects that a live run has been abandoned by its control clients.
+
+
+async def wait_until_idle(server: ControlServer, timeout_s: float) -> None:
+    """Returns once no client has been connected for `timeout_s`."""
+    opened_s = time.monotonic()
+    while True:
+        first_s = opened_s + max(timeout_s, FIRST_CLIENT_TIMEOUT_S)
+        if not server.client_count and time.monotonic() > (
+            first_s if server.last_activity_s is None else server.last_activity_s + timeout_s
+        ):
+            return
+        await asyncio.sleep(POLL_S)

@@ -18,8 +18,8 @@ from itertools import count
 from random import Random
 from typing import Any, Final, Protocol
 
+from raftstorm.checkers.coverage.fault_coverage import affected_traffic
 from raftstorm.checkers.events import NEMESIS, EventType
-from raftstorm.checkers.fault_coverage import affected_traffic
 from raftstorm.checkers.fault_effects import Effect, Effects
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin

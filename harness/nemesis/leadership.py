@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from raftstorm.checkers.cluster.leadership import of_highest_term, polled_groups
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.leadership import of_highest_term, polled_groups
 from raftstorm.harness.plugins.client import keys_of
 from raftstorm.harness.plugins.fault import ClusterView, Group
 from raftstorm.harness.plugins.node import Node

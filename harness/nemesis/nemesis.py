@@ -12,8 +12,8 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final, Protocol
 
+from raftstorm.checkers.cluster.leadership import of_highest_term
 from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, EventType
-from raftstorm.checkers.leadership import of_highest_term
 from raftstorm.harness.errors import BadInput, ControlError, HealFailed
 from raftstorm.harness.nemesis.commands import (
     Begin,

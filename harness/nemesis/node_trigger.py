@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, Protocol
 
-from raftstorm.checkers.fault_coverage import NOT_FIRED, TRIGGERED_BY
+from raftstorm.checkers.coverage.fault_coverage import NOT_FIRED, TRIGGERED_BY
 from raftstorm.harness.errors import BadInput, ControlError
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.fault_arguments import EXACT, STEPS

@@ -16,10 +16,10 @@ from typing import Any, Final, cast
 
 import msgspec
 
-from raftstorm.checkers.fault_coverage import OPTIONAL
+from raftstorm.checkers.coverage.fault_coverage import OPTIONAL
+from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.checkers.fault_effects import Effect, Effects
 from raftstorm.checkers.raft_invariants import APPLICATION
-from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import STEPS, check_names
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, Variant, require

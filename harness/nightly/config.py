@@ -15,9 +15,8 @@ from typing import Any, Final, TypeVar
 import msgspec
 from msgspec.structs import replace as replace_fields
 
-from raftstorm.checkers import durations
-from raftstorm.checkers.errors import suggest
-from raftstorm.checkers.validation_messages import describe_validation_error
+from raftstorm.checkers.errors import describe_validation_error, suggest
+from raftstorm.checkers.formatting import durations
 from raftstorm.harness.backends.selection import is_simulator
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import check_names

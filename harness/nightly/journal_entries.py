@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from raftstorm.checkers import assertions
+from raftstorm.checkers.servers import assertions
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.run.config.experiment import run_command

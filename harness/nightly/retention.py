@@ -8,7 +8,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from raftstorm.checkers.durations import parse_duration
+from raftstorm.checkers.formatting.durations import parse_duration
 from raftstorm.harness.nightly import shrinking
 from raftstorm.harness.nightly.config import NUMBERS, Retention
 from raftstorm.harness.nightly.store import RUNS

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.exploring.scenario import ScenarioSize
@@ -23,7 +24,6 @@ from raftstorm.harness.run.config.experiment import OPTIONS, Experiment
 from raftstorm.results.analysis.failure_signature import FailureGroup, failure_groups
 from raftstorm.results.nightly.journal_entry import JournalEntry, ShortSchedule, run_id
 from raftstorm.results.nightly.reader import SHRUNK, NightlyResult
-from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.replay_command import NOT_REPLAYED, explicit_options
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 

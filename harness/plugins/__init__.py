@@ -19,7 +19,7 @@ from functools import cache
 from traceback import walk_tb
 from typing import TYPE_CHECKING, Any
 
-from raftstorm.checkers.exception_text import describe_exception, package_of
+from raftstorm.checkers.formatting.exception_text import describe_exception, package_of
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.plugins import system_loader
 from raftstorm.old_names import adapt

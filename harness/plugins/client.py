@@ -12,7 +12,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.operation import is_read_only as is_read_only
+from raftstorm.checkers.operations.operation import is_read_only as is_read_only
 from raftstorm.harness.world import World
 
 

@@ -91,7 +91,7 @@ def to_plugin(location: str) -> tuple[str, Any]:
         if hasattr(plugin, method):
             return kind, plugin() if isinstance(plugin, type) else plugin
     if isfunction(plugin):
-        from raftstorm.checkers.custom_check import FunctionChecker  # most commands never need it
+        from raftstorm.checkers.catalog.custom_check import FunctionChecker  # most commands never need it
 
         return "checker", FunctionChecker.of(plugin)
     raise BadInput(f"{location} is not a workload, a kind of fault, a checker or a check function.")

@@ -13,7 +13,7 @@ from typing import Protocol
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operation import operation
+from raftstorm.checkers.operations.operation import operation
 from raftstorm.harness.plugins.client import ClientFactory, Invocation
 from raftstorm.harness.plugins.generator import Generator
 from raftstorm.harness.plugins.node import Node

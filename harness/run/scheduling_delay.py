@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftstorm.checkers.run_outline import SchedulingDelay
+from raftstorm.checkers.coverage.run_outline import SchedulingDelay
 from raftstorm.harness.world import World
 
 PERIOD_S: Final = 0.05

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
+from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import LOAD, NOTE, Event, EventType
-from raftstorm.checkers.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.history import History
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput

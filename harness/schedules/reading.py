@@ -13,8 +13,8 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.durations import to_seconds
-from raftstorm.checkers.operation import OBSERVING
+from raftstorm.checkers.formatting.durations import to_seconds
+from raftstorm.checkers.operations.operation import OBSERVING
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.by_role import by_role

@@ -14,8 +14,8 @@ from markupsafe import Markup, escape
 from starlette.requests import Request
 from starlette.responses import HTMLResponse
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.raft_invariants import invariant_title
-from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.sanitize import for_terminal
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views import report

@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple, Protocol
 
-from raftstorm.checkers.fault_coverage import AFFECTED, BYPASS
+from raftstorm.checkers.coverage.fault_coverage import AFFECTED, BYPASS
 from raftstorm.harness.on_nodes.sockets import ESTABLISHED, LISTEN, Socket
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, Link

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Collection
 from typing import Final
 
-from raftstorm.checkers.server_exits import FORCED
+from raftstorm.checkers.servers.server_exits import FORCED
 from raftstorm.harness.errors import ServerEnded
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
-from raftstorm.checkers.server_exits import ServerExit
+from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness.errors import ControlError, ServerEnded
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.layout import Layout

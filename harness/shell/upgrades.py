@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from raftstorm.checkers.version_changes import NOT_LAUNCHED, VERSIONS
+from raftstorm.checkers.cluster.version_changes import NOT_LAUNCHED, VERSIONS
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, Version
 from raftstorm.harness.plugins.system import ReportsVersion, System, traits

@@ -18,9 +18,9 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.coverage.run_outline import PlannedStep
 from raftstorm.checkers.events import NEMESIS, NOTE, Event, EventType
 from raftstorm.checkers.raft_invariants import APPLICATION, INVARIANTS, describe_violation
-from raftstorm.checkers.run_outline import PlannedStep
 from raftstorm.harness.errors import CannotRun, HealFailed, RaftstormError
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.trigger import is_triggered

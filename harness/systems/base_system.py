@@ -10,7 +10,7 @@ from copy import copy
 from typing import Any, Final, Self
 
 from raftstorm.checkers.checker import Checker
-from raftstorm.checkers.node_logs import NodeLogs
+from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.plugins.declarations import Parameter, declared_parameters, parse_settings, to_settings

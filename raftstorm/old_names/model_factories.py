@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from raftstorm.checkers.catalog.model_catalog import MODELS, Model, object_model
 from raftstorm.checkers.checker import Checker
-from raftstorm.checkers.model_catalog import MODELS, Model, object_model
 
 
 def a_bank(name: str, about: str, *, negative_allowed: bool = False) -> Model:

@@ -9,9 +9,9 @@ from typing import Final
 
 from msgspec import Struct, field
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.operation import READS
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import READS
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.stored_verdict import (

@@ -8,8 +8,8 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
+from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.checkers.raft_invariants import invariant_title
-from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.failure_signature import (
     Failure,

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from itertools import cycle
 from typing import Any, Final
 
+from raftstorm.checkers.cluster.fault_intervals import FaultInterval, fault_intervals
+from raftstorm.checkers.coverage.fault_coverage import idle_faults
 from raftstorm.checkers.events import NOTE, Event
-from raftstorm.checkers.fault_coverage import idle_faults
 from raftstorm.checkers.fault_effects import Effect
-from raftstorm.checkers.fault_intervals import FaultInterval, fault_intervals
-from raftstorm.checkers.operation_text import fault_label
+from raftstorm.checkers.formatting.operation_text import fault_label
 from raftstorm.results.storage.untrusted_values import mapping, plain, shorten
 
 _COLOURED: Final = (Effect.CUTS_LINKS, Effect.STOPS_PROCESS, Effect.PAUSES_PROCESS, Effect.SKEWS_CLOCK)

@@ -12,8 +12,8 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+from raftstorm.checkers.formatting.operation_text import with_sorted_set
 from raftstorm.checkers.history import History, HistoryError, decode
-from raftstorm.checkers.operation_text import with_sorted_set
 from raftstorm.results.model.logs.files import log_files
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.errors import StoreError

@@ -8,10 +8,8 @@ from functools import cached_property
 from operator import attrgetter
 from typing import Any, Self
 
-from raftstorm.checkers.events import FINAL_RESTART, Event
-from raftstorm.checkers.history import History, Operation
-from raftstorm.checkers.leadership import ReplicationGroup, polled_groups
-from raftstorm.checkers.node_timelines import (
+from raftstorm.checkers.cluster.leadership import ReplicationGroup, polled_groups
+from raftstorm.checkers.cluster.node_timelines import (
     LEADER,
     Leadership,
     NodeTimeline,
@@ -19,7 +17,9 @@ from raftstorm.checkers.node_timelines import (
     timelines_from_statuses,
     timelines_from_traces,
 )
-from raftstorm.checkers.replication_groups import groups_of_operation, key_groups
+from raftstorm.checkers.cluster.replication_groups import groups_of_operation, key_groups
+from raftstorm.checkers.events import FINAL_RESTART, Event
+from raftstorm.checkers.history import History, Operation
 from raftstorm.results.model.fault_intervals import Fault, pair
 from raftstorm.results.model.isolation import Isolation, find_isolation
 from raftstorm.results.model.logs.clocks import Clock, node_clock

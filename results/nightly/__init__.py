@@ -2,7 +2,6 @@
 
 journal_entry.py, reader.py  the stored formats
 comparison.py                classifies failures as new, known or gone, using fix_detection.py and regressions.py
-first_bad_commits.py         merges the failures that bisection traced to one commit
 history.py                   results and trends per cell and per failure
 outputs.py                   writes the text, Markdown, HTML, JUnit and JSON summaries, and the CI artifacts
 """

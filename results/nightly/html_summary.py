@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.metrics import FAILOVER
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.artifacts import main_file
@@ -17,7 +18,6 @@ from raftstorm.results.nightly.history import cell_histories
 from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_label
-from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.template_cache import TemplateCache
 

@@ -12,8 +12,8 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure, restore_groups
-from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.recorded_cluster import bundled_backend
 
 BUILD: Final = "build"

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import Final
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.expected_patterns import split_pattern
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.nightly import text_summary
@@ -17,7 +18,6 @@ from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, gro
 from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts, is_checked, is_conclusive
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.reproductions import Reproduction
-from raftstorm.results.storage.plural import plural
 from raftstorm.results.views.junit import clean
 
 SUITE: Final = "raftstorm nightly"

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.artifacts import collect_artifacts, portable_path
@@ -25,7 +26,6 @@ from raftstorm.results.nightly.reader import NightlyResult, read_result, read_re
 from raftstorm.results.nightly.text_summary import render_text
 from raftstorm.results.nightly.versions import commits_between
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.sanitize import encodable, for_terminal, to_json
 from raftstorm.results.storage.store import make_folder, write_atomically

@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from raftstorm.checkers.assertions import describe_uncovered
+from raftstorm.checkers.servers.assertions import describe_uncovered
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, is_checked, run_id
 from raftstorm.results.nightly.reproductions import Reproduction, find_reproduction
 from raftstorm.results.storage.errors import StoreError

@@ -5,12 +5,12 @@ The journal keeps it apart from the other failures, so it is never compared with
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from raftstorm.results.analysis.failure_signature import Failure, flatten_groups
-from raftstorm.results.nightly.expected_failures import expected_groups
+from raftstorm.results.analysis.expected_patterns import matching_pattern
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, flatten_groups
 from raftstorm.results.nightly.journal_entry import JournalEntry
 
 
@@ -61,3 +61,28 @@ def find_reproduction(cell: str, pattern: str, runs: Sequence[JournalEntry]) -> 
     return msgspec.structs.replace(
         cost, failure=observed.failure, text=observed.text, run=first.run, command=first.command
     )
+
+
+# Matches failures against the `expected` patterns of a nightly configuration, such as "etcd: lock held twice".
+
+
+def is_expected(failure: Failure, expected: Iterable[str]) -> bool:
+    """Returns True if one of the patterns names the failure, or covered it in its run.
+
+    Only the run can match a text, since a summary keeps one message for all failures of a name."""
+    return any(
+        pattern and pattern in (failure.pattern, matching_pattern(failure, "", [pattern])) for pattern in expected
+    )
+
+
+def expected_groups(groups: Sequence[FailureGroup], expected: Iterable[str]) -> set[FailureGroup]:
+    """Returns the failures that match the expected-failure patterns.
+
+    A pattern matches a failure's secondary symptoms only if it matches no failure by name. Expecting stale reads
+    therefore does not hide a second bug that loses writes and also causes a stale read.
+    """
+    covered: set[FailureGroup] = set()
+    for pattern in expected:
+        named = {group for group in groups if is_expected(group.primary, [pattern])}
+        covered |= named or {group for group in groups if any(is_expected(each, [pattern]) for each in group.symptoms)}
+    return covered

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.expected_patterns import is_named, misspelling, split_pattern
 from raftstorm.results.analysis.failure_signature import Failure, failure_title
 from raftstorm.results.analysis.metrics import THROUGHPUT, metric_label
@@ -18,7 +19,6 @@ from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression
 from raftstorm.results.nightly.reproductions import Reproduction
 from raftstorm.results.nightly.versions import SHORT, checkout_command, is_commit_id, version_label, version_range
-from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.untrusted_values import plain
 
 # These limits keep the summary within 24 lines, apart from the cells that expect a failure or are skipped.

@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from raftstorm.checkers.assertions import Output
+from raftstorm.checkers.servers.assertions import Output
 from raftstorm.results.storage.errors import StoreError, TooNew
 from raftstorm.results.storage.format_versions import unsupported_format
 from raftstorm.results.storage.masking import mask

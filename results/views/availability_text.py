@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from statistics import median_high
 from typing import Any, Final
 
-from raftstorm.checkers.operation_text import fault_label
+from raftstorm.checkers.formatting.operation_text import fault_label
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.stored_verdict import (
     Availability,

@@ -7,11 +7,11 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.stored_verdict import (
     NOT_APPLICABLE,
     NOT_PROVEN,

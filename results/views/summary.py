@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.read_consistency import Mode, modes
-from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.stored_verdict import (
     NOT_APPLICABLE,

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from raftstorm.checkers.assertions import Output, check_assertions
+from raftstorm.checkers.servers.assertions import Output, check_assertions
 from raftstorm.checkers.verdict import Verdict
 
 PROGRAM = """from antithesis.assertions import *

@@ -2,8 +2,8 @@
 
 import pytest
 
+from raftstorm.checkers.catalog.custom_check import FunctionChecker
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.custom_check import FunctionChecker
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
 

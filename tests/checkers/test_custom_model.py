@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 import pytest
 
 import raftstorm
-from raftstorm.checkers.custom_model import Op
+from raftstorm.checkers.catalog.custom_model import Op
 from raftstorm.checkers.models.snapshot import Snapshot
 from tests.checkers.formats.test_equivalence import random_history
 from tests.checkers.formats.writers import Call, native, porcupine, sequential

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from raftstorm.checkers.checker import Recording
-from raftstorm.checkers.disk_fault_handling import DiskFaultResponse
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.history import History
+from raftstorm.checkers.servers.disk_fault_handling import DiskFaultResponse
 from raftstorm.harness.execution.in_memory_check import verdict_in_memory
 from raftstorm.harness.plugins.node.capabilities import Corruption
 from raftstorm.harness.run.config.loading import read_schedule

@@ -9,13 +9,13 @@ import msgspec
 import numpy as np
 import pytest
 
-from raftstorm.checkers import event_columns
-from raftstorm.checkers.event_columns import EventColumns, LazyEvents
+from raftstorm.checkers.coverage.stats import counts, latencies
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import LARGE_BYTES, History, HistoryError, decode, encode, pair
-from raftstorm.checkers.operation import is_irregular
-from raftstorm.checkers.operation_columns import Operations
-from raftstorm.checkers.stats import counts, latencies
+from raftstorm.checkers.operations import event_columns
+from raftstorm.checkers.operations.event_columns import EventColumns, LazyEvents
+from raftstorm.checkers.operations.operation import is_irregular
+from raftstorm.checkers.operations.operation_columns import Operations
 from tests.checkers.test_operation_columns import events
 
 VALUES: list[Any] = [

@@ -3,11 +3,11 @@
 import pytest
 
 from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.coverage.evidence import assess_run
+from raftstorm.checkers.coverage.gaps import assess_file
+from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline, SchedulingDelay
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.checkers.evidence import assess_run
-from raftstorm.checkers.gaps import assess_file
 from raftstorm.checkers.history import History
-from raftstorm.checkers.run_outline import PlannedStep, RunOutline, SchedulingDelay
 from raftstorm.checkers.verdict import Gap
 
 NS = 10**9

@@ -8,14 +8,14 @@ import msgspec
 import pytest
 
 import raftstorm
+from raftstorm.checkers.catalog.read_modes import GUARANTEES
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.consistency.checker import ReadConsistency
 from raftstorm.checkers.consistency.grade import restart_indexes
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.fault_effects import ASSUMED, Effect, effects_of
 from raftstorm.checkers.history import History
-from raftstorm.checkers.read_modes import GUARANTEES
-from raftstorm.checkers.server_exits import ServerExit, check_exits
+from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.nemesis import load_kinds

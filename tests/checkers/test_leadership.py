@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftstorm.checkers.leadership import polled_groups
+from raftstorm.checkers.cluster.leadership import polled_groups
 from tests.results.cause.story import MS, fault
 
 PAUSE = fault("pause", 5000, 6000, targets=["n1"])

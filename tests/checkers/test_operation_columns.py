@@ -11,7 +11,7 @@ import pytest
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.history import LONG, History, HistoryError, pair
-from raftstorm.checkers.operation_columns import Operations, PairingError
+from raftstorm.checkers.operations.operation_columns import Operations, PairingError
 from tests.checkers.linearizability.histories import Shape, Simulation
 
 SHAPES = [Shape(max_operations=0, min_operations=0), Shape(), Shape(appends=True), Shape(max_operations=60)]

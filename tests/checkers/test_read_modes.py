@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from raftstorm.checkers.catalog.read_modes import split_by_read_mode
 from raftstorm.checkers.history import History, HistoryError, decode
-from raftstorm.checkers.read_modes import split_by_read_mode
 
 Row = tuple[int, str, str, Any, str | None]
 WRITES: list[Row] = [(0, "write", "a", 1, None), (0, "write", "a", 2, None), (0, "write", "b", 1, None)]

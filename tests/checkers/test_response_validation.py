@@ -22,6 +22,7 @@ def outcome(text: str, model: str | None, **options: Any) -> str:
         return str(error)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("write", [native, edn_maps, log])
 @pytest.mark.parametrize(
     ("model", "steps", "expected"),

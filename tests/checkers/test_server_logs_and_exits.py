@@ -10,8 +10,8 @@ import pytest
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.checkers.node_logs import KEYWORDS, PATTERNS, NodeLogs
-from raftstorm.checkers.server_exits import ServerExit, check_exits
+from raftstorm.checkers.servers.node_logs import KEYWORDS, PATTERNS, NodeLogs
+from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
 
 S = 10**9
 TRACEBACK = 'Traceback (most recent call last):\n  File "a/b.py", line 3, in f\n    g()\nRetryFailedError: deadline\n'

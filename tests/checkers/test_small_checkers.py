@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
+from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
+from raftstorm.checkers.coverage.stats import Statistics, latencies, quantiles
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.fault_coverage import FaultCoverage
 from raftstorm.checkers.history import History
-from raftstorm.checkers.node_logs import NodeLogs
 from raftstorm.checkers.runner import run_checkers
-from raftstorm.checkers.stats import Statistics, latencies, quantiles
+from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.traces import ElectionSafety, LeaderSafety, StateMachineSafety
 from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.checkers.written_values import NoInventedValues

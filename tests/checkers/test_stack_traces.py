@@ -6,7 +6,7 @@ import pytest
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.history import History
-from raftstorm.checkers.node_logs import NodeLogs
+from raftstorm.checkers.servers.node_logs import NodeLogs
 
 PYTHON = """\
 CRITICAL the node failed

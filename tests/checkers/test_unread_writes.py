@@ -6,9 +6,9 @@ from random import Random
 
 import pytest
 
+from raftstorm.checkers.coverage.unread_writes import unread_writes
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import LONG, History
-from raftstorm.checkers.unread_writes import unread_writes
 
 
 def op(f, value=None, result=None, *, key="k", outcome="ok", **fields):

@@ -17,11 +17,11 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.coverage.stats import count, latencies
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, encode
 from raftstorm.checkers.history import pair as pair_operations
 from raftstorm.checkers.invariants import Availability
-from raftstorm.checkers.stats import count, latencies
 
 SECOND = 1_000_000_000
 MILLISECOND = 1_000_000

@@ -5,16 +5,16 @@ from dataclasses import replace
 import msgspec
 import pytest
 
+from raftstorm.checkers.catalog.custom_check import FunctionChecker
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.consistency.checker import ReadConsistency
 from raftstorm.checkers.consistency.levels import Level
-from raftstorm.checkers.custom_check import FunctionChecker
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants import Availability
-from raftstorm.checkers.node_logs import NodeLogs
 from raftstorm.checkers.objects.checker import ObjectLinearizability
-from raftstorm.checkers.server_exits import ServerExit, check_exits
+from raftstorm.checkers.servers.node_logs import NodeLogs
+from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_causes

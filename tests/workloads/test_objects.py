@@ -11,7 +11,7 @@ import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.transaction_conditions import without_conditions
+from raftstorm.checkers.operations.transaction_conditions import without_conditions
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Completion

@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 from docker.types import DriverConfig, Mount
 
-from raftstorm.checkers.server_exits import ServerExit
+from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness.backends.compose import log_mirror
 from raftstorm.harness.backends.compose.container import POLL_INTERVAL_S, ServiceContainer, container_spec
 from raftstorm.harness.backends.compose.images import Image, Upgrade

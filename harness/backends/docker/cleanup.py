@@ -17,6 +17,7 @@ from typing import Any, Final
 import docker
 import docker.errors
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.backends.docker.engine import (
     IMAGE_LABEL,
     KEEP_LABEL,
@@ -29,7 +30,6 @@ from raftstorm.harness.backends.docker.shared_fuse_mounts import unmount
 from raftstorm.harness.backends.owner_process import alive
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins.backend import Cleanup
-from raftstorm.results.storage.plural import plural
 
 _THREADS: Final = 8
 _TIMEOUT_S: Final = 20.0

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Iterator, Mapping
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.backends.clock_setup import choose_method, clock_setup
 from raftstorm.harness.backends.local import faulty_disk, run_directories
 from raftstorm.harness.backends.local.cluster import LocalCluster, check_clock_skew, check_platform
 from raftstorm.harness.backends.prerequisites import leftovers_row
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.plugins.backend import Backend, Cleanup, Cluster, ClusterSpec, Row
-from raftstorm.results.storage.plural import plural
 
 
 class LocalBackend(Backend):

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from raftstorm.checkers.fault_coverage import AFFECTED
+from raftstorm.checkers.coverage.fault_coverage import AFFECTED
 from raftstorm.harness.backends.local.partitions import measure
 from raftstorm.harness.backends.local.relay.control_protocol import GetPaths, Impair, PathState, Reset, Restore
 from raftstorm.harness.backends.local.relay_client import RelayClient

@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgspec
 import paramiko
 
-from raftstorm.checkers.validation_messages import describe_validation_error
+from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.harness.backends.control.known_hosts import SSH_PORT, known_keys, parse_key
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.node.layout import CLIENT_PORT, PEER_PORT

@@ -12,7 +12,7 @@ from typing import Final, Self
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from raftstorm.checkers.durations import format_duration
+from raftstorm.checkers.formatting.durations import format_duration
 from raftstorm.harness.run.interrupts import interruptible
 from raftstorm.harness.run.progress import Progress, display
 

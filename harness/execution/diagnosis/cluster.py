@@ -10,7 +10,7 @@ from math import ceil
 from pathlib import Path
 from typing import Final
 
-from raftstorm.checkers.replication_groups import DECLARE_GROUPS
+from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from raftstorm.checkers.cluster.leadership import polled_groups
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.checkers.leadership import polled_groups
 from raftstorm.harness.nemesis.fault_arguments import role_of
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.checking.missing_files import parse_metadata

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.real_search.log_events import LOG, SNAPSHOT, topic_of
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.trial import Outcome
-from raftstorm.results.storage.plural import plural
 
 MOSTLY_STALLED: Final = 0.5
 

@@ -13,10 +13,10 @@ from itertools import accumulate, pairwise
 from math import inf
 from typing import Final
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.schedules import Script, ScriptedFault
-from raftstorm.results.storage.plural import plural
 
 GAP_S: Final = 3.0
 """The time without faults before, between and after those of a guess."""

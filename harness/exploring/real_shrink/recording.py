@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 from math import exp
 from typing import Any, Final
 
-from raftstorm.checkers.fault_coverage import TRIGGERED_BY
+from raftstorm.checkers.cluster.leadership import polled_groups
+from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.history import History
-from raftstorm.checkers.leadership import polled_groups
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.replay.recorded_timing import fault_period, roles_in

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field, replace
 from statistics import fmean
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.shrinking import minimize
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.batch.progress import BatchProgress
@@ -31,7 +32,6 @@ from raftstorm.harness.exploring.real_shrink.candidate import (
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.trials import Outcome, Trial
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.results.storage.plural import plural
 
 GUESS_ROUNDS: Final = 3
 MAX_ATTEMPTS: Final = 4

@@ -8,8 +8,8 @@ from typing import Any
 
 import msgspec
 
+from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.checkers.history import HistoryError
-from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.live.time_travel.checkpoints import NEVER, LoggedCommand, SeekTarget
 from raftstorm.harness.live.time_travel.simulator_connection import StartRequest

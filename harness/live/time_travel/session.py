@@ -18,8 +18,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.live.control_server import ControlServer
-from raftstorm.harness.live.idle_timeout import wait_until_idle
+from raftstorm.harness.live.control_server import ControlServer, wait_until_idle
 from raftstorm.harness.live.time_travel.reopen_at_anomaly import reopen_request
 from raftstorm.harness.live.time_travel.simulator_connection import StartRequest
 from raftstorm.harness.run.config.plan import Plan

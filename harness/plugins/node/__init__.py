@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
-from raftstorm.checkers.server_exits import ServerExit
+from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness.plugins.node.capabilities import Version
 from raftstorm.harness.plugins.node.layout import IMAGE, Layout
 

@@ -12,14 +12,14 @@ from dataclasses import dataclass
 from typing import Any
 
 from raftstorm.checkers import library
+from raftstorm.checkers.catalog.model_catalog import infer_model
+from raftstorm.checkers.catalog.response_validation import validate_transactions
+from raftstorm.checkers.coverage.gaps import assess_file
 from raftstorm.checkers.formats import AUTO, UnknownFormat
-from raftstorm.checkers.gaps import assess_file
 from raftstorm.checkers.history import History, HistoryError
 from raftstorm.checkers.library import BadOption, Model, UnknownModel
-from raftstorm.checkers.model_inference import infer_model
+from raftstorm.checkers.operations.timestamp_order import verdict_of
 from raftstorm.checkers.readings import check_every_reading, describe_checked
-from raftstorm.checkers.response_validation import validate_transactions
-from raftstorm.checkers.timestamp_order import verdict_of
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.checking.history_source import load_format, load_model

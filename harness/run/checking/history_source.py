@@ -8,10 +8,10 @@ from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from raftstorm.checkers.catalog.model_catalog import MAELSTROM_WORKLOADS, Model, UnknownModel, resolve_model
 from raftstorm.checkers.formats import UnknownFormat
 from raftstorm.checkers.formats.file_decoding import MAX_BYTES
 from raftstorm.checkers.formats.layouts import Converter
-from raftstorm.checkers.model_catalog import MAELSTROM_WORKLOADS, Model, UnknownModel, resolve_model
 from raftstorm.harness.errors import BadInput
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ def load_model(model: AnyModel | Path) -> Model:
 
 
 def _execute(path: Path, kind: str, error_type: type[ValueError]) -> Any:
-    from raftstorm.checkers.custom_model import describe_exception
+    from raftstorm.checkers.catalog.custom_model import describe_exception
 
     if not path.is_file():
         raise error_type(f"There is no {kind} file {path}.")

@@ -13,8 +13,8 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.checker import Recording
-from raftstorm.checkers.run_outline import PlannedStep, RunOutline, SchedulingDelay
-from raftstorm.checkers.server_exits import ServerExit
+from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline, SchedulingDelay
+from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.generator.base import NS

@@ -15,7 +15,7 @@ import msgspec
 
 from raftstorm.checkers.checker import Budget, Checker, Recording
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.node_logs import PATTERNS, NodeLogs
+from raftstorm.checkers.servers.node_logs import PATTERNS, NodeLogs
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput

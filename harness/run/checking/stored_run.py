@@ -16,17 +16,17 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers import runner
-from raftstorm.checkers.assertions import check_assertions
 from raftstorm.checkers.checker import Checker, Recording
-from raftstorm.checkers.evidence import assess_run
-from raftstorm.checkers.fault_coverage import FaultCoverage
+from raftstorm.checkers.cluster.version_changes import describe_changes, version_changes
+from raftstorm.checkers.coverage.evidence import assess_run
+from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
+from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.checkers.history import History, HistoryError, Operation
 from raftstorm.checkers.invariants import Availability, UnhandledExceptions
 from raftstorm.checkers.replica_agreement import ReplicaAgreement
-from raftstorm.checkers.server_exits import check_exits
-from raftstorm.checkers.validation_messages import describe_validation_error
+from raftstorm.checkers.servers.assertions import check_assertions
+from raftstorm.checkers.servers.server_exits import check_exits
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
-from raftstorm.checkers.version_changes import describe_changes, version_changes
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.system import traits

@@ -7,10 +7,10 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.checkers.fault_coverage import coverage
-from raftstorm.checkers.gaps import Finding, warnings_of
+from raftstorm.checkers.coverage.fault_coverage import coverage
+from raftstorm.checkers.coverage.gaps import Finding, warnings_of
+from raftstorm.checkers.coverage.stats import counts, latencies
 from raftstorm.checkers.history import History
-from raftstorm.checkers.stats import counts, latencies
 from raftstorm.checkers.verdict import NOT_PROVEN, Gap, Result, Verdict, merge
 
 

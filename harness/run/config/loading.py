@@ -18,7 +18,7 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.checkers.validation_messages import describe_validation_error
+from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import is_simulator, load_backend
 from raftstorm.harness.errors import BadInput

@@ -14,7 +14,7 @@ from typing import Any, Final, Literal, NamedTuple, Union, get_args, get_origin
 
 import msgspec
 
-from raftstorm.checkers.durations import to_seconds
+from raftstorm.checkers.formatting.durations import to_seconds
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.declarations import setting_text

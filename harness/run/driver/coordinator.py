@@ -19,9 +19,9 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.coverage.run_outline import PlannedStep
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
 from raftstorm.checkers.fault_effects import Effect
-from raftstorm.checkers.run_outline import PlannedStep
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, PluginError
 from raftstorm.harness.nemesis.by_role import by_role

@@ -12,7 +12,7 @@ from contextlib import suppress
 from difflib import get_close_matches
 from typing import Any, Final, NamedTuple
 
-from raftstorm.checkers.durations import to_seconds
+from raftstorm.checkers.formatting.durations import to_seconds
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import is_target, roles, target_names
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, all_variants

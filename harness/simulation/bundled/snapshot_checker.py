@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any, Final, cast
 
-from raftstorm.checkers.transaction_conditions import is_condition
+from raftstorm.checkers.operations.transaction_conditions import is_condition
 from raftstorm.harness.simulation.interface import Report
 from raftstorm.node_image.driver.config import NodeConfig
 from raftstorm.node_image.raft import EntryKind, Raft, Snapshot

@@ -20,7 +20,7 @@ from traceback import walk_stack
 from types import FrameType
 from typing import Any, NamedTuple
 
-from raftstorm.checkers.exception_text import package_of
+from raftstorm.checkers.formatting.exception_text import package_of
 
 
 class Outcome(NamedTuple):

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.exception_text import describe_exception, package_of
+from raftstorm.checkers.formatting.exception_text import describe_exception, package_of
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import Transactions
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Response

@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.checker import Budget, Checker, Recording
-from raftstorm.checkers.node_logs import NodeLogs
+from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.verdict import Result
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.plugins.declarations import contributed_by, parameter

@@ -12,8 +12,8 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.checker import Checker
-from raftstorm.checkers.disk_fault_handling import DiskFaultResponse
-from raftstorm.checkers.node_logs import NodeLogs
+from raftstorm.checkers.servers.disk_fault_handling import DiskFaultResponse
+from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.traces import ElectionSafety, LeaderSafety, StateMachineSafety
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import unknown

@@ -21,9 +21,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import combinations
 from typing import Any, Final, NamedTuple
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
+from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.old_names.validators.register_witness import order_flaw
 
 CONTAINERS: Final = ("fifo-queue", "unordered-queue", "stack")

@@ -21,9 +21,9 @@ from dataclasses import dataclass
 from itertools import combinations
 from typing import Any, Final, NamedTuple
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
+from raftstorm.checkers.operations.canonical_json import canonical
 
 MAX_STEPS: Final = 1_000_000
 """The limit on states times core size. A core that exceeds it is rejected."""

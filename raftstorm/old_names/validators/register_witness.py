@@ -7,9 +7,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operations.canonical_json import canonical
 
 
 def flaw(operations: Sequence[Operation], order: Sequence[int], initial: Any) -> str | None:

@@ -12,13 +12,14 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from raftstorm.checkers.canonical_json import canonical
+from raftstorm.checkers.cluster.node_timelines import Leadership
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.node_timelines import Leadership
-from raftstorm.checkers.operation import ADDITIONS, OBSERVING
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING
 from raftstorm.results.analysis.cause.disruptions import (
     CRASH_VERBS,
     NEAR_NS,
@@ -49,7 +50,6 @@ from raftstorm.results.analysis.cause.missed_writes import Miss, disappearance, 
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.isolation import Isolation
 from raftstorm.results.storage.claims import Claim
-from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.untrusted_values import plain
 
 DEPOSED_LEADER: Final = "deposed-leader"
@@ -322,18 +322,19 @@ def _missed(miss: Miss) -> Claim:
 def _served_in_split(operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
     """Detects an anomaly of any kind in which one node served while it was certainly cut off, and another did too."""
     served = [op for op in operations if op.outcome is EventType.OK and op.node]
-    for operation in served if len({op.node for op in served}) > 1 else ():
-        node, (begin, end) = operation.node or "", operation.span_ns
-        cut = evidence.isolation_at(node, end)
-        fault = next((fault for fault in evidence.faults if cut is not None and fault.id == cut.fault), None)
-        if cut is not None and fault is not None and fault.surely_ns(end)[0] <= begin:
-            claims, nodes = [_served(operation), _isolation_claim(node, cut, end, evidence)], [node]
-            old = serving_leader(node, begin, evidence)
-            last = max(other.done_ns for other in served)
-            if old is not None and old.node == node and (new := successor(old, begin, last, evidence)) is not None:
-                claims.append(trace_claim(f". {new.node} was leader by {format_time(new.begin)}", new.elected))
-                return Circumstance(DEPOSED_LEADER, operation, claims, [node, new.node])
-            return Circumstance(ISOLATED_NODE, operation, claims, nodes)
+    if len({op.node for op in served}) > 1:
+        for operation in served:
+            node, (begin, end) = operation.node or "", operation.span_ns
+            cut = evidence.isolation_at(node, end)
+            fault = next((fault for fault in evidence.faults if cut is not None and fault.id == cut.fault), None)
+            if cut is not None and fault is not None and fault.surely_ns(end)[0] <= begin:
+                claims, nodes = [_served(operation), _isolation_claim(node, cut, end, evidence)], [node]
+                old = serving_leader(node, begin, evidence)
+                last = max(other.done_ns for other in served)
+                if old is not None and old.node == node and (new := successor(old, begin, last, evidence)) is not None:
+                    claims.append(trace_claim(f". {new.node} was leader by {format_time(new.begin)}", new.elected))
+                    return Circumstance(DEPOSED_LEADER, operation, claims, [node, new.node])
+                return Circumstance(ISOLATED_NODE, operation, claims, nodes)
     return _during_two_leaders(served, evidence)
 
 
@@ -373,15 +374,20 @@ def _applied_twice(operations: Sequence[Operation], evidence: Evidence) -> Circu
             text = f"{describe_operation(attempt)} got no definite response from {node}"
             why = f" at {format_time(attempt.done_ns)} ({plain(attempt.completion.error or 'no reason given', 40)})"
             return Circumstance(TIMED_OUT, attempt, [operation_claim(text + why, attempt), repeated], [node])
-    for attempt in attempts if len(attempts) == 1 and read.f in OBSERVING else ():
-        done = attempt.done_ns
-        for crash in crashes(evidence):
-            if done < crash.from_ns <= min(done + NEAR_NS, read.invoke.time) and read.node in crash.names("targets"):
-                claims = [
-                    operation_claim(f"{describe_operation(attempt)} was sent once", attempt),
-                    fault_claim(
-                        f", {format_duration(crash.from_ns - done)} before {_describe_crash(crash)}", crash, evidence
-                    ),
-                ]
-                return Circumstance(REPEATED, attempt, [*claims, repeated], crash.names("targets"))
+    if len(attempts) == 1 and read.f in OBSERVING:
+        for attempt in attempts:
+            done = attempt.done_ns
+            for crash in crashes(evidence):
+                if done < crash.from_ns <= min(done + NEAR_NS, read.invoke.time) and read.node in crash.names(
+                    "targets"
+                ):
+                    claims = [
+                        operation_claim(f"{describe_operation(attempt)} was sent once", attempt),
+                        fault_claim(
+                            f", {format_duration(crash.from_ns - done)} before {_describe_crash(crash)}",
+                            crash,
+                            evidence,
+                        ),
+                    ]
+                    return Circumstance(REPEATED, attempt, [*claims, repeated], crash.names("targets"))
     return None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from raftstorm.checkers.node_logs import DECLARED
+from raftstorm.checkers.servers.node_logs import DECLARED
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly

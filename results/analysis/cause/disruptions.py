@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.node_timelines import LEADER, Leadership
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.isolation import Isolation, cut_links

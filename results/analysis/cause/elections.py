@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 from itertools import combinations
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.cluster.node_timelines import Leadership, NodeState, NodeTimeline
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.node_timelines import Leadership, NodeState, NodeTimeline
 from raftstorm.results.analysis.cause.evidence import Evidence, end_of
 from raftstorm.results.analysis.cause.formatting import trace_claim
 from raftstorm.results.storage.claims import Cause, cause

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from typing import Any
 
+from raftstorm.checkers.cluster.node_timelines import Leadership, NodeState
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.node_timelines import Leadership, NodeState
-from raftstorm.checkers.operation import OBSERVING, PUTS, REGISTER_UPDATES
+from raftstorm.checkers.operations.operation import OBSERVING, PUTS, REGISTER_UPDATES
 from raftstorm.results.model.run_model import RunModel
 
 

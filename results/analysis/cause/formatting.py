@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership, NodeState
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.node_timelines import LEADER, Leadership, NodeState
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.untrusted_values import plain, show

@@ -11,7 +11,7 @@ from typing import Final
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
-from raftstorm.checkers.operation import OBSERVING
+from raftstorm.checkers.operations.operation import OBSERVING
 from raftstorm.results.analysis.cause.disruptions import may_be_lost_unseen
 from raftstorm.results.analysis.cause.evidence import (
     Evidence,

@@ -9,11 +9,12 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.cluster.node_timelines import NodeState, NodeTimeline
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.node_timelines import NodeState, NodeTimeline
-from raftstorm.checkers.operation import OBSERVING
+from raftstorm.checkers.operations.operation import OBSERVING
 from raftstorm.results.analysis.cause.evidence import Evidence, end_of
 from raftstorm.results.analysis.cause.formatting import (
     describe_operation,
@@ -23,7 +24,6 @@ from raftstorm.results.analysis.cause.formatting import (
 )
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import Cause, Claim, cause
-from raftstorm.results.storage.plural import plural
 
 KEPT: Final = "entries-are-kept"
 _ON_PURPOSE: Final = frozenset({Effect.DAMAGES_FILES, Effect.REPLACES_NODE})

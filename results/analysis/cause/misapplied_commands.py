@@ -10,11 +10,11 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operation import ADDITIONS, OBSERVING
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING
 from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.results.analysis.cause.disruptions import may_be_lost_unseen
 from raftstorm.results.analysis.cause.evidence import Evidence, last_write, writes
@@ -103,11 +103,12 @@ def response_of_another_command(operation: Operation, evidence: Evidence) -> Cau
 
 def aborted_but_applied(kind: str, operations: Sequence[Operation]) -> Cause | None:
     """Detects a transaction whose writes were seen although the state machine had rejected one of its steps."""
-    for operation in operations if kind in ("G1a", "dirty-update") else ():
-        error = (operation.completion and operation.completion.error) or ""
-        if operation.outcome is EventType.FAIL and error.startswith("condition-failed"):
-            text = f"a transaction of process {operation.process} failed a condition, but kept its earlier writes"
-            return cause(ATOMIC, [operation_claim(text, operation), Claim(text=f": {INVARIANTS[ATOMIC].text}")])
+    if kind in ("G1a", "dirty-update"):
+        for operation in operations:
+            error = (operation.completion and operation.completion.error) or ""
+            if operation.outcome is EventType.FAIL and error.startswith("condition-failed"):
+                text = f"a transaction of process {operation.process} failed a condition, but kept its earlier writes"
+                return cause(ATOMIC, [operation_claim(text, operation), Claim(text=f": {INVARIANTS[ATOMIC].text}")])
     return None
 
 

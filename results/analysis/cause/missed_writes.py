@@ -10,10 +10,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
-from raftstorm.checkers.operation import ADDITIONS, OBSERVING, REGISTER_UPDATES
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING, REGISTER_UPDATES
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS
 from raftstorm.results.analysis.cause.evidence import Evidence, writes
 

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.cluster.node_timelines import Leadership, NodeState
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.node_timelines import Leadership, NodeState
-from raftstorm.checkers.operation import OBSERVING
+from raftstorm.checkers.operations.operation import OBSERVING
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import (
     format_duration,
@@ -20,7 +21,6 @@ from raftstorm.results.analysis.cause.formatting import (
     trace_claim,
 )
 from raftstorm.results.storage.claims import Cause, Claim, cause
-from raftstorm.results.storage.plural import plural
 
 CONFIRMED: Final = "reads-are-confirmed"
 LEASE: Final = "leases-end-in-time"

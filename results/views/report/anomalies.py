@@ -8,8 +8,8 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from raftstorm.checkers.cluster.node_timelines import RolePeriod
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.node_timelines import RolePeriod
 from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import find_causes

@@ -13,12 +13,12 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final
 
+from raftstorm.checkers.cluster.node_timelines import RolePeriod
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import seconds
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.node_timelines import RolePeriod
-from raftstorm.checkers.operation_text import seconds
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.untrusted_values import display_width, plain, shorten
 from raftstorm.results.views.formatting import duration_text, label, outcome_text, seconds_text
 from raftstorm.results.views.report.time_scale import Scale, fit

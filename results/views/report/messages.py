@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.operation_text import fault_label
+from raftstorm.checkers.formatting.operation_text import fault_label
 from raftstorm.results.model.fault_intervals import COLOURS
 from raftstorm.results.storage.untrusted_values import microseconds, plain, whole
 from raftstorm.results.views.report.anomaly_diagram import Scene

@@ -21,6 +21,7 @@ from jinja2 import ChainableUndefined, Environment, FileSystemLoader
 from markupsafe import Markup
 
 from raftstorm.checkers.events import LOAD, NOTE, EventType
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.results.analysis.cause.verdict_json import address
@@ -28,7 +29,6 @@ from raftstorm.results.analysis.read_consistency import modes, stale_reads
 from raftstorm.results.model.fault_intervals import Fault, kind_colours, note_text
 from raftstorm.results.model.run_data import RunData, from_history, load_run
 from raftstorm.results.storage.claims import Claim
-from raftstorm.results.storage.plural import plural
 from raftstorm.results.storage.recorded_cluster import recorded_backend, system_name
 from raftstorm.results.storage.replay_command import documented_options
 from raftstorm.results.storage.store import write_atomically

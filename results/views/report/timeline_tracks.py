@@ -6,9 +6,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
 from typing import Any, Final
 
+from raftstorm.checkers.cluster.node_timelines import NodeTimeline
+from raftstorm.checkers.cluster.version_changes import initial_versions, version_changes
 from raftstorm.checkers.events import Event
-from raftstorm.checkers.node_timelines import NodeTimeline
-from raftstorm.checkers.version_changes import initial_versions, version_changes
 from raftstorm.results.model.run_data import RunData
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.failure_curve import Curve

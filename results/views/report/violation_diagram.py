@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from raftstorm.checkers.node_timelines import LEADER, RolePeriod
+from raftstorm.checkers.cluster.node_timelines import LEADER, RolePeriod
 from raftstorm.results.analysis.cause.direct_violations import stated_time
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import listing, plain, shorten, whole

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 from typing import Any
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.consistency.levels import SESSION_GUARANTEES, Level
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, History, Operation
+from raftstorm.checkers.operations.canonical_json import canonical
 
 Sources = Mapping[int, int | None]
 """Reading operation (by its invocation) -> the write that it read from, None for the initial value."""

@@ -18,10 +18,10 @@ from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from typing import Final
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.formats import AUTO, READERS, read
 from raftstorm.checkers.formats.export import jepsen_edn
 from raftstorm.checkers.history import History, HistoryError, decode, encode
+from raftstorm.checkers.operations.canonical_json import canonical
 
 FORMATS: Final = (AUTO, *READERS)
 SEEDS: Final = (

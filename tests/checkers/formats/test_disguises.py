@@ -113,6 +113,7 @@ def verdict(text):
         return "refused"
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("count", [600, pytest.param(20_000, marks=pytest.mark.slow)])
 def test_a_disguise_never_reverses_the_verdict(count):
     rng, seen = random.Random(34), Counter()
@@ -124,6 +125,7 @@ def test_a_disguise_never_reverses_the_verdict(count):
     assert min(seen[each] for each in ("valid", "invalid", "unknown", "refused")) > count / 30, seen
 
 
+@pytest.mark.heavy
 def test_equal_timestamps_keep_each_clients_own_order():
     rng, seen = random.Random(34), Counter()
     for _ in range(400):

@@ -12,7 +12,7 @@ import pytest
 from raftstorm.checkers.formats import edn_records, read
 from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.library import check_bytes
-from raftstorm.checkers.timestamp_order import Interval, interleave
+from raftstorm.checkers.operations.timestamp_order import Interval, interleave
 from tests.checkers.formats.writers import WRITERS, Call, edn_maps
 
 
@@ -44,6 +44,7 @@ def random_history(rng: random.Random, model: str) -> list[Call]:
     return calls
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("model", ["cas-register", "kv", "counter", "set", "fifo-queue", "rw-register", "list-append"])
 def test_every_format_gives_the_same_verdict(model: str) -> None:
     rng, seen = random.Random(model), Counter[str]()
@@ -90,6 +91,7 @@ ODD_EDN = (
 )
 
 
+@pytest.mark.heavy
 def test_transcoded_edn_equals_parsed_edn(monkeypatch: pytest.MonkeyPatch) -> None:
     def events(data: bytes, threshold: int) -> str:
         monkeypatch.setattr(edn_records, "MIN_TRANSCODED_BYTES", threshold)

@@ -140,6 +140,7 @@ def _response(rng: random.Random, index: int, argument: Event) -> Event:
     return event(index, type_, argument.f, argument.value, **more)
 
 
+@pytest.mark.heavy
 @given(st.integers(0, 2**32))
 def test_registers_keep_their_verdicts(seed: int) -> None:
     before = History(random_register(random.Random(seed)))

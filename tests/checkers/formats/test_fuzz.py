@@ -11,11 +11,13 @@ from tests.checkers.formats.fuzzing import FORMATS, SEEDS, TOKENS, inputs, outco
 pieces = st.one_of(st.binary(max_size=20), st.sampled_from(TOKENS), st.sampled_from(SEEDS))
 
 
+@pytest.mark.heavy
 @given(st.lists(pieces, max_size=8).map(b" ".join), st.sampled_from(FORMATS))
 def test_any_bytes(data: bytes, format: str) -> None:
     assert outcome(data, format) in ("history", "refused")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(4))
 def test_mutated_histories(seed: int) -> None:
     for data in inputs(seed, 100):

@@ -10,7 +10,6 @@ import msgspec
 import pytest
 from hypothesis import given, settings
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.counterexample import Linearizable, Outcome
 from raftstorm.checkers.events import EventType
@@ -29,7 +28,8 @@ from raftstorm.checkers.linearizability.column_actions import ActionColumns, act
 from raftstorm.checkers.linearizability.register import SEARCH, check_long, check_short
 from raftstorm.checkers.linearizability.shrink import suffix_from, with_context
 from raftstorm.checkers.linearizability.write_clusters import Ambiguous
-from raftstorm.checkers.operation_columns import NONE, Operations
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation_columns import NONE, Operations
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.old_names.validators.register_counterexample import core_flaw
 from raftstorm.old_names.validators.register_witness import flaw

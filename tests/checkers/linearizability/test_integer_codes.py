@@ -10,15 +10,15 @@ import msgspec
 import numpy as np
 import pytest
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.event_columns import NULL, Interner, LazyEvents
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import encode
 from raftstorm.checkers.linearizability.actions import actions
 from raftstorm.checkers.linearizability.column_actions import IntegerCodes, action_columns
 from raftstorm.checkers.linearizability.register import SEARCH, check_long, check_short
-from raftstorm.checkers.operation_columns import NONE, NonIntegerValue, Operations
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.event_columns import NULL, Interner, LazyEvents
+from raftstorm.checkers.operations.operation_columns import NONE, NonIntegerValue, Operations
 from tests.checkers.linearizability.histories import Shape, Simulation
 from tests.checkers.linearizability.test_agreement import as_actions
 

@@ -11,13 +11,13 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.event_columns import LazyEvents
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import History, Operation, encode, pair
 from raftstorm.checkers.linearizability import Linearizability, many_keys
 from raftstorm.checkers.linearizability.register import check_short
-from raftstorm.checkers.operation_columns import Operations
-from raftstorm.checkers.per_key import by_key, merge_key_results
+from raftstorm.checkers.operations.event_columns import LazyEvents
+from raftstorm.checkers.operations.operation_columns import Operations
+from raftstorm.checkers.operations.per_key import by_key, merge_key_results
 from raftstorm.old_names.validators.register_witness import flaw
 from tests.checkers.linearizability.histories import Shape, Simulation
 

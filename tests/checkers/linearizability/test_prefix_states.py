@@ -9,7 +9,6 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.counterexample import Linearizable, Violation
 from raftstorm.checkers.events import EventType
@@ -20,6 +19,7 @@ from raftstorm.checkers.linearizability.explain import explain
 from raftstorm.checkers.linearizability.live_values import UNOBSERVED
 from raftstorm.checkers.linearizability.prefix_states import PrefixStates, states_before_failure
 from raftstorm.checkers.linearizability.shrink import shrink_from_states
+from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget
 from raftstorm.old_names.validators.register_counterexample import core_flaw, possible
 from tests.checkers.linearizability.histories import Row, Shape, Simulation, operations

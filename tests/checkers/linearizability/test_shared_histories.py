@@ -12,7 +12,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.formats import read_jepsen_edn, read_jepsen_log
 from raftstorm.checkers.history import History
 from raftstorm.checkers.linearizability import Linearizability
-from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.old_names.validators.register_counterexample import core_flaw
 from raftstorm.old_names.validators.register_witness import flaw
 from tests.paths import ROOT

@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.event_columns import LazyEvents
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation, encode, pair
 from raftstorm.checkers.linearizability import Linearizability, NotARegister
 from raftstorm.checkers.linearizability.versioned_values import without_versions
-from raftstorm.checkers.operation_columns import Operations
+from raftstorm.checkers.operations.event_columns import LazyEvents
+from raftstorm.checkers.operations.operation_columns import Operations
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.linearizability.histories import Shape, Simulation
 

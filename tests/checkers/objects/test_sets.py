@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from raftstorm.checkers.canonical_json import canonical, from_canonical
 from raftstorm.checkers.objects import check_object
+from raftstorm.checkers.operations.canonical_json import canonical, from_canonical
 from tests.checkers.objects.histories import Row, operations
 
 

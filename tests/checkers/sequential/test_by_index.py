@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import with_key
 from raftstorm.checkers.history import History, Operation
-from raftstorm.checkers.operation_text import with_key
 from raftstorm.checkers.sequential import LinearizableByIndex, SequentialByIndex, StaleByIndex
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.sequential.histories import Row, history

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import pytest
 
-from raftstorm.checkers.fault_coverage import coverage
+from raftstorm.checkers.coverage.fault_coverage import coverage
 from raftstorm.harness.nemesis import Command, Nemesis, Stop, generate_schedule, load_kinds, partition_shapes
 from raftstorm.harness.nemesis.membership import LeadershipTransfer
 from raftstorm.harness.nemesis.restart import Rolling, Storm

@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.fault_coverage import FaultCoverage
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.docker.cluster import DockerCluster
 from raftstorm.harness.backends.local.cluster import LocalCluster

@@ -131,6 +131,7 @@ class Runner:
         return not self.out and option in self.err
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("model", CASES)
 def test_used_or_rejected(model: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     Path("model.py").write_text("initial = 0\ndef step(s, op): return op.output in (s, {'Value': s}), s")

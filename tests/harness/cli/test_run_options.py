@@ -8,7 +8,7 @@ import click
 import pytest
 
 import raftstorm
-from raftstorm.checkers.durations import to_seconds
+from raftstorm.checkers.formatting.durations import to_seconds
 from raftstorm.harness.cli.app import COMMANDS, cli
 from raftstorm.harness.cli.run_options import given_options
 from raftstorm.harness.errors import BadInput

@@ -12,7 +12,10 @@ from tests.command import RUN_NAME
 from tests.end_to_end.processes import run, run_extended
 from tests.harness.systems.custom import dictionary
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux"),
+]
 SYSTEM = ["--system=system.py", "--cluster=local", "--nodes=1"]
 RUN = ["run", *SYSTEM, f"--name={RUN_NAME}", "--concurrency=4", "--json"]
 QUIET = ["--nemesis=none", "--time-limit=1"]

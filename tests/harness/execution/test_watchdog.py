@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftstorm.checkers.server_exits import ServerExit
+from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness.backends.compose.service_definition import parse_service
 from raftstorm.harness.execution import exit_watcher
 from raftstorm.harness.plugins.node import CommandResult, Node

@@ -15,9 +15,8 @@ import pytest
 
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.live.control_client import ControlClient, active_runs, select_run
-from raftstorm.harness.live.control_server import ControlServer
+from raftstorm.harness.live.control_server import ControlServer, wait_until_idle
 from raftstorm.harness.live.control_socket import MAX_REQUEST_BYTES
-from raftstorm.harness.live.idle_timeout import wait_until_idle
 from raftstorm.harness.live.screen.connection import Connection
 from raftstorm.socket_address import SOCKET_NAME, socket_path
 

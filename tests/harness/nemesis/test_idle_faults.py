@@ -1,7 +1,7 @@
 """A fault on links counts only if it met the system's own traffic."""
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.fault_coverage import FaultCoverage
+from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.nemesis import Begin, End, ScheduledCommand, generate_schedule, load_kinds

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from raftstorm.checkers.coverage.fault_coverage import coverage
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_coverage import coverage
 from raftstorm.harness.errors import BadInput, CannotRun, HealFailed
 from raftstorm.harness.nemesis import (
     Begin,

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 import pytest
 
 from raftstorm.checkers.checker import Recording
-from raftstorm.checkers.fault_coverage import FaultCoverage
+from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.history import History
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import Begin, End, Nemesis, load_kinds

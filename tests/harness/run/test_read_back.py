@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.coverage.unread_writes import unread_writes
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.runner import run_checker
-from raftstorm.checkers.unread_writes import unread_writes
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.plugins.system import Definite, Traits

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftstorm.results.analysis.failure_signature import Failure
-from raftstorm.results.nightly.expected_failures import is_expected
+from raftstorm.results.nightly.reproductions import is_expected
 
 LOCK = Failure("etcd", "lock", "fenced-locks", "held-twice")
 

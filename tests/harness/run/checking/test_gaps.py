@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from raftstorm.checkers.run_outline import SchedulingDelay
+from raftstorm.checkers.coverage.run_outline import SchedulingDelay
 from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.run.scheduling_delay import measure_delay
 from raftstorm.harness.world.real import RealWorld

@@ -7,8 +7,8 @@ import sys
 import pytest
 
 import raftstorm
+from raftstorm.checkers.coverage.unread_writes import unread_writes
 from raftstorm.checkers.history import History, decode
-from raftstorm.checkers.unread_writes import unread_writes
 from tests.harness.systems.custom.dictionary import Dictionary, DictionaryClient
 from tests.main_phase import extend_main_phase
 

@@ -14,8 +14,8 @@ from unittest.mock import patch
 import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.coverage.unread_writes import unread_writes
 from raftstorm.checkers.history import History, decode
-from raftstorm.checkers.unread_writes import unread_writes
 from raftstorm.client import Client, operation, parameter
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput

@@ -12,13 +12,13 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.fault_intervals import FaultInterval, fault_intervals
+from raftstorm.checkers.cluster.version_changes import version_changes
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects, declaration_advice, declared_effects, effects_of
-from raftstorm.checkers.fault_intervals import FaultInterval, fault_intervals
-from raftstorm.checkers.operation_text import fault_label
-from raftstorm.checkers.stack_traces import crash_reason
+from raftstorm.checkers.formatting.operation_text import fault_label
+from raftstorm.checkers.servers.stack_traces import crash_reason
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
-from raftstorm.checkers.version_changes import version_changes
 
 NAME: Final = "server-exits"
 FORCED: Final = "forced"

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from raftstorm.checkers.coverage.unread_writes import Key, unread_writes
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
-from raftstorm.checkers.unread_writes import Key, unread_writes
 from raftstorm.checkers.verdict import Gap, Result
 
 Finding = str | Gap
@@ -28,5 +29,5 @@ def unread_gap(unread: Mapping[Key, int], who: str, consequence: str, harmless: 
     total, names = sum(unread.values()), [key for key in unread if key is not None]
     more = f" and {len(names) - 3:,} more keys" if len(names) > 4 else ""
     keys = f" to {', '.join(names[:3] if more else names)}{more}" if names else ""
-    text = f"{who.capitalize()} {total:,} acknowledged write{'s' * (total != 1)}{keys}, {consequence}"
+    text = f"{who.capitalize()} {plural(total, 'acknowledged write')}{keys}, {consequence}"
     return Gap("unread-writes", text, harmless, total)

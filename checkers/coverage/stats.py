@@ -14,7 +14,7 @@ from typing import Any
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, Operation
-from raftstorm.checkers.operation import Table
+from raftstorm.checkers.operations.operation import Table
 from raftstorm.checkers.verdict import Result, Verdict
 
 COMPLETIONS = (EventType.OK, EventType.FAIL, EventType.INFO)

@@ -6,18 +6,24 @@ than checking a short history.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.errors import suggest
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.history import History
 
 if TYPE_CHECKING:
-    from raftstorm.checkers.custom_model import StepModel
+    from raftstorm.checkers.catalog.custom_model import StepModel
+
+
+SAMPLE_SIZE: Final = 100
 
 
 class UnknownModel(ValueError):
@@ -112,7 +118,7 @@ def _invariant_checker(name: str, initial: Any) -> Checker:
 
 
 def _step_checker(name: str, initial: Any) -> Checker:
-    from raftstorm.checkers.custom_model import StepLinearizability
+    from raftstorm.checkers.catalog.custom_model import StepLinearizability
     from raftstorm.checkers.models.etcd import Etcd
     from raftstorm.checkers.models.step_models import BooleanCasRegister, BooleanSet, Echo
 
@@ -260,7 +266,7 @@ def resolve_model(model: str | Model | StepModel, name: str | None = None) -> Mo
     """Returns the catalog entry for a name, or creates one for a custom model. Raises UnknownModel."""
     if isinstance(model, str | Model):
         return model_named(model) if isinstance(model, str) else model
-    from raftstorm.checkers.custom_model import StepLinearizability
+    from raftstorm.checkers.catalog.custom_model import StepLinearizability
 
     name = name or str(getattr(model, "__name__", type(model).__name__))
     if not hasattr(model, "initial") or not callable(getattr(model, "step", None)):
@@ -269,3 +275,61 @@ def resolve_model(model: str | Model | StepModel, name: str | None = None) -> Mo
     return Model(
         name=name, about="a custom model", functions=(), checker=checker, initial=msgspec.UNSET, raw_responses=True
     )
+
+
+def infer_model(history: History) -> str:
+    """Returns the name of the only model that fits. Raises UnknownModel, listing the candidates, if that is unclear."""
+    candidates = _candidates(history)
+    if len(candidates) == 1:
+        return candidates[0]
+    functions = ", ".join(repr(f[:40]) for f in sorted(history.functions)[:10])
+    if candidates:
+        raise UnknownModel(f"Several models have the operations {functions}: pass --model {' or '.join(candidates)}.")
+    raise UnknownModel(
+        f"No built-in model has the operations {functions}: rename them, as in --map f.read=NAME,f.write=NAME, or pass "
+        "a custom model with --model FILE.py."
+    )
+
+
+def _candidates(history: History) -> Sequence[str]:
+    functions = history.functions
+    if functions == {"txn"} and (models := _transaction_models(history)):
+        return models
+    if functions == {"txn"} and isinstance(history.operations[0].invoke.value, dict):
+        return ("etcd",)
+    if "write" in functions and functions <= {"read", "write"}:
+        events = [*islice(history.events, SAMPLE_SIZE)]
+        with_lists = {e.f for e in events if e.type is EventType.OK and isinstance(e.value, list)}
+        return ("register", "causal-reverse") if with_lists == {"read"} else ("register",)
+    if functions & {"get", "put"} and functions <= {
+        *MODELS["cas-register"].functions,
+        *MODELS["cas-register"].rewrites,
+    }:
+        values = (event.value for event in islice(history.events, SAMPLE_SIZE) if event.f in ("get", "put"))
+        if not (functions <= {*MODELS["kv"].functions} and all(isinstance(each, str | None) for each in values)):
+            return ("cas-register" if "cas" in functions else "register",)
+    if functions == {"add", "read"}:
+        reads = [op for op in history.operations if op.f == "read" and op.outcome is EventType.OK]
+        kinds = {type(op.value) for op in reads if op.value is not None}
+        # Marked final reads suggest that the system guarantees only convergence.
+        final = any(op.invoke.final for op in reads)
+        if kinds == {int}:
+            return ("counter", "g-counter", "pn-counter") if final else ("counter",)
+        if kinds == {list}:
+            return ("set", "g-set") if final else ("set",)
+    models = [name for name, model in MODELS.items() if functions <= {*model.functions}]
+    return ("set",) if "remove" in functions and "set" in models else models
+
+
+def _transaction_models(history: History) -> Sequence[str]:
+    for event in history.events:
+        if event.f == "txn" and isinstance(event.value, list):
+            for step in event.value:
+                match step:
+                    case ["append", _, _]:
+                        return ("list-append",)
+                    case ["w", _, _]:
+                        return ("rw-register",)
+                    case ["write" | "read", _, _]:
+                        return ("multi-register",)
+    return ()

@@ -20,10 +20,10 @@ from typing import Any, Final, NamedTuple, Protocol, cast
 
 import msgspec
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.checker import Budget, ModelMismatch, OutOfTime, Recording
 from raftstorm.checkers.counterexample import Linearizable, Violation
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import interval, value
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.models.model import Action, Call, Model, State, read_actions
 from raftstorm.checkers.models.snapshot import Snapshot
@@ -31,8 +31,8 @@ from raftstorm.checkers.models.unknown_output import UnknownOutput, for_every_ou
 from raftstorm.checkers.objects.algorithm_selection import SEARCH
 from raftstorm.checkers.objects.search import search
 from raftstorm.checkers.objects.shrink import shrink
-from raftstorm.checkers.operation_text import interval, value
-from raftstorm.checkers.per_key import KeyResult, merge_key_results
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.per_key import KeyResult, merge_key_results
 from raftstorm.checkers.shrinking import CheckCounter
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 

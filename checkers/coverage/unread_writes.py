@@ -17,11 +17,11 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.checkers.operation import BLIND_WRITES, READS, REMOVALS, Operation, Table, is_declared_read
-from raftstorm.checkers.transaction_conditions import CONDITIONS
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import BLIND_WRITES, READS, REMOVALS, Operation, Table, is_declared_read
+from raftstorm.checkers.operations.transaction_conditions import CONDITIONS
 
 Key = str | None
 
@@ -114,7 +114,7 @@ def _undecided(operations: Sequence[Operation], since: int) -> tuple[Sequence[Op
 
     import numpy as np
 
-    from raftstorm.checkers.operation_columns import OK, Operations
+    from raftstorm.checkers.operations.operation_columns import OK, Operations
 
     table = Operations.of(operations)
     keys, fs = table.key_names(), table.fs.all()

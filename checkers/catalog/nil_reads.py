@@ -16,7 +16,7 @@ import msgspec
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import PENDING, READS, History, Operation
-from raftstorm.checkers.timestamp_order import verdict_of
+from raftstorm.checkers.operations.timestamp_order import verdict_of
 from raftstorm.checkers.verdict import Result, Verdict
 
 NOT_RECORDED: Final = "read-of-nil: the result was not recorded"

@@ -10,7 +10,7 @@ import msgspec
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
-from raftstorm.checkers.operation import PUTS, REGISTER_UPDATES, REMOVALS
+from raftstorm.checkers.operations.operation import PUTS, REGISTER_UPDATES, REMOVALS
 
 MAX_VALUE_LENGTH: Final = 60
 """The maximum number of characters shown for a value."""

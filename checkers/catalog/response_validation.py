@@ -13,12 +13,12 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.canonical_json import canonical
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.formats.micro_operations import READ_STEPS, is_transaction
 from raftstorm.checkers.history import READS, History, HistoryError, Operation
-from raftstorm.checkers.operation import QUERIES, Table
-from raftstorm.checkers.transaction_conditions import without_conditions
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import QUERIES, Table
+from raftstorm.checkers.operations.transaction_conditions import without_conditions
 
 UPDATES: Final = frozenset(
     ("write", "put", "append", "delete", "cas", "add", "remove", "enqueue", "push", "broadcast", "transfer")

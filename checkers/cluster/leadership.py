@@ -14,9 +14,15 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import Any, Final
 
+from raftstorm.checkers.cluster.node_timelines import (
+    LEADER,
+    Leadership,
+    NodeState,
+    NodeTimeline,
+    timelines_from_statuses,
+)
+from raftstorm.checkers.cluster.replication_groups import first_fault_ns, polls_by_group
 from raftstorm.checkers.events import Event
-from raftstorm.checkers.node_timelines import LEADER, Leadership, NodeState, NodeTimeline, timelines_from_statuses
-from raftstorm.checkers.replication_groups import first_fault_ns, polls_by_group
 
 MAX_POLL_AGE_NS: Final = 2_000_000_000
 ELECTION_OVERLAP_NS: Final = 1_000_000_000

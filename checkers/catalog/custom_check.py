@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
+from raftstorm.checkers.catalog.custom_model import describe_exception
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.custom_model import describe_exception
+from raftstorm.checkers.coverage.stats import require_success
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.stats import require_success
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 MAX_ANOMALIES: Final = 100

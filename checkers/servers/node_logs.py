@@ -18,8 +18,8 @@ from typing import Final
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.fault_effects import Effect
-from raftstorm.checkers.server_exits import MAKES_SERVERS_QUIT, downtimes
-from raftstorm.checkers.stack_traces import MAX_LINES, parse_crash
+from raftstorm.checkers.servers.server_exits import MAKES_SERVERS_QUIT, downtimes
+from raftstorm.checkers.servers.stack_traces import MAX_LINES, parse_crash
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 _CRASH_SIGNAL: Final = r"(?:4|6|7|8|11)\b"

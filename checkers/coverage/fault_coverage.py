@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.cluster.version_changes import NOT_LAUNCHED, not_launched
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.verdict import Result, Verdict
-from raftstorm.checkers.version_changes import NOT_LAUNCHED, not_launched
 
 BYPASS: Final = "bypass"
 """The evidence key that lists node-to-node traffic which a partition did not block."""

@@ -14,7 +14,7 @@ from typing import Any, Protocol
 
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operation import Table
+from raftstorm.checkers.operations.operation import Table
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict, merge
 
 

@@ -16,7 +16,8 @@ from typing import Any, Final, overload
 
 import numpy as np
 
-from raftstorm.checkers.event_columns import (
+from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.operations.event_columns import (
     ABSENT,
     FAIL,
     INFO,
@@ -34,8 +35,7 @@ from raftstorm.checkers.event_columns import (
     codes,
     is_null_first_pair,
 )
-from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.operation import (
+from raftstorm.checkers.operations.operation import (
     PENDING,
     QUERIES,
     READS,

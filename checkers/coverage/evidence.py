@@ -11,18 +11,18 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.cluster.leadership import ReplicationGroup, polled_groups
+from raftstorm.checkers.cluster.node_timelines import Leadership
+from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS, key_groups
+from raftstorm.checkers.cluster.version_changes import assess_changes
+from raftstorm.checkers.coverage.gaps import Finding, unread_gap
+from raftstorm.checkers.coverage.run_outline import RunOutline
+from raftstorm.checkers.coverage.unread_writes import Key, read_keys, unread_writes, written_keys
 from raftstorm.checkers.events import FINAL_RESTART, NOT_LEADER, EventType
-from raftstorm.checkers.gaps import Finding, unread_gap
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.outages import NS, is_served, is_write, longest_gap
-from raftstorm.checkers.leadership import ReplicationGroup, polled_groups
-from raftstorm.checkers.node_timelines import Leadership
 from raftstorm.checkers.replica_agreement import convergence_time_s
-from raftstorm.checkers.replication_groups import DECLARE_GROUPS, key_groups
-from raftstorm.checkers.run_outline import RunOutline
-from raftstorm.checkers.unread_writes import Key, read_keys, unread_writes, written_keys
 from raftstorm.checkers.verdict import Gap
-from raftstorm.checkers.version_changes import assess_changes
 
 LONG_OUTAGE_S: Final = 5.0
 LONG_OUTAGE_SHARE: Final = 1 / 4

@@ -1,0 +1,1 @@
+"""Text for people: operations, durations, counts and exceptions, and decoding the files that they write."""
