@@ -4,8 +4,8 @@ trial.py                      one run, simulated and checked in memory
 explorer.py, search_store.py  `explore`: try seeds until one fails
 real_search/                  its runs on real nodes
 bug_detection_benchmark.py    `bugs hunt`: measure how quickly each deliberate bug is found
-shrink.py                     `shrink`: minimize a failing run (uses scenario.py and chunk_removal.py)
+shrink.py                     `shrink`: minimize a failing run (uses scenario.py)
 candidate*.py, checkpoint.py  its trials, which resume from a checkpoint and end early
-real_shrink/                  `shrink` for a run on real nodes (uses ddmin.py)
+real_shrink/                  `shrink` for a run on real nodes
 pinpoint.py                   `pinpoint`: find when a failure became inevitable (uses the remaining modules)
 """
