@@ -15,7 +15,7 @@ from operator import eq
 from typing import Any, Final
 
 from raftstorm.checkers.formats.field_map import FLAGS, OUTCOMES, VOCABULARY, FieldMap, likely_meaning, spelling
-from raftstorm.checkers.formats.map_hints import Columns, alternates, as_times
+from raftstorm.checkers.formats.map_hints import REGISTER, Columns, alternates, as_times
 from raftstorm.checkers.formats.records import CONDITIONAL, RETURNING, marks_completions, row_times
 from raftstorm.checkers.formats.table import Table, short_repr
 from raftstorm.checkers.history import Choice, Option
@@ -61,19 +61,19 @@ def _template(text: str, key: Any = None) -> str:
 
 
 class Choices(Columns):
-    def __init__(self, table: Table, mapping: FieldMap, given: FieldMap, *, builtin: bool) -> None:
+    def __init__(self, table: Table, mapping: FieldMap, given: FieldMap, *, builtin: bool, home_made: bool) -> None:
         super().__init__(table, mapping)
-        self._given, self._builtin = given, builtin
+        self._given, self._builtin, self._home_made = given, builtin, home_made
         self._has_status = "status" in mapping.fields or ("type" in mapping.fields and not marks_completions(mapping))
 
-    def of_roles(self, *, home_made: bool) -> Iterator[Choice]:
+    def of_roles(self) -> Iterator[Choice]:
         """Yields the choices about the fields that have a role. Known formats define their errors and responses."""
         finders = {"status": self._statuses, "success": self._flags, "duration": self._rounding}
-        finders |= {"error": self._errors} if home_made else {}
+        finders |= {"error": self._errors} if self._home_made else {}
         for role, find in finders.items():
             if role in self.mapping.fields:
                 yield from find()
-        if self._builtin and home_made:
+        if self._builtin and self._home_made:
             yield from self._placeholders()
         if self.mapping.has_rows and "process" in self.mapping.fields and "ties" not in self._given.settings:
             yield from self._ties()
@@ -123,22 +123,32 @@ class Choices(Columns):
     def _stated(self, role: str, text: str) -> str | None:
         return self._given.meaning(role, text) or VOCABULARY.get(role, OUTCOMES).get(text)
 
+    @cached_property
+    def _has_few_results(self) -> bool:
+        """A failed read may keep a value from before, so a few results do not show which outcome is the good one."""
+        return sum(self.informative) < MIN_EVIDENCE
+
     def _statuses(self) -> Iterator[Choice]:
-        texts = self.texts(self.mapping.fields["status"])
-        unknown = sorted(text for text in {*texts} if text and self._stated("status", text) is None)
-        if not 0 < len(unknown) <= MAX_OUTCOMES:
-            return
+        texts, errors = (self.texts(self.mapping.fields.get(role)) for role in ("status", "error"))
+        distinct = {*texts} - {""}
+        unknown = sorted(text for text in distinct if self._stated("status", text) is None)
         good, on_updates = {*compress(texts, self.informative)}, {*compress(texts, self.is_update)}
-        for text in unknown:
+        for text in sorted(distinct & {"fail", "failed", "error"} - on_updates - good) if self._home_made else ():
+            is_explained = all(compress(errors, (each == text for each in texts)))
+            if self._is_open("status", text) and self._may_be_absent and not is_explained:
+                yield self._choice("status", text, [OUTCOMES[text], "absent"])
+        is_guess = self._has_few_results and not any(self._is_success("status", text) for text in distinct)
+        for text in unknown if len(unknown) <= MAX_OUTCOMES else ():
             likely = likely_meaning(text)
             if likely == "ok" or ({text} == good and likely is None and FLAGS.get(text.strip("0")) != "false"):
-                meanings = ["ok"]
+                meanings = ["ok", *["fail", "info"] * (is_guess and len(distinct) > 1)]
             elif likely == "info":
                 meanings = ["info"]
             elif text in good:  # the word contradicts the results, so the user must explain it
                 continue
             elif likely == "absent" or (likely is None and text not in on_updates):
                 meanings = ["absent", "info"] if likely == "absent" or self._may_be_absent else ["info"]
+                meanings += ["ok"] * (is_guess and likely is None)
             else:
                 meanings = ["fail", "info", *["ok"] * (likely is None)]
             yield self._choice("status", text, meanings)
@@ -166,7 +176,7 @@ class Choices(Columns):
             if not text and not omits_false:  # the file writes both true and false, so this is neither
                 meanings = ["null", "info"] if f in true and self._is_open("success", text) else []
             elif f in RETURNING and f not in true and ((f, text) in with_results or is_response or not text):
-                meanings = ["null"]
+                meanings = ["null", *["info"] * (self._has_few_results and bool(text) and not is_response)]
             elif f in RETURNING:
                 meanings = ["fail", *["absent"] * (self._may_be_absent and not (marks_failures and number > 1))]
             elif f in true or f in CONDITIONAL:
@@ -210,12 +220,13 @@ class Choices(Columns):
             return
         responses = compress(self.field(self.mapping.fields.get("output")), self.is_update)
         found = {*self._unwritten, *responses} - self.written - {None, "", 0, True}
+        written = [*map(str, islice(self.written, SAMPLE_SIZE))]
+        objects = self._unwritten if any(self.informative) and not any(each[:1] in "[{" for each in written) else ()
         texts = {
             _template(spelling(each)): str(each)
             for each in found
-            if each == -1 or (isinstance(each, str) and each[0] not in "[{")
+            if each == -1 or (isinstance(each, str) and (each[0] not in "[{" or each in objects))
         }
-        written = [*map(str, islice(self.written, SAMPLE_SIZE))]
         shapes, longest = {*map(_shape, written)}, max(map(len, written), default=0)
         if len(texts) <= MAX_OUTCOMES:
             for text in sorted(filter(partial(self._is_open, role), texts)):
@@ -292,7 +303,7 @@ class Choices(Columns):
                 if outcomes and not self._has_status and self._names_outcomes(name):
                     yield Choice(f"what {short_repr(name)} means", outcomes)
                     continue
-                options += [*outcomes, *self._as_process(name), *(self._as_key(name) if keys else ())]
+                options += [*(self._as_key(name) if keys else ()), *self._as_process(name), *outcomes]
             if any(option.likeliest for option in options):
                 options = [
                     each._replace(lenient=False) for each in sorted(options, key=lambda each: not each.likeliest)
@@ -342,7 +353,20 @@ class Choices(Columns):
             for text in suspects
             if likely_meaning(text) or any(n < self.counts[f] or n == 1 for (f, t), n in counts.items() if t == text)
         ]
-        spelled = _AS_FLAG if role == "success" else {}
+        options = [*self._outcome_options(role, name, suspects, on_updates)]
+        if self._has_few_results and not is_stated and not self._describes_kind(name):
+            if distinct <= FLAGS.keys():
+                successes = {text for text in on_updates if FLAGS[text] == "true"}
+            else:  # names of servers and requests have digits, and codes that we know have a likely meaning
+                successes = (
+                    on_updates if all(text.isalpha() and not likely_meaning(text) for text in distinct) else set()
+                )
+            for text in sorted(successes):
+                options += self._outcome_options(role, name, sorted(distinct - {text}), on_updates)
+        yield from {option.entries: option for option in options}.values()
+
+    def _outcome_options(self, role: str, name: str, suspects: Sequence[str], on_updates: set[str]) -> Iterator[Option]:
+        texts, spelled = self.texts(name), _AS_FLAG if role == "success" else {}
 
         def entries(meanings: dict[str, str]) -> tuple[str, ...]:
             every = dict.fromkeys(sorted({*texts}), "ok") | dict.fromkeys(suspects, "info") | meanings
@@ -354,40 +378,40 @@ class Choices(Columns):
         likely = {text: each for text in suspects if (each := likely_meaning(text)) in ("fail", "absent")}
         if likely:
             yield Option(entries(likely), "it is the outcome")
-        for text in (text for text in suspects if text in on_updates and likely_meaning(text) in (None, "ok")):
-            if seen[text] < MIN_EVIDENCE:
+        for text in suspects:
+            if text in on_updates and likely_meaning(text) in (None, "ok") and seen[text] < MIN_EVIDENCE:
                 yield Option(
                     entries(likely | {text: "fail"}), f"{text or 'its absence'} marks operations without effect"
                 )
         if suspects:
             yield Option(entries({}), "those values mark unknown outcomes", lenient=True)
-        on_reads = {text for f, text in counts if f in RETURNING}
-        if len(on_reads) > 1 and on_reads <= FLAGS.keys() and sum(self.informative) < MIN_EVIDENCE:
-            # A failed read may keep a value from before, and so few results do not show which flag is the good one.
-            meanings = {text: "info" if FLAGS.get(text) == "false" else "ok" for text in distinct}
-            if entries(meanings) != entries({}):
-                yield Option(entries(meanings), "false marks unknown outcomes", lenient=True)
+
+    def _describes_kind(self, name: str) -> bool:
+        """Returns True if a field follows from the operation. In a short file, its values must also name operations."""
+        pairs = {*zip(self.kinds, self.texts(name), strict=True)}
+        is_named = all(text == str(f)[:1] or text.lstrip("/").startswith((str(f), *REGISTER)) for f, text in pairs)
+        return len(pairs) == len(self.counts) and (is_named or not self._has_few_results)
 
     def _as_key(self, name: str) -> list[Option]:
         """A field may be part of the key if it splits a key's operations, unless reads keep crossing its groups."""
-        groups = [*zip(self.keys, self.texts(name), strict=True)]
+        texts = self.texts(name)
+        groups = [*zip(self.keys, texts, strict=True)]
         if self.invocations and all(each is None for each in compress(self.table.values(name), self.invocations)):
             return []
-        if len({*groups}) == len({*self.keys}) or len({*self.texts(name)}) == len(groups):
+        if len({*groups}) == len({*self.keys}) or len({*texts}) == len(groups) or self._describes_kind(name):
             return []
-        updated = {*compress(groups, self.is_update)}
-        reads = [group for group, is_update in zip(groups, self.is_update, strict=True) if not is_update]
-        if any(self.informative) and reads and updated.isdisjoint(reads) and "cas" not in self.counts:
+        if {*texts} <= {"", "true", "false"}:  # a flag names no object
             return []
         starts = as_times(self.role("start")[:SAMPLE_SIZE]) or range(min(len(groups), SAMPLE_SIZE))
         latest: dict[Any, Any] = {}  # key or group -> the row of its latest update
         mixed = crossed = stayed = 0
+        has_reads = not all(self.is_update)
         for row in sorted(range(len(starts)), key=starts.__getitem__):
             group, key = groups[row], (self.keys[row],)
             own, last = latest.get(group), latest.get(key)
             if self.is_update[row]:
                 latest[group] = latest[key] = row
-            mixed += own != last and (self.informative[row] or not reads)
+            mixed += own != last and (self.informative[row] or not has_reads)
             if own != last and self.informative[row] and self.is_register:
                 sees_own = own is not None and self.results[row] == self.arguments[own]
                 sees_other = self.results[row] == self.arguments[latest[key]]
@@ -395,8 +419,8 @@ class Choices(Columns):
         if crossed >= MIN_EVIDENCE and crossed > 2 * stayed:
             return []
         parts = (*self.mapping.key_fields, name)
-        # If well-mixed groups pass as one object, they are one object.
-        lenient = mixed >= MIN_EVIDENCE
+        # Where reads cannot be traced to writes, well-mixed groups that pass as one object are one object.
+        lenient = mixed >= MIN_EVIDENCE and not self.is_register
         meaning = "it is part of the key" if len(parts) > 1 else "it is the key"
         return [Option(tuple(f"key={each}" for each in parts), meaning, lenient, likeliest=stayed > 4 * crossed)]
 

@@ -146,7 +146,8 @@ def reject_unusable_values(history: History, mapping: FieldMap, unused: Sequence
     first: dict[tuple[bool, type], Event] = {}
     for event in history.events:
         is_read = event.f in RETURNING
-        if event.process != NEMESIS and (event.type is EventType.OK if is_read else event.f in _WRITING):
+        is_argument = event.f in _WRITING and (event.type is EventType.INVOKE or "output" not in mapping.fields)
+        if event.process != NEMESIS and (event.type is EventType.OK if is_read else is_argument):
             first.setdefault((is_read, type(event.value)), event)
     written, read = ({kind for is_read, kind in first if is_read is wanted} for wanted in (False, True))
     elsewhere = unused or mapping.fields.keys().isdisjoint(("value", "output"))

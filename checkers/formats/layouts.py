@@ -8,7 +8,8 @@ import inspect
 import io
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from itertools import compress
+from contextlib import suppress
+from itertools import compress, islice
 from typing import Any, Final, TextIO, TypeAlias
 
 import msgspec
@@ -44,7 +45,7 @@ def unwrapped(data: bytes) -> tuple[bytes, str]:
     try:
         members = _members(data)
     except (ValueError, RecursionError):
-        return data, ""
+        return _without_heading(data)
     lists = dict(_lists(members, MAX_NESTING))
     names = {
         name: re.findall(rb'"([^"]+)"\s*:', first[0])
@@ -61,6 +62,15 @@ def unwrapped(data: bytes) -> tuple[bytes, str]:
     others = ", ".join(short_repr(name) for name in [*members][:10] if name != best[0].partition(".")[0])
     remark = f"The operations are in {short_repr(best[0])}" + f"; {others} was not used" * bool(others)
     return b"\n" * data.count(b"\n", 0, data.find(lists[best[0]][:4096])) + lists[best[0]], f"{remark}."
+
+
+def _without_heading(data: bytes) -> tuple[bytes, str]:
+    """Empties the first of JSON lines if it shares no field with the next two, and so describes the run."""
+    with suppress(ValueError, RecursionError):
+        first, *following = map(_members, islice(io.BytesIO(data), 3))
+        if following and all(map(first.keys().isdisjoint, following)) and not any(map(role_of, first)):
+            return data[data.index(b"\n") :], "Line 1 is not an operation, and was not used."
+    return data, ""
 
 
 def _lists(members: Mapping[str, msgspec.Raw], depth: int) -> Iterator[tuple[str, bytes]]:

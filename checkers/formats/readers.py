@@ -172,13 +172,17 @@ class _Interpretation:
         data, keys = None, self._home_made or "key" not in mapping.fields
         doubtful = [name for name in unused if self._home_made or may_matter(clients.values(name), keyed=not keys)]
         if format != CONVERTED and (self._home_made or doubtful or mapping.fields.keys() & {"status", "success"}):
-            data = Choices(clients, mapping, declared, builtin=self._builtin)
-            choices += [*data.of_roles(home_made=self._home_made), *data.of_unused(doubtful, keys=keys)]
+            data = Choices(clients, mapping, declared, builtin=self._builtin, home_made=self._home_made)
+            choices += [*data.of_roles(), *data.of_unused(doubtful, keys=keys)]
             if self._home_made and self._options.get("ignore_nil_reads") is None and data.defines_nil():
                 self._options = self._options | {"ignore_nil_reads": False}
         self._found += [entry for each in choices if len(each.options) == 1 for entry in each.options[0].entries]
         choices = [each for each in choices if len(each.options) > 1]
         history = self._read([entry for each in choices for entry in each.options[0].entries])
+        if self._home_made and self._builtin and unused and "expected" not in mapping.fields:
+            for op in history.operations if data and "cas" in data.counts else ():
+                if op.f == "cas" and not isinstance(op.invoke.value, list | tuple):
+                    raise HistoryError(history.line_of(op.invoked), "the cas has no 'expected' field")
         if self._builtin and format != CONVERTED:
             reject_unusable_values(history, mapping, unused)
         if data is not None:

@@ -144,6 +144,8 @@ def find_arguments(records: Sequence[Record], table: Table, mapping: FieldMap) -
             arguments[at] = [old, new]
             if record.value == new and not is_response:
                 record.value = None
+        elif record.f in ("write", "put") and old is arguments[at] is record.value is None:
+            arguments[at] = new
         elif old is not None or new is not None:
             name = mapping.fields["new" if old is None else "expected"]
             raise HistoryError(record.line, f"{name!r} is valid only for a cas with an expected value")

@@ -33,6 +33,8 @@ def to_nanoseconds(values: Sequence[Any], lines: Sequence[int], unit_ns: int | N
             return _rebase(_dates(values, lines, numbers.index(None)), lines)
         unit_ns = unit_ns or _default_unit(numbers)
         times = [int((number or 0) * unit_ns) for number in numbers]
+        if unit_ns == 1 and len({*times}) < len({*numbers}):
+            raise HistoryError(lines[0], "the times differ by less than a nanosecond, so their unit must be another")
     return _rebase(times, lines)
 
 

@@ -79,11 +79,6 @@ def disguise(rng, calls):
             dict(zip(fields, (c.process, c.f, c.key, c.output, c.start, c.end, c.outcome), strict=True)) for c in calls
         ]
     outcomes = dict(zip(("ok", "fail", "info"), rng.choice(SPELLINGS), strict=True))
-    if outcomes["ok"] == "gut":  # words that nobody knows are told apart by which reads have a result
-        objects = [
-            each | {"value": None} if each["f"] == "read" and each.get("status", "ok") != "ok" else each
-            for each in objects
-        ]
     change = {name: lambda type_: outcomes.get(type_, type_) for name in ("type", "status") if rng.random() < 0.4}
     change |= dict.fromkeys(("time", "start", "end"), rng.choice([int, *CLOCKS]))
     retype = rng.choice([int, *VALUE_TYPES])

@@ -28,6 +28,9 @@ def twins(first=(), second=(), read=lambda seen: {"value": seen}):
     return [json_lines(rows(*writes, {"op": "read"} | read(seen))) for seen in ("v2", "v1")]
 
 
+FLAGGED_WRITES = [{"op": "write", "value": value, "ok": True} for value in ("v1", "v2")]
+
+
 def everywhere(**fields):
     return twins(fields, read=lambda seen: {"value": seen} | fields)
 
@@ -40,7 +43,16 @@ def everywhere(**fields):
         everywhere(code=200, attempt=1, spent_us=4000, size=2),
         twins({"result": ""}, read=lambda seen: {"value": "", "result": seen}),
         twins(read=lambda seen: {"response": {"body": seen, "exists": True}}),
-        twins({"ok": True}, read=lambda seen: {"value": seen, "ok": False}),
+        [json_lines(rows(*FLAGGED_WRITES, *[{"op": "read", "value": seen, "ok": False}] * 5)) for seen in ("v2", "v1")],
+        ['{"seed": 1}\n' + text for text in twins()],
+        twins({"path": "/write"}, read=lambda seen: {"value": seen, "path": "/read"}),
+        [f"op,old,new,result,start,end\nput,,a,,1,2\ncas,a,b,true,3,4\nget,,,{seen},5,6\n" for seen in "ba"],
+        [
+            json_lines(
+                rows({"op": "put", "arg": 1}, {"op": "put", "arg": 2}, *({"op": "get", "result": r} for r in seen))
+            )
+            for seen in ([{"error": "timeout"}, 2], [{"error": "timeout"}, 1])
+        ],
         twins({"kind": "w", "id": 1}, {"kind": "w", "id": 2}, lambda seen: {"value": seen, "kind": "r", "id": 3}),
         [f"# seed 1\n{text}// done\n" for text in twins()],
         [json.dumps({"run": {"log": [*map(json.loads, text.splitlines())]}, "nodes": [{"n": 1}]}) for text in twins()],
@@ -52,7 +64,7 @@ def test_ordinary_files_need_no_option(files):
 
 
 WRITE, READ = {"op": "write", "value": "v1"}, {"op": "read", "value": "v1"}
-V2 = {"value": "v2"}
+V2, OK = {"value": "v2"}, {"status": "ok"}
 INSTANTS = [WRITE | {"begin": 1}, WRITE | {"value": "v2", "begin": 5}, READ | {"value": "v2", "begin": 5}]
 
 
@@ -60,6 +72,8 @@ INSTANTS = [WRITE | {"begin": 1}, WRITE | {"value": "v2", "begin": 5}, READ | {"
     ("operations", "valid", "invalid"),
     [
         (rows(WRITE, READ, {"op": "read", "err": "NoKey"}), "read:error.info=nokey", "read:error.absent=nokey"),
+        (rows(WRITE | OK, READ | OK, {"op": "read", "status": "fail"}), "status.fail=fail", "status.absent=fail"),
+        (rows(WRITE | {"db": "a"}, READ | {"db": "b"}, READ | {"db": "b"}), "ignore=db", "key=db"),
         (rows(WRITE, READ, READ | {"value": "EIO"}), "value.info=eio", "value.ok=eio"),
         (rows(WRITE | {"db": "a"}, WRITE | {"value": "v2", "db": "b"}, READ | {"db": "a"}), "key=db", "ignore=db"),
         (rows(WRITE | {"ok": 1}, WRITE | V2, READ | V2 | {"ok": 1}), "success.unknown=", "success.false="),
@@ -83,6 +97,34 @@ def test_readings_that_disagree_are_offered_with_their_verdicts(operations, vali
 )
 def test_an_implausible_reading_gives_no_verdict(operations, reason):
     assert outcome(json_lines(rows(*operations))).startswith(f"<unknown> {reason}")
+
+
+def test_one_false_flag_on_a_read_may_be_a_failure():
+    fresh, stale = twins({"ok": True}, read=lambda seen: {"value": seen, "ok": False})
+    assert outcome(fresh).strip() == "<valid>"
+    assert outcome(stale).startswith("<unknown> the verdict depends on what 'ok' = false means for a read")
+    assert outcome(stale, map="read:success.null=false").strip() == "<invalid>"
+
+
+def test_a_key_is_tried_although_the_history_passes_without_it():
+    """Two tables are written concurrently, and two of five reads return the other table's value."""
+    lines = ["op,table,value,start,end"]
+    for at, seen in zip(range(0, 50, 10), "aaabb", strict=True):
+        lines += [f"put,a,a{at},{at},{at + 3}", f"put,b,b{at},{at + 1},{at + 4}", f"get,a,{seen}{at},{at + 5},{at + 6}"]
+    assert outcome("\n".join(lines)).startswith("<unknown> the verdict depends on the unused field 'table'")
+    assert outcome("\n".join(lines), map="key=table").strip() == "<invalid>"
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ("op,value,start_ns,end_ns\nget,a,0.3,0.4\nput,a,0.1,0.2\n", "less than a nanosecond"),
+        ("op,from,to,value,start,end\nput,,,1,1,2\ncas,1,2,0,3,4\nget,,,2,5,6\n", "no 'expected' field; the fields"),
+        ("op,v,result,start,end\nput,1,ok,1,2\nget,1,ok,3,4\nget,1,fail,5,6\n", "no put has a value"),
+    ],
+)
+def test_a_refusal_names_what_is_wrong(text, reason):
+    assert reason in outcome(text)
 
 
 def test_a_pass_counts_each_kind_of_operation():
