@@ -7,19 +7,23 @@ skipped. Without a header, the columns are named 1, 2 and so on. Cells stay text
 from __future__ import annotations
 
 import csv
+import io
 import re
 from collections.abc import Hashable, Iterator
-from itertools import compress
+from itertools import compress, islice
+from operator import itemgetter
+from types import NoneType
 from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec import UNSET
 
 from raftstorm.checkers.formats.field_map import FieldMap, role_of
-from raftstorm.checkers.formats.file_decoding import MAX_EVENT_BYTES, decode_utf8, event_too_large
+from raftstorm.checkers.formats.file_decoding import MAX_EVENT_BYTES, decode_utf8, event_too_large, reject_long_lines
 from raftstorm.checkers.formats.json_objects import reject_deep, too_deep
 from raftstorm.checkers.formats.records import RETURNING
 from raftstorm.checkers.formats.table import MAX_FIELDS, Table
+from raftstorm.checkers.formats.timestamps import are_digits
 from raftstorm.checkers.history import HistoryError
 
 MAX_TITLE_LINES: Final = 20
@@ -57,6 +61,7 @@ def find_columns(text: str) -> Layout | None:
 
 
 def decode_csv(data: bytes, given: FieldMap) -> Table:
+    reject_long_lines(data)
     text = decode_utf8(data)
     if (layout := find_header(text, given) or find_columns(text)) is None:
         raise HistoryError(1, "expected a header row such as process,f,key,value,start,end")
@@ -71,23 +76,16 @@ def decode_csv(data: bytes, given: FieldMap) -> Table:
 
 
 def _rows(text: str, layout: Layout) -> Iterator[tuple[int, list[str]]]:
-    size = 0
-
-    def lines() -> Iterator[str]:
-        nonlocal size
-        for number, line in enumerate(re.finditer(r"[^\n]*\n|[^\n]+", text), 1):
-            if (size := size + line.end() - line.start()) > MAX_EVENT_BYTES:
-                raise event_too_large(number)
-            yield line[0] if number > layout.skipped else "\n"
-
-    reader = csv.reader(lines(), delimiter=layout.delimiter, skipinitialspace=True, strict=True)
+    lines = islice(io.StringIO(text, newline="\n"), layout.skipped, None)
+    reader = csv.reader(lines, delimiter=layout.delimiter, skipinitialspace=True, strict=True)
     try:
         for cells in reader:
-            size = 0
-            if "".join(cells).strip():
-                yield reader.line_num, cells
+            if len(row := "".join(cells)) > MAX_EVENT_BYTES:
+                raise event_too_large(layout.skipped + reader.line_num)
+            if row.strip():
+                yield layout.skipped + reader.line_num, cells
     except csv.Error as error:
-        raise HistoryError(reader.line_num, f"not CSV: {error}") from None
+        raise HistoryError(layout.skipped + reader.line_num, f"not CSV: {error}") from None
 
 
 def _table(rows: Iterator[tuple[int, list[str]]], has_header: bool) -> Table:
@@ -106,7 +104,10 @@ def _table(rows: Iterator[tuple[int, list[str]]], has_header: bool) -> Table:
         if (cells != first or not has_header) and not cells[0].startswith(("# ", "// ")):
             lines.append(line)
             kept.append(cells)
-    columns = {name: [row[at] if row[at].strip() else UNSET for row in kept] for at, name in enumerate(names)}
+    columns = {name: [*map(itemgetter(at), kept)] for at, name in enumerate(names)}
+    for name, column in columns.items():
+        if not all(map(str.strip, column)):
+            columns[name] = [cell if cell.strip() else UNSET for cell in column]
     return Table(lines, columns, untyped=True)
 
 
@@ -140,7 +141,7 @@ def parse_cells(table: Table, mapping: FieldMap, *, strings: bool | None) -> Non
         for cell, line in dict(zip(table.columns[name], table.lines, strict=True)).items():
             if cell not in parsed:
                 value = _parse_cell(line, cell.strip())
-                is_text = strings and not isinstance(value, bool | list | None) and not cell.startswith('"')
+                is_text = strings and not isinstance(value, (bool, list, NoneType)) and not cell.startswith('"')
                 parsed[cell] = cell if is_text else value
     _keep_labels_apart(parsed, table, values, [f not in RETURNING for f in operations])
     for role, name in mapping.fields.items():
@@ -151,7 +152,7 @@ def parse_cells(table: Table, mapping: FieldMap, *, strings: bool | None) -> Non
         elif role == "error":
             cells = zip(table.lines, table.values(name), strict=True)
             table.columns[name] = [cell and _parse_cell(line, cell.strip()) for line, cell in cells]
-        elif role not in (*_VALUE_ROLES, "f"):  # times stay text, because a float would lose digits
+        elif role not in (*_VALUE_ROLES, "f") and not are_digits(column):  # times stay text: a float would lose digits
             cleaned = {cell: _clean(cell) for cell in {*column}}
             table.columns[name] = [*map(cleaned.__getitem__, column)]
 
@@ -201,6 +202,6 @@ def _parse_cell(line: int, cell: str) -> Any:
         raise too_deep(line) from None
     except ValueError:
         return value
-    if isinstance(value, list | dict):
+    if isinstance(value, (list, dict)):
         reject_deep(line, [value])
     return value

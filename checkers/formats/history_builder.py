@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import accumulate
+from operator import attrgetter
 from types import NoneType
 from typing import Any, Final, TypedDict, Unpack
 
@@ -28,7 +29,9 @@ from raftstorm.checkers.operations.timestamp_order import note_backward_times
 
 EVENT_NS: Final = 1_000_000
 TYPES: Final[dict[str | None, EventType]] = {str(type_): type_ for type_ in EventType}
+_INVOKE, _OK = EventType.INVOKE, EventType.OK  # looking up a member for each event is slow
 NO_OPERATIONS: Final = "the history has no client operations"
+_PLAIN: Final = frozenset((NoneType, int, str))
 _WRITING: Final = frozenset(("write", "put", "append", "add", "enqueue", "push"))
 
 
@@ -90,14 +93,14 @@ class _EventBuilder:
             f="read" if f == FINAL_READ else f,
             final=f == FINAL_READ,
             key=self._key(line, record.key) if record.key is not None else None if invoke is None else invoke.key,
-            value=convert(line, record.value),
+            value=record.value if type(record.value) in _PLAIN else convert(line, record.value),
             error=None if record.error is None else name_of(line, record.error),
         )
         if record.extra:
             event = msgspec.structs.replace(event, **{name: convert(line, each) for name, each in record.extra.items()})
         if process == NEMESIS:
             return event
-        if type_ is EventType.INVOKE:
+        if type_ is _INVOKE:
             if invoke is not None:
                 raise HistoryError(line, f"process {process} invokes a new operation before its previous one completed")
             self._open[process] = event
@@ -107,7 +110,7 @@ class _EventBuilder:
             raise HistoryError(
                 line, f"process {process} invoked {f} on key {invoke.key} but completes it on {event.key}"
             )
-        elif type_ is EventType.OK:
+        elif type_ is _OK:
             if f in (TRANSACTION, "drain") and _has_unordered_result(f, record):
                 self.unordered_line = self.unordered_line or line
             if record.output is not None:
@@ -144,10 +147,13 @@ def _response(line: int, output: Any, argument: Any, value: Any) -> Any:
 def reject_unusable_values(history: History, mapping: FieldMap, unused: Sequence[str]) -> None:
     """Raises HistoryError if writes or reads have no values at all, or if one has numbers and the other their text."""
     first: dict[tuple[bool, type], Event] = {}
-    for event in history.events:
+    samples = {
+        (each.f, each.type, type(each.value)): each for each in reversed(history.events) if each.process != NEMESIS
+    }
+    for event in sorted(samples.values(), key=attrgetter("index")):
         is_read = event.f in RETURNING
-        is_argument = event.f in _WRITING and (event.type is EventType.INVOKE or "output" not in mapping.fields)
-        if event.process != NEMESIS and (event.type is EventType.OK if is_read else is_argument):
+        is_argument = event.f in _WRITING and (event.type is _INVOKE or "output" not in mapping.fields)
+        if event.type is _OK if is_read else is_argument:
             first.setdefault((is_read, type(event.value)), event)
     written, read = ({kind for is_read, kind in first if is_read is wanted} for wanted in (False, True))
     elsewhere = unused or mapping.fields.keys().isdisjoint(("value", "output"))

@@ -16,6 +16,7 @@ from raftstorm.checkers.formats.file_decoding import MAX_EVENT_BYTES, decode_utf
 from raftstorm.checkers.formats.table import Table, short_repr
 from raftstorm.checkers.history import HistoryError
 
+_ARRAY: Final = re.compile(rb'\s*\[\s*\{\s*"')
 _SEPARATOR: Final = re.compile(r"[\s,]*")
 _FIELD_NAME: Final = re.compile(r'"[^"\n]{0,100}"')
 _decode: Final = msgspec.json.Decoder().decode
@@ -35,7 +36,7 @@ def decode_json(data: bytes) -> Table:
 def parse_objects(data: bytes) -> Iterator[tuple[int, dict[str, Any]]]:
     """Yields each object with the line on which it starts. Raises HistoryError."""
     parsed = 0
-    for line, text in enumerate(io.BytesIO(data), 1):
+    for line, text in _elements(data) if _ARRAY.match(data) else enumerate(io.BytesIO(data), 1):
         if text.isspace():
             continue
         try:
@@ -45,10 +46,23 @@ def parse_objects(data: bytes) -> Iterator[tuple[int, dict[str, Any]]]:
         if not isinstance(value, dict):
             yield from islice(_parse_any_layout(decode_utf8(data)), parsed, None)
             return
-        if len(text) > 2 * MAX_DEPTH:
+        if len(text) > 2 * MAX_DEPTH and text.count(b"[") + text.count(b"{") > MAX_DEPTH:
             reject_deep(line, value)
         parsed += 1
         yield line, value
+
+
+def _elements(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yields the line and the text of each element of an array. If it is malformed, yields its opening bracket."""
+    try:
+        elements = msgspec.json.decode(data, type=list[msgspec.Raw])
+    except (ValueError, RecursionError):
+        elements = [msgspec.Raw(b"[")]
+    line, start, end = 1, 0, 0
+    for text in map(bytes, elements):
+        previous, start = start, data.find(text[:1], end)
+        line, end = line + data.count(b"\n", previous, start), start + len(text)
+        yield line, text
 
 
 def _parse_any_layout(text: str) -> Iterator[tuple[int, dict[str, Any]]]:

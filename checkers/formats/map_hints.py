@@ -272,13 +272,9 @@ def likely_values(table: Table, guess: FieldMap, candidates: Iterable[str] = ())
 def operation_shapes(table: Table, mapping: FieldMap) -> dict[str, str]:
     """Names each numbered operation after the values that it has: put an input, get an output, and delete neither."""
     shapes: dict[str, str] = {}
-    for f, argument, result in zip(
-        *(table.values(mapping.fields.get(role)) for role in ("f", "input", "output")), strict=True
-    ):
-        if (
-            isinstance(f, int | float)
-            and shapes.setdefault(text := spelling(f), "delete") != "put"
-            and (argument or result)
-        ):
-            shapes[text] = "put" if argument else "get"
+    numbers = table.hashable(mapping.fields.get("f"))
+    inputs, outputs = (table.values(mapping.fields.get(role)) for role in ("input", "output"))
+    for f, argument, result in {*zip(numbers, map(bool, inputs), map(bool, outputs), strict=True)}:
+        if isinstance(f, int | float) and shapes.setdefault(spelling(f), "delete") != "put" and (argument or result):
+            shapes[spelling(f)] = "put" if argument else "get"
     return dict(sorted(shapes.items()))

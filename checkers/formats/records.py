@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from itertools import chain
 from operator import attrgetter
 from typing import Any, Final
 
@@ -73,8 +74,10 @@ def to_records(table: Table, mapping: FieldMap) -> list[Record]:
 
 def _identifiers(column: list[Any]) -> list[Any]:
     """Strips the colons of keywords, and restores integers that were written as 3.0 or "3"."""
-    if {*map(type, column)} <= {int, type(None)}:
+    if (types := {*map(type, column)}) <= {int, type(None)}:
         return column
+    if types == {str}:
+        return [*map({each: _identifier(each) for each in {*column}}.__getitem__, column)]
     return [each if type(each) is int else _identifier(each) for each in column]
 
 
@@ -93,7 +96,7 @@ def convert_times(table: Table, mapping: FieldMap, *roles: str) -> list[int | No
     if len({*map(mapping.unit_ns, roles)}) > 1:
         names = " and ".join(repr(mapping.fields[role]) for role in roles)
         raise HistoryError(table.lines[0], f"{names} must have the same unit")
-    column = [each for role in roles for each in mapping.column(table, role)]
+    column = [*chain.from_iterable(mapping.column(table, role) for role in roles)]
     if not any(never in column for never in _NO_TIME):
         return [*to_nanoseconds(column, table.lines * len(roles), mapping.unit_ns(roles[0]))]
     column = [None if each in _NO_TIME else each for each in column]

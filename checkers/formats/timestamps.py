@@ -25,8 +25,8 @@ def to_nanoseconds(values: Sequence[Any], lines: Sequence[int], unit_ns: int | N
     """Converts timestamps, counting from the earliest unless they start near zero. Raises HistoryError.
 
     Without a unit, numbers are seconds if any has a fraction, and otherwise nanoseconds."""
-    if {*map(type, values)} <= {int}:
-        times = [value * unit_ns for value in values] if unit_ns else [*values]
+    if {*map(type, values)} <= {int} or are_digits(values):
+        times = [value * unit_ns for value in map(int, values)] if unit_ns else [*map(int, values)]
     else:
         numbers = [_number(value) for value in values]
         if None in numbers:
@@ -36,6 +36,13 @@ def to_nanoseconds(values: Sequence[Any], lines: Sequence[int], unit_ns: int | N
         if unit_ns == 1 and len({*times}) < len({*numbers}):
             raise HistoryError(lines[0], "the times differ by less than a nanosecond, so their unit must be another")
     return _rebase(times, lines)
+
+
+def are_digits(values: Sequence[Any]) -> bool:
+    """Returns True if all values are the text of an integer. It is much faster than parsing each one."""
+    if {*map(type, values)} != {str} or not all(values) or max(map(len, values)) > 19:
+        return False
+    return "".join(values).encode(errors="replace").isdigit()
 
 
 def add_durations(
