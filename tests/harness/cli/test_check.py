@@ -119,9 +119,9 @@ def test_each_read_mode_has_its_own_guarantee(mode: str, code: int, capsys: pyte
 
 
 def test_unknown_read_mode(capsys: pytest.CaptureFixture[str]) -> None:
-    code, _, err = checked(capsys, several_modes("stale").replace("sequential", "eventual"))
+    code, _, err = checked(capsys, several_modes("stale").replace("sequential", "psychic"))
     assert code == 3
-    assert "unknown read mode eventual: choose from linearizable, lease, sequential, stale." in err
+    assert "unknown read mode psychic: choose from linearizable, lease, sequential, stale, eventual." in err
 
 
 def test_json_output(capsys: pytest.CaptureFixture[str]) -> None:
