@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection
+from functools import lru_cache
 from typing import Final
 
 from raftstorm.results.model.logs.lines import find_timestamp
@@ -56,5 +57,6 @@ def log_event(line: str, nodes: Collection[str] = ()) -> str | None:
     return LOG + ".*".join(fragments) if fragments else None
 
 
+@lru_cache(maxsize=4096)
 def topic_of(event: str) -> str:
     return next((topic for topic, words in TOPICS.items() if words.search(event)), OTHER)

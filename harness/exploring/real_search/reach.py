@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import pairwise
+from itertools import pairwise, zip_longest
 from statistics import median
 from typing import Final, NamedTuple
 
@@ -18,6 +18,7 @@ from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.targets import without_leader
 from raftstorm.harness.run.driver.status_monitor import INTERVAL_S as POLL_INTERVAL_S
 from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.model.logs.lines import Line
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import mapping, mappings
@@ -27,6 +28,7 @@ STALL_NS: Final = (NS // 4, NS)
 """A stall is STALL_IN_GAPS times as long as the usual time between two writes, within these bounds."""
 AFTERMATH_NS: Final = 2 * NS
 """What happens this soon after a fault is healed is attributed to it."""
+MOMENT_NS: Final = NS // 1000
 MAX_LINES: Final = 20_000
 MAX_EVENTS: Final = 300
 LEADER_OUTAGES: Final = ("leader", "isolate-leader")
@@ -192,9 +194,17 @@ def _costs(faults: Iterable[Fault]) -> dict[str, tuple[float, float]]:
 def _logged(run: RunModel, main: Gap) -> Iterator[Moment]:
     """Yields the time and event of the servers' log lines, except those from before or after the main phase."""
     for node in run.nodes:
-        for line in run.log_lines(node)[:MAX_LINES]:
-            if (line.time is None or _within(line.time, [main])) and (event := log_event(line.text, run.nodes)):
+        lines = (line for line in run.log_lines(node)[:MAX_LINES] if line.time is None or _within(line.time, [main]))
+        events = [(line, event) for line in lines if (event := log_event(line.text, run.nodes))]
+        for (line, event), following in zip_longest(events, events[1:]):
+            if following is None or not _same_moment(line, following[0]) or topic_of(event) != topic_of(following[1]):
                 yield Moment(line.time, node, event)
+
+
+def _same_moment(line: Line, following: Line) -> bool:
+    """Returns True if the server had no time for any I/O between two lines, so that one trigger covers both."""
+    first, second = line.timestamp, following.timestamp
+    return bool(first and second and first.resolution <= MOMENT_NS and abs(second.time - first.time) <= MOMENT_NS)
 
 
 def _attribute(

@@ -41,17 +41,19 @@ OVERLAP_PROBABILITY: Final = 0.15
 WIDE_WEIGHT: Final = 0.4
 REMOVAL_WEIGHT: Final = 0.4
 BACKGROUND_INTERVAL_S: Final = 4.0
-TRIGGERS_PER_FAULT: Final = 2
-FIRING_ALLOWANCE: Final = 0.3
+TRIGGERS_PER_FAULT: Final = 3
+"""They share a topic, because a server that is interrupted in some step repeats that step when it is back."""
+FIRING_ALLOWANCE: Final = 0.25
 """The share of a trigger's action that the next fault waits for. Many never fire, or fire during their own fault."""
+MAX_ARMED: Final = 9
 ARMING_S: Final = 0.3
 MAX_DELAY_S: Final = 0.02
 """A line is often logged just before the step that it describes, so half of the triggers wait for up to this long."""
-ACTION_WEIGHTS: Final = {"power": 6.0, "kill": 2.0, "pause": 1.0, "isolate": 1.0}
+ACTION_WEIGHTS: Final = {"power": 12.0, "kill": 1.5, "pause": 1.0, "isolate": 1.0}
 """A power failure is a kill that also loses unsynced data."""
 OWN_EVENT_WEIGHT: Final = 2.0
 TOPIC_WEIGHTS: Final = {
-    SNAPSHOT: 2.5,
+    SNAPSHOT: 3.5,
     "election": 1.0,
     "compaction": 0.8,
     "recovery": 0.6,
@@ -97,7 +99,8 @@ class TriggerChooser:
     def __init__(self, space: SearchSpace, runs: Sequence[Observed], changed: frozenset[str]) -> None:
         self._actions = space.actions
         self._own = [f"log {pattern}" for pattern in traits(space.plan.system).log_events.values()]
-        self._tries = Counter(pair for run in runs for pair in run.reach.armed)
+        self._tries = Counter(pair for run in runs for pair in (*run.reach.armed, *run.reach.interrupted))
+        """A trigger that fired counts twice."""
         self._odds: dict[str, dict[str, float]] = {}
         """For each event and class of fault, the share of those faults that it followed. For ANY_TIME, of the runs."""
         for event in dict.fromkeys(event for run in runs for event in run.reach.events):
@@ -108,17 +111,17 @@ class TriggerChooser:
                 faults = sum((Counter(run.causes) for run in alike), Counter({ANY_TIME: len(alike)}))
                 self._odds[event] = {cause: min(1.0, followed[cause] / count) for cause, count in faults.items()}
 
-    def choose(self, cause: str | None, rng: Random) -> tuple[str, str] | None:
+    def choose(self, cause: str | None, rng: Random, topic: str | None = None) -> tuple[str, str] | None:
         """Returns an event that a fault of this class may cause, and an action."""
         events = self._event_weights(cause)
-        pairs = [(event, action) for event in events for action in self._actions]
+        pairs = [(event, action) for event in events if topic in (None, topic_of(event)) for action in self._actions]
         if not pairs:
             return None
         weights = [
-            events[event] * ACTION_WEIGHTS[action] / (1 + self._tries[event, action]) ** 2 for event, action in pairs
+            events[event] * ACTION_WEIGHTS[action] / (2 + self._tries[event, action]) ** 2 for event, action in pairs
         ]
         [chosen] = rng.choices(pairs, weights)
-        self._tries[chosen] += 1
+        self._tries[chosen] += 2
         return chosen
 
     def _event_weights(self, cause: str | None) -> dict[str, float]:
@@ -150,6 +153,7 @@ class ScheduleWriter:
         others = {name: kind for name, kind in kinds.items() if name not in outages}
         end_s = max(length_s - QUIET_S, 0.9 * length_s)
         faults = [*self._outages(outages, end_s), *self._background(others, length_s, nodes)]
+        faults = [*_within_trigger_limit(faults)]
         return Script(tuple(sorted(faults, key=lambda fault: fault.at_s)))
 
     def _outages(self, kinds: Mapping[str, FaultKind], end_s: float) -> Iterator[ScriptedFault]:
@@ -193,22 +197,24 @@ class ScheduleWriter:
         self, kind: FaultKind, at_s: float, healed_s: float, end_s: float
     ) -> Iterator[tuple[ScriptedFault, float]]:
         """Yields triggers for the time of a fault and its recovery, each with the time that its action takes."""
-        rng, timing = self._rng, self._timing
+        rng, timing, cause, topic = self._rng, self._timing, cause_of(effects_of_kind(kind)), None
         for _ in range(TRIGGERS_PER_FAULT):
-            if self._triggers is None or (pair := self._triggers.choose(cause_of(effects_of_kind(kind)), rng)) is None:
+            if self._triggers is None or (pair := self._triggers.choose(cause, rng, topic)) is None:
                 return
             event, action = pair
+            topic = topic_of(event)
             like = self._space.actions[action]
             # A crash has done its harm at once. A pause or an isolation needs an election behind the node's back.
             duration_s = self._duration_s(brief=action in ("power", "kill"))
             step = {
                 "on": event,
                 "do": action,
-                "after": round(rng.choice((0, rng.uniform(0, MAX_DELAY_S))), 4),
+                "after": round(rng.choice((0, rng.uniform(0, MAX_DELAY_S) * rng.random())), 4),
                 "for": round(duration_s, 3),
             }
             takes_s = timing.inject_s(like) + duration_s + timing.heal_s(like)
-            until_s = min(healed_s + 1.0 + timing.failover_s + takes_s, end_s)
+            healed_s += takes_s
+            until_s = min(healed_s + 1.0 + timing.failover_s, end_s)
             yield (
                 _fault(max(0.0, at_s - ARMING_S), until_s, TRIGGER.name, exact={STEPS: [step], "optional": True}),
                 takes_s,
@@ -221,6 +227,16 @@ class ScheduleWriter:
         for each in commands:
             if isinstance(begin := each.command, Begin) and ends_s[begin.fault] > each.at_s + 0.01:
                 yield _fault(each.at_s, ends_s[begin.fault], begin.kind, variant=begin.variant)
+
+
+def _within_trigger_limit(faults: Sequence[ScriptedFault]) -> Iterator[ScriptedFault]:
+    ends_s: list[float] = []
+    for fault in faults:
+        if fault.exact is not None:
+            if sum(end_s > fault.at_s for end_s in ends_s) >= MAX_ARMED:
+                continue
+            ends_s.append(fault.until_s)
+        yield fault
 
 
 def _fault(at_s: float, until_s: float, kind: str, **details: Any) -> ScriptedFault:
