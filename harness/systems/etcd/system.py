@@ -51,7 +51,7 @@ class EtcdSystem(TunableSystem):
     }
 
     snapshot_count = parameter(100_000, safe=(20, 50))
-    snapshot_catchup_entries = parameter(5000, safe=(5, 20))
+    snapshot_catchup_entries = parameter(5000, safe=(5, 1))
     election_timeout = parameter(1000, safe=(250, 500))
     backend_batch_limit = parameter(10_000, safe=(10, 1))
 
