@@ -18,7 +18,7 @@ STATUS_EVENTS: Final = ("elected", "step-down")
 SNAPSHOT: Final = "snapshot"
 OTHER: Final = "other"
 TOPICS: Final = {
-    SNAPSHOT: re.compile(r"(?<!no )snap ?shot|checkpoint|state transfer|full (re)?sync", re.I),
+    SNAPSHOT: re.compile(r"^(?!.*recover).*((?<!no )snap ?shot|checkpoint|state transfer|full (re)?sync)", re.I),
     "compaction": re.compile(r"compact|truncat|\btrim|purg|defrag|rotat|rewrit|segment|flush", re.I),
     "election": re.compile(
         r"elect|vot(e|ing)|leader|candidate|follower|campaign|primary|promot|failover|step.*down", re.I
@@ -27,6 +27,8 @@ TOPICS: Final = {
     "membership": re.compile(r"member|conf\w* ?change|configuration|learner|\bjoin", re.I),
 }
 """The steps of a protocol, in which a crash is most likely to do harm. The first match counts."""
+PASSIVE: Final = re.compile(r"\b(sen[dt]|skip|ignor|drop|fail(ed)? to|too long)", re.I)
+"""A server that logs one of these is not changing its own state."""
 MAX_WORDS: Final = 9
 MAX_FRAGMENTS: Final = 4
 MAX_PREFIX: Final = 60

@@ -12,7 +12,7 @@ from math import sqrt
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.exploring.real_search.log_events import OTHER, SNAPSHOT, topic_of
+from raftstorm.harness.exploring.real_search.log_events import OTHER, PASSIVE, SNAPSHOT, topic_of
 from raftstorm.harness.exploring.real_search.reach import (
     ANY_TIME,
     CRASH,
@@ -27,7 +27,7 @@ from raftstorm.harness.exploring.real_search.timing import CALIBRATION_S, Observ
 from raftstorm.harness.nemesis.commands import Begin, End
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.schedule import generate_schedule
-from raftstorm.harness.nemesis.targets import FOLLOWERS, MAJORITY
+from raftstorm.harness.nemesis.targets import FOLLOWERS, MAJORITY, log_uniform
 from raftstorm.harness.nemesis.trigger import FAULT as TRIGGER
 from raftstorm.harness.plugins.fault import IN_ROLE, FaultKind, Variant, stage_of
 from raftstorm.harness.plugins.system import traits
@@ -37,6 +37,9 @@ QUIET_S: Final = 1.0
 """The time without faults at each end of a run."""
 SHORT_PROBABILITY: Final = 0.4
 LONG_PROBABILITY: Final = 0.12
+MISSED_WRITES: Final = 60
+"""An absent node should fall this far behind, to pass a lowered snapshot threshold."""
+MAX_WRITING_S: Final = 1.5
 OVERLAP_PROBABILITY: Final = 0.15
 WIDE_WEIGHT: Final = 0.4
 REMOVAL_WEIGHT: Final = 0.4
@@ -47,8 +50,8 @@ FIRING_ALLOWANCE: Final = 0.25
 """The share of a trigger's action that the next fault waits for. Many never fire, or fire during their own fault."""
 MAX_ARMED: Final = 9
 ARMING_S: Final = 0.3
-MAX_DELAY_S: Final = 0.02
-"""A line is often logged just before the step that it describes, so half of the triggers wait for up to this long."""
+DELAY_S: Final = (0.0003, 0.02)
+"""A line is often logged just before the step that it describes, so half of the triggers wait about this long."""
 ACTION_WEIGHTS: Final = {"power": 12.0, "kill": 1.5, "pause": 1.0, "isolate": 1.0}
 """A power failure is a kill that also loses unsynced data."""
 OWN_EVENT_WEIGHT: Final = 2.0
@@ -62,6 +65,7 @@ TOPIC_WEIGHTS: Final = {
 }
 """By how much durable state a node replaces in such a step."""
 ROUTINE_WEIGHT: Final = 0.3
+PASSIVE_WEIGHT: Final = 0.2
 UNTRIED_CAUSE_WEIGHT: Final = 0.5
 
 
@@ -117,15 +121,16 @@ class TriggerChooser:
         pairs = [(event, action) for event in events if topic in (None, topic_of(event)) for action in self._actions]
         if not pairs:
             return None
-        weights = [
-            events[event] * ACTION_WEIGHTS[action] / (2 + self._tries[event, action]) ** 2 for event, action in pairs
-        ]
+        weights = [events[event] * ACTION_WEIGHTS[action] / (2 + self._tries[event, action]) for event, action in pairs]
         [chosen] = rng.choices(pairs, weights)
         self._tries[chosen] += 2
         return chosen
 
     def _event_weights(self, cause: str | None) -> dict[str, float]:
-        odds = {event: _likelihood(each, cause) for event, each in self._odds.items()}
+        odds = {
+            event: _likelihood(each, cause) * (PASSIVE_WEIGHT if PASSIVE.search(event) else 1)
+            for event, each in self._odds.items()
+        }
         topics = {event: topic_of(event) for event, share in odds.items() if share}
         sizes = Counter(topics.values())
         # A topic with many messages gets more tries, but not in proportion: most of them mark the same few moments.
@@ -190,8 +195,9 @@ class ScheduleWriter:
         if brief or (draw < SHORT_PROBABILITY and may_be_short and not long):
             return 0.05 + failover_s * self._rng.uniform(0.0, 0.5)
         if long or draw > 1 - LONG_PROBABILITY:
-            return self._rng.uniform(1.5, 4.0) + 2.5 * failover_s
-        return 0.3 + 4 * self._timing.latency_s + failover_s * self._rng.uniform(1.5, 2.2)
+            return MAX_WRITING_S + self._rng.uniform(0.5, 2.5) + 2.5 * failover_s
+        writing_s = min(MISSED_WRITES / max(self._timing.writes_per_s, 1.0), MAX_WRITING_S)
+        return 0.3 + writing_s + failover_s * self._rng.uniform(1.5, 2.2)
 
     def _armed(
         self, kind: FaultKind, at_s: float, healed_s: float, end_s: float
@@ -209,7 +215,7 @@ class ScheduleWriter:
             step = {
                 "on": event,
                 "do": action,
-                "after": round(rng.choice((0, rng.uniform(0, MAX_DELAY_S) * rng.random())), 4),
+                "after": round(rng.choice((0, log_uniform(rng, *DELAY_S))), 4),
                 "for": round(duration_s, 3),
             }
             takes_s = timing.inject_s(like) + duration_s + timing.heal_s(like)

@@ -32,7 +32,7 @@ from raftstorm.harness.world.random_streams import stream
 
 LOAD: Final[Mapping[str, Sequence[Any]]] = {
     "concurrency": ("2n", "4n", "6n", "6n"),
-    "rate": (60.0, 300.0, 600.0, 600.0, 1000.0),
+    "rate": (60.0, 300.0, 300.0, 300.0, 600.0, 600.0, 600.0, 1000.0, 1000.0, 1000.0),
     "keys": (1, 2, 5, 5, 10),
     "ops-per-key": (100, 300, 300),
 }
@@ -42,7 +42,7 @@ STYLES: Final = ((1, False), (1, True), (1, True), (0.5, False), (1, True), (0, 
 because a small threshold can hide a bug too: a snapshot from the leader repairs a replica that has diverged."""
 MIN_TURN: Final = 0.3
 TWO_WORKLOADS_PROBABILITY: Final = 0.9
-MIN_LENGTH_S: Final = 15.0
+MIN_LENGTH_S: Final = 20.0
 USUAL_MAX_LENGTH_S: Final = 30.0
 MAX_LENGTH_S: Final = 240.0
 FAULTS_PER_RUN: Final = 6

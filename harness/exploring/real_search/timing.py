@@ -37,6 +37,7 @@ class Timing:
     failover_s: float
     latency_s: float
     served_per_s: float
+    writes_per_s: float
     rest: float
     """Scales the pauses between faults."""
     costs_s: Mapping[str, tuple[float, float]]
@@ -68,9 +69,14 @@ def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timin
     for kind in {kind for run in runs for kind in run.reach.costs_s}:
         recent = [run.reach.costs_s[kind] for run in runs if kind in run.reach.costs_s][-RECENT_RUNS:]
         costs[kind] = (median(inject for inject, _ in recent), median(heal for _, heal in recent))
+    writes_per_s = median(
+        [run.reach.writes / max(run.reach.seconds - run.reach.stalled_s, 1.0) for run in alike] or [0.0]
+    )
     served_per_s = max((run.reach.served_per_s for run in alike), default=0.0)
     latency_s = median(latencies) if latencies else DEFAULT_LATENCY_S
-    return Timing(max(MIN_FAILOVER_S, _failover_s(runs, changed)), latency_s, served_per_s, _rest(runs), costs)
+    return Timing(
+        max(MIN_FAILOVER_S, _failover_s(runs, changed)), latency_s, served_per_s, writes_per_s, _rest(runs), costs
+    )
 
 
 def _failover_s(runs: Sequence[Observed], changed: Collection[str]) -> float:
