@@ -15,6 +15,7 @@ from statistics import fmean
 from typing import Any, Final
 
 from raftstorm.checkers.fault_effects import CRASHES
+from raftstorm.harness import plugins
 from raftstorm.harness.execution.batch.runner import BatchRunner
 from raftstorm.harness.exploring.real_search.reach import cause_of
 from raftstorm.harness.exploring.real_search.schedule import (
@@ -33,7 +34,7 @@ from raftstorm.harness.world.random_streams import stream
 LOAD: Final[Mapping[str, Sequence[Any]]] = {
     "concurrency": ("2n", "4n", "6n", "6n"),
     "rate": (60.0, 300.0, 300.0, 300.0, 600.0, 600.0, 600.0, 1000.0, 1000.0, 1000.0),
-    "keys": (1, 2, 5, 5, 10),
+    "keys": (2, 5, 5, 10, 10),
     "ops-per-key": (100, 300, 300),
 }
 NODES: Final = (3, 3, 3, 5)
@@ -41,6 +42,11 @@ STYLES: Final = ((1, False), (1, True), (1, True), (0.5, False), (1, True), (0, 
 """In turn, the share of parameters that a run changes, and whether it has triggers. Some runs keep the defaults,
 because a small threshold can hide a bug too: a snapshot from the leader repairs a replica that has diverged."""
 MIN_TURN: Final = 0.3
+"""A stalled run counts as less than a turn, but as at least this much."""
+JITTER: Final = 0.8
+"""Keeps the same two workloads from always meeting."""
+KINDS_PER_RUN: Final = (1, 2, 2, 3, 3, 3)
+SAME_WORKLOAD_TRIES: Final = 4
 TWO_WORKLOADS_PROBABILITY: Final = 0.9
 MIN_LENGTH_S: Final = 20.0
 USUAL_MAX_LENGTH_S: Final = 30.0
@@ -120,32 +126,46 @@ class RealStrategy:
         return [*usual, *self._space.workloads][:1]
 
     def _workloads(self, rng: Random) -> list[str]:
-        """Chooses those with the fewest turns. A run that was stalled counts as less than a turn."""
-        turns = dict.fromkeys(self._space.workloads, 0.0)
+        """Chooses those with the fewest turns. Workloads that use the same operations share their turns."""
+        needs = {
+            name: tuple(getattr(plugins.load("workload", name), "needs", ())) or name for name in self._space.workloads
+        }
+        turns = dict.fromkeys(needs, 0.0)
         for outcome in self._outcomes[1:]:
             stalled = outcome.reach.stalled_share if outcome.reach else 0.0
             for name in turns.keys() & outcome.choices.get("workload", ()):
                 turns[name] += max(MIN_TURN, 1 - stalled)
-        order = sorted(turns, key=lambda name: turns[name] + MIN_TURN * rng.random())
-        return order[: 2 if rng.random() < TWO_WORKLOADS_PROBABILITY else 1]
+        shared = {
+            need: rng.random() * JITTER + sum(turns[name] for name in needs if needs[name] == need)
+            for need in needs.values()
+        }
+        order = sorted(needs, key=lambda name: (shared[needs[name]], turns[name], rng.random()))
+        firsts = [next(name for name in order if needs[name] == need) for need in dict.fromkeys(map(needs.get, order))]
+        return [*dict.fromkeys([*firsts, *order])][: 2 if rng.random() < TWO_WORKLOADS_PROBABILITY else 1]
 
     def _kinds(self, workloads: Sequence[str], timing: Timing, rng: Random) -> list[str]:
-        """Chooses up to three kinds by the events that they cause. The first takes nodes away, if any kind does."""
+        """Chooses up to three kinds by the events that they cause, and if possible from different classes.
+
+        The first takes nodes away, if any kind does."""
         kinds = self._space.kinds
+        causes = {name: cause_of(effects_of_kind(kind)) for name, kind in kinds.items() if not stage_of(kind)}
         tried = Counter[str]()
         for outcome in self._outcomes[1:]:
-            shared = len({*workloads} & {*outcome.choices.get("workload", ())})
-            tried.update(dict.fromkeys(outcome.choices.get("nemesis", ()), 1 + 4 * shared))
-        causes = {name: cause_of(effects_of_kind(kind)) for name, kind in kinds.items() if not stage_of(kind)}
+            used = causes.keys() & outcome.choices.get("nemesis", ())
+            tried.update(used)
+            if not {*workloads}.isdisjoint(outcome.choices.get("workload", ())):
+                classes = {causes[name] or name for name in used}
+                tried.update({name: SAME_WORKLOAD_TRIES for name in causes if (causes[name] or name) in classes})
         alike = Counter(causes.values())
         weights = {
             name: self._events_per_fault(name) / timing.fault_s(name) / sqrt(alike[cause]) / (2 + tried[name])
             for name, cause in causes.items()
         }
         chosen: list[str] = []
-        for _ in range(min(rng.choice((1, 2, 2, 3, 3)), len(weights))):
+        for _ in range(min(rng.choice(KINDS_PER_RUN), len(weights))):
             pool = [name for name in weights if name not in chosen]
-            pool = [name for name in pool if chosen or is_outage(kinds[name])] or pool
+            taken = {causes[name] for name in chosen} - {None} if chosen else {None}
+            pool = [name for name in pool if causes[name] not in taken] or pool
             chosen += rng.choices(pool, [weights[name] for name in pool])
         return [*chosen, *(name for name in kinds if name not in weights)]  # an upgrade is the purpose of every run
 

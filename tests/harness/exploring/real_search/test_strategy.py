@@ -83,7 +83,7 @@ def test_only_claimed_guarantees_and_safe_values_are_searched():
 
 def test_every_run_is_a_valid_small_swarm_and_all_workloads_get_a_turn(tmp_path):
     space = space_of()
-    trials, _ = search(space, 14)
+    trials, _ = search(space, 16)
     for trial in trials[1:]:
         assert 1 <= len(trial.choices["workload"]) <= 2
         assert 1 <= len({*trial.script.kinds} - {"trigger"}) <= 3
