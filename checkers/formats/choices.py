@@ -419,8 +419,8 @@ class Choices(Columns):
         if crossed >= MIN_EVIDENCE and crossed > 2 * stayed:
             return []
         parts = (*self.mapping.key_fields, name)
-        # Where reads cannot be traced to writes, well-mixed groups that pass as one object are one object.
-        lenient = mixed >= MIN_EVIDENCE and not self.is_register
+        # Well-mixed groups that pass as one object are one object. Of a register, reads must show the mixing.
+        lenient = (crossed if self.is_register else mixed) >= MIN_EVIDENCE
         meaning = "it is part of the key" if len(parts) > 1 else "it is the key"
         return [Option(tuple(f"key={each}" for each in parts), meaning, lenient, likeliest=stayed > 4 * crossed)]
 
