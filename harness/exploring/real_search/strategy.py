@@ -8,16 +8,17 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import takewhile
 from math import sqrt
 from random import Random
 from statistics import fmean
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.fault_effects import CRASHES
 from raftstorm.harness import plugins
 from raftstorm.harness.execution.batch.runner import BatchRunner
-from raftstorm.harness.exploring.real_search.reach import cause_of
+from raftstorm.harness.exploring.real_search.reach import CRASH, cause_of
 from raftstorm.harness.exploring.real_search.schedule import (
     ScheduleWriter,
     TriggerChooser,
@@ -38,9 +39,6 @@ LOAD: Final[Mapping[str, Sequence[Any]]] = {
     "ops-per-key": (100, 300, 300),
 }
 NODES: Final = (3, 3, 3, 5)
-STYLES: Final = ((1, False), (1, True), (1, True), (0.5, False), (1, True), (0, True), (1, True), (0.5, True))
-"""In turn, the share of parameters that a run changes, and whether it has triggers. Some runs keep the defaults,
-because a small threshold can hide a bug too: a snapshot from the leader repairs a replica that has diverged."""
 MIN_TURN: Final = 0.3
 """A stalled run counts as less than a turn, but as at least this much."""
 JITTER: Final = 0.8
@@ -61,6 +59,34 @@ CHECK_TIMEOUT_S: Final = 10.0
 PRIOR_FAULTS: Final = 3
 """An untried kind of fault is treated as if it had this many faults, with the following numbers of events each."""
 PRIOR_EVENTS: Final = {True: 2.0, False: 0.6}
+
+
+class Style(NamedTuple):
+    changed_share: float
+    """The share of parameters that the run changes. A small threshold can hide a bug too: a snapshot from the leader
+    repairs a replica that has diverged."""
+    triggers: bool = False
+    gentle: bool = False
+    """True for a run without crashes and with long pauses. A restart wipes out a wrong state in a server's memory, such
+    as a deposed leader's timers, before it can do harm."""
+
+
+STYLES: Final = (
+    Style(1, gentle=True),
+    Style(1, triggers=True),
+    Style(1, triggers=True),
+    Style(0.5, gentle=True),
+    Style(1, triggers=True),
+    Style(0.5),
+    Style(0, gentle=True),
+    Style(1, triggers=True),
+    Style(0.5, triggers=True),
+)
+GENTLE_REST: Final = 3.0
+
+
+def _style(number: int) -> Style:
+    return STYLES[(number - 1) % len(STYLES)]
 
 
 class RealStrategy:
@@ -89,11 +115,13 @@ class RealStrategy:
             self._space, _ = read_space({**self._space.options, "services": services})
         space, rng, runs = self._space, stream(seed, "search"), observed(self._outcomes)
         outage_s = calibration_s(runs)
-        share, has_triggers = STYLES[(number - 1) % len(STYLES)]
+        style = _style(number)
         settings = (
             []
             if outage_s
-            else [rng.choice([safe[0], *safe]) for safe in space.settings.values() if rng.random() < share]
+            else [
+                rng.choice([safe[0], *safe]) for safe in space.settings.values() if rng.random() < style.changed_share
+            ]
         )
         changed = _names(settings)
         timing = estimate_timing(runs, changed)
@@ -108,11 +136,15 @@ class RealStrategy:
             choices |= self._unless_given({"nodes": NODES[0]} if space.resizable else {})
             choices = self._unless_given(choices) | {"workload": choices["workload"], "time-limit": length_s}
         else:
-            workloads = self._workloads(rng)
-            kinds = self._kinds(workloads, timing, rng)
+            workloads = self._workloads(style, rng)
+            kinds = self._kinds(workloads, style, timing, rng)
+            if style.gentle:
+                timing = replace(timing, rest=max(timing.rest, GENTLE_REST))
             choices = self._unless_given(self._load(timing, kinds, rng)) | {"workload": workloads}
             options = {**space.options, **choices}
-            writer = ScheduleWriter(space, timing, rng, TriggerChooser(space, runs, changed) if has_triggers else None)
+            writer = ScheduleWriter(
+                space, timing, rng, TriggerChooser(space, runs, changed) if style.triggers else None
+            )
             script = writer.write(kinds, options["time-limit"], options.get("nodes", space.plan.experiment.nodes))
         choices |= {"nemesis": list(script.kinds), "param": settings, **({"services": services} if services else {})}
         return RealTrial(space.plan.experiment, number, seed, choices, script)
@@ -125,13 +157,13 @@ class RealStrategy:
         usual = [name for name in self._space.plan.experiment.workload if name in self._space.workloads]
         return [*usual, *self._space.workloads][:1]
 
-    def _workloads(self, rng: Random) -> list[str]:
-        """Chooses those with the fewest turns. Workloads that use the same operations share their turns."""
+    def _workloads(self, style: Style, rng: Random) -> list[str]:
+        """Chooses those with the fewest turns in like runs. Those that use the same operations share their turns."""
         needs = {
             name: tuple(getattr(plugins.load("workload", name), "needs", ())) or name for name in self._space.workloads
         }
         turns = dict.fromkeys(needs, 0.0)
-        for outcome in self._outcomes[1:]:
+        for outcome in (each for each in self._outcomes[1:] if _style(each.number).gentle == style.gentle):
             stalled = outcome.reach.stalled_share if outcome.reach else 0.0
             for name in turns.keys() & outcome.choices.get("workload", ()):
                 turns[name] += max(MIN_TURN, 1 - stalled)
@@ -143,12 +175,14 @@ class RealStrategy:
         firsts = [next(name for name in order if needs[name] == need) for need in dict.fromkeys(map(needs.get, order))]
         return [*dict.fromkeys([*firsts, *order])][: 2 if rng.random() < TWO_WORKLOADS_PROBABILITY else 1]
 
-    def _kinds(self, workloads: Sequence[str], timing: Timing, rng: Random) -> list[str]:
+    def _kinds(self, workloads: Sequence[str], style: Style, timing: Timing, rng: Random) -> list[str]:
         """Chooses up to three kinds by the events that they cause, and if possible from different classes.
 
         The first takes nodes away, if any kind does."""
         kinds = self._space.kinds
         causes = {name: cause_of(effects_of_kind(kind)) for name, kind in kinds.items() if not stage_of(kind)}
+        if style.gentle and {*causes.values()} - {CRASH, None}:
+            causes = {name: cause for name, cause in causes.items() if cause != CRASH}
         tried = Counter[str]()
         for outcome in self._outcomes[1:]:
             used = causes.keys() & outcome.choices.get("nemesis", ())
@@ -167,7 +201,7 @@ class RealStrategy:
             taken = {causes[name] for name in chosen} - {None} if chosen else {None}
             pool = [name for name in pool if causes[name] not in taken] or pool
             chosen += rng.choices(pool, [weights[name] for name in pool])
-        return [*chosen, *(name for name in kinds if name not in weights)]  # an upgrade is the purpose of every run
+        return [*chosen, *(name for name in kinds if stage_of(kinds[name]))]  # an upgrade is the purpose of every run
 
     def _events_per_fault(self, kind: str) -> float:
         faults = sum(outcome.faults.get(kind, 0) for outcome in self._outcomes)

@@ -39,7 +39,9 @@ def search(space, runs, **figures):
     reach = Reach(seconds=20, failovers_s=(1.0,), events=EVENTS, causes={CUT: 2, CRASH: 2}, **figures)
     for number in range(runs):
         trials.append(RealStrategy(space, outcomes).trial(number, 100 + number))
-        outcomes.append(Outcome(seed=number, verdict=Verdict.VALID, choices=dict(trials[-1].choices), reach=reach))
+        outcomes.append(
+            Outcome(number=number, seed=number, verdict=Verdict.VALID, choices=dict(trials[-1].choices), reach=reach)
+        )
     return trials, outcomes
 
 
@@ -83,13 +85,21 @@ def test_only_claimed_guarantees_and_safe_values_are_searched():
 
 def test_every_run_is_a_valid_small_swarm_and_all_workloads_get_a_turn(tmp_path):
     space = space_of()
-    trials, _ = search(space, 16)
+    trials, _ = search(space, 25)
     for trial in trials[1:]:
         assert 1 <= len(trial.choices["workload"]) <= 2
         assert 1 <= len({*trial.script.kinds} - {"trigger"}) <= 3
         assert RealTrials(None, space.options, None)._plan(trial, tmp_path).script == trial.script
     assert {name for trial in trials for name in trial.choices["workload"]} == {*space.workloads}
     assert {len(trial.choices["param"]) for trial in trials[1:]} >= {0, len(space.settings)}
+
+
+def test_every_kind_of_operation_gets_a_run_without_crashes():
+    trials, _ = search(space_of(nemesis="kill,partition"), 17)
+    gentle = {
+        name for trial in trials[1:] if trial.script.kinds == ("partition",) for name in trial.choices["workload"]
+    }
+    assert {"leases", "lock", "watch", "set", "claims"} <= gentle
 
 
 def test_given_options_are_pools_or_fixed():
