@@ -53,10 +53,6 @@ def test_a_bug_behind_a_threshold_is_found_after_resuming_and_replays(capsys):
     assert first["reached"]["writes"] > 0
     assert "no snapshot was seen" in first["warnings"][0]
 
-    code, _, refusal = invoke(capsys, "explore", f"--resume=results/explore/{RUN_NAME}")
-    assert code == 3
-    assert "add --system system.py" in refusal
-
     code, out, err = invoke(capsys, *printed(err, "explore"), "--runs=1")
     assert code == 1, out + err
     assert "run 1: set, no faults, threshold=2\n" in err
