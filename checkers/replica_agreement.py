@@ -7,7 +7,7 @@ earlier rounds show replicas that were still catching up.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
@@ -17,7 +17,7 @@ from raftstorm.checkers.events import FINAL_RESTART, EventType
 from raftstorm.checkers.formatting.operation_text import value
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns, listing
-from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.canonical_json import canonical, comparable
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
@@ -35,13 +35,6 @@ def settled_reads(operations: Iterable[Operation]) -> list[Operation]:
         node = op.completion and op.completion.node
         last[op.invoked if node is None else (op.key, node)] = op
     return sorted((op for op in last.values() if op.outcome is EventType.OK), key=lambda op: op.invoked)
-
-
-def comparable(result: Any) -> Hashable:
-    """Returns a form of a read's result in which the order of a listing does not matter."""
-    if isinstance(result, list | tuple):
-        return frozenset(Counter(map(canonical, result)).items())
-    return canonical(result)
 
 
 def convergence_time_s(history: History) -> float | None:

@@ -36,7 +36,7 @@ from raftstorm.checkers.operations.per_key import KeyResult, merge_key_results
 from raftstorm.checkers.shrinking import CheckCounter
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
-_HERE: Final = __file__.removesuffix("custom_model.py")
+_HERE: Final = __file__.removesuffix("catalog/custom_model.py")
 MAX_SHRUNK: Final = 100
 """The longest failing prefix that is minimized. A step function offers no way to skip the beginning of a history."""
 SHRINK_STEPS: Final = 100_000

@@ -6,6 +6,7 @@ Python's equality treats `True` as `1` and cannot hash lists or dicts. These for
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Hashable
 from typing import Any
 
@@ -44,3 +45,10 @@ def from_canonical(form: Any) -> Any:
         case ("object", *members):
             return {name: from_canonical(member) for name, member in members}
     return form
+
+
+def comparable(result: Any) -> Hashable:
+    """Returns a form of a read's result in which the order of a listing does not matter."""
+    if isinstance(result, list | tuple):
+        return frozenset(Counter(map(canonical, result)).items())
+    return canonical(result)

@@ -26,6 +26,7 @@ from raftstorm.harness.simulation.in_flight import InFlightMessages
 from raftstorm.harness.simulation.interactive_client import InteractiveClient
 from raftstorm.harness.simulation.simulate import Simulation
 from raftstorm.harness.world.virtual import NS
+from raftstorm.results.storage.phase_names import phase_label
 
 SavePosition = Callable[[Sequence[LoggedCommand], int], object]
 """A callback that stores the state-changing commands so far and the current time."""
@@ -335,7 +336,11 @@ class Debugger:
     def _status(self, rest: Sequence[str] = ()) -> Response:
         parser.check_no_arguments("status", rest)
         if self._controller is None:
-            return {"text": f"{self._now_s:.3f} s: {self._phase}", "status": None, "finished": self._finished}
+            return {
+                "text": f"{self._now_s:.3f} s: {phase_label(self._phase)}",
+                "status": None,
+                "finished": self._finished,
+            }
         return status_response(
             {**self._controller.status(), "nodes": inspect_commands.node_statuses(self.simulation.cluster)}
         )

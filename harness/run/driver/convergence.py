@@ -13,8 +13,7 @@ import msgspec
 
 from raftstorm.checkers.coverage.unread_writes import Key
 from raftstorm.checkers.events import NEMESIS, NOT_LEADER, Event, EventType
-from raftstorm.checkers.operations.canonical_json import canonical
-from raftstorm.checkers.replica_agreement import comparable
+from raftstorm.checkers.operations.canonical_json import canonical, comparable
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator.base import NS

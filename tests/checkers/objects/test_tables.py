@@ -367,7 +367,7 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         ],
         "seen-twice",
         [2],
-        "process 1 read [1,2,1.0] at 0.009 s, though a set can contain 1 only once",
+        "process 1 read [1,1.0,2] at 0.009 s, though a set can contain 1 only once",
     ),
     "two reads need two orders": (
         "set",

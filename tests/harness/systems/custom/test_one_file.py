@@ -127,13 +127,14 @@ def no_adds(operations):
 
 
 @pytest.mark.heavy
-def test_plugins_by_location_are_imported_only_when_named():
+def test_plugins_by_location_are_imported_only_when_named(monkeypatch):
     Path("own.py").write_text(OWN)
     options = ["--workload=own.py:COUNTER", "--checker=own.py:no_adds", "--nemesis=none", "--time-limit=2"]
     found = verdicts(verdict_of("run", "--cluster=sim", "--seed=1", *options))
     assert (found["my-counter: statistics"], found["no-adds"]) == ("valid", "invalid")
     Path("imported").unlink()
     assert verdicts(verdict_of("check", "latest"))["no-adds"] == "unknown"
+    monkeypatch.setenv("XDG_STATE_HOME", "another-user")
     code, _, err = run("replay", "latest")
     assert (code, "--plugin own.py:COUNTER,own.py:no_adds" in err, Path("imported").exists()) == (3, True, False)
     assert verdicts(verdict_of(*shlex.split(replay_command(LATEST))[1:])) == found
