@@ -134,6 +134,7 @@ def test_init_writes_a_usable_experiment_and_never_overwrites(tmp_path: Path) ->
     assert Path("system.py").read_text() == "mine"
 
 
+@pytest.mark.slow
 @pytest.mark.docker
 def test_redis_sentinel_loses_acknowledged_writes(tmp_path: Path, node_image: str) -> None:
     Path("cut.toml").write_text('[[fault]]\nat = 4\nfor = 10\nkind = "partition"\n' + GROUPS)
