@@ -116,11 +116,12 @@ class ClientMembership:
         return Evidence(effective=started.effective, details=added.details | started.details, reason=started.reason)
 
     async def _empty(self, node: Node) -> None:
-        await kill_server(node)
-        if node.server is None:
-            await remove_data(node)
-        else:
-            await node.server.reset(self._errors.client.join_environment)
+        async with node.starting:  # a kill that ends now must not start the server on half-deleted data
+            await kill_server(node)
+            if node.server is None:
+                await remove_data(node)
+            else:
+                await node.server.reset(self._errors.client.join_environment)
 
     async def _reach(self, removal: _Removal, method: str | None, *, member: bool) -> Evidence:
         """Calls `method` on one node after another, until the nodes agree on whether the target is a member."""

@@ -198,9 +198,10 @@ class EtcdMembership:
     async def _start_and_promote(self, leader: str, learner: Member, members: Sequence[Member]) -> None:
         node = self._nodes[learner.node]
         if self._renewed.get(node.name) != learner.id:
-            await self._system.renew(node, [self._nodes[member.node] for member in members])
-            self._renewed[node.name] = learner.id
-            await self._system.start(node)
+            async with node.starting:  # a kill that ends now must not start the server on half-deleted data
+                await self._system.renew(node, [self._nodes[member.node] for member in members])
+                self._renewed[node.name] = learner.id
+                await self._system.start(node)
             self._progress_ns = self._world.now()
         if await self._system.status(self._world, node, timeout_s=REQUEST_TIMEOUT_S) is None:
             if await self._system.pid(node) is None:

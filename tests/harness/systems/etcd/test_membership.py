@@ -96,6 +96,7 @@ class Members:
     # MemberLifecycle
 
     async def renew(self, node: Node, members: Sequence[Node]) -> None:
+        assert node.starting.locked(), "another fault could start the server while its data is deleted"
         self.joined.append((node.name, [member.name for member in members]))
         self.runs[node.name] = 0
 
