@@ -118,11 +118,15 @@ async def only_the_servers_traffic_counts(site: Site) -> None:
     verified(await processes.kill(dead))
     impair = partial(packets.impair, impairment=Impairment(delay_s=0.02))
     for inject, heal in ((impair, packets.heal), (network.cut, network.heal)):
-        verified(await inject(FAULT, idle | busy))
-        await site.world.sleep(0.3)
-        affected = verified(await heal(FAULT)).details["affected"]
-        assert [affected[link.label] for link in idle] == [0, 0]
-        assert sum(affected[link.label] for link in busy) > 0
+        # The killed servers' last packets may still be on their way at first. Probes would count in every attempt.
+        for _ in range(5):
+            verified(await inject(FAULT, idle | busy))
+            await site.world.sleep(0.3)
+            affected = verified(await heal(FAULT)).details["affected"]
+            counts = [sum(affected[link.label] for link in links) for links in (idle, busy)]
+            if counts[0] == 0 < counts[1]:
+                break
+        assert counts[0] == 0 < counts[1], affected
     verified(await processes.restart(dead))
 
 
