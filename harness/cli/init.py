@@ -115,7 +115,7 @@ budget = "2h"
 [[cell]]
 name = "faults"
 {system}
-nemesis = ["partition", "kill", "pause"]  # one cell for each, such as faults/kill
+nemesis = [{partition}"kill", "pause"]  # one cell for each, such as faults/kill
 
 [[cell]]
 name = "search"
@@ -154,7 +154,8 @@ def init(compose: str, services: str, debug: bool) -> None:
             services=f"services = {json.dumps(entries)}" if entries else NO_SERVICES,
         ),
         "night.toml": NIGHT.format(
-            system="\n".join(f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in system.items())
+            system="\n".join(f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in system.items()),
+            partition='"partition", ' if len(topology.names) > 1 else "",
         ),
     }
     missing = [name for name in files if not Path(name).exists()]

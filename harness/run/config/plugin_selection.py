@@ -23,6 +23,8 @@ NONE: Final = "none"
 USUAL: Final = "usual"
 """The default for `--nemesis`. A short run has time for only a few fault kinds, and these find the most bugs."""
 DEFAULT_FAULTS: Final = ("partition", "kill", "pause", "clock")
+BETWEEN_NODES: Final = ("network", "packets", "resets", "membership")
+"""The capabilities that have nothing to act on if there is only one node."""
 OWN_PLUGINS: Final = {"workload": "workload", "nemesis": "fault", "checker": "checker"}
 """The options that accept locations, each with the kind of plug-in that it selects."""
 

@@ -45,6 +45,12 @@ def test_defaults(monkeypatch: pytest.MonkeyPatch) -> None:
     assert (experiment.nodes, experiment.processes, experiment.time_limit) == (5, 10, 30.0)
 
 
+def test_a_single_node_gets_no_faults_between_nodes_unless_they_are_named() -> None:
+    assert set(build_experiment({"nodes": 1}).nemesis) == {"kill", "pause", "clock"}
+    assert {"partition", "packets", "membership"}.isdisjoint(build_experiment({"nodes": 1, "nemesis": "all"}).nemesis)
+    assert build_experiment({"nodes": 1, "nemesis": "partition"}).nemesis == ("partition",)
+
+
 def test_without_fuse_power_and_disk_faults_are_left_out_or_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fuse_check, "is_missing", lambda: True)
     everything = read_plan({"nemesis": "all"})
