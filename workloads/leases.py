@@ -5,12 +5,14 @@ than all earlier ones, and an old token releases nothing. An unreleased lease mu
 expire soon afterwards if the leader is stable.
 
 If the system can renew leases, some holders keep theirs for several times its TTL. Only such a lease lives through a
-change of leader, which must hand its timer over.
+change of leader, which must hand its timer over. Those holders take up most of a lock's time, so every second lock has
+none: its lease is usually one that must expire.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Final, cast
 
@@ -35,7 +37,7 @@ from raftstorm.workloads.register_generator import key_name
 TTL_S: Final = WorkloadOptions().lease_ttl_s
 KEPT: Final = 0.4
 ABANDONED: Final = 0.2
-RENEWING: Final = 0.25
+RENEWING: Final = 0.5
 """The share of new holders that renew their lease."""
 RENEWS_AGAIN: Final = 0.9
 RENEWALS_PER_TTL: Final = 3
@@ -104,9 +106,10 @@ class LeaseWorkload(KeyedWorkload):
             return super().generator(options, processes)
         # Each process has only one key. It would miss its renewals while it waits for another lock.
         per_key = max(2, -(-processes // options.keys))
+        sources = [self.operations(each, per_key) for each in (options, replace(options, renews_leases=False))]
         return gen.independent(
             partial(key_name, self.prefix),
-            lambda key: self.operations(options, per_key),
+            lambda key: sources[int(key.removeprefix(self.prefix)) % 2],
             processes_per_key=per_key,
             ops_per_key=options.ops_per_key,
         )

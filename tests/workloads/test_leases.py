@@ -53,5 +53,6 @@ def test_a_renewed_lease_must_survive(tmp_path, monkeypatch, bug):
     assert found == ({"renewed-lease-ended-early"} if bug else set())
     renewals = Counter((op.key, op.invoke.value) for op in run.history.operations if op.f == "renew")
     refused = [op for op in run.history.operations if op.f == "renew" and op.outcome == "fail"]
+    assert {key for key, _ in renewals} < {op.key for op in run.history.operations}, "some locks are left to expire"
     assert bool(refused) == bool(bug), "renewals must come in time"
     assert bug or (max(renewals.values()) > 6 and set(run.verdicts().values()) == {"valid"})

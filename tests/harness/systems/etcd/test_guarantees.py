@@ -19,6 +19,7 @@ from tests.end_to_end.conformance.checks import every_variant
 from tests.end_to_end.conformance.sites import NAMES, Site, on_one_local
 from tests.paths import ROOT
 
+pytestmark = pytest.mark.processes
 here = pytest.mark.skipif(
     platform.system() != "Linux" or which("etcd") is None, reason="etcd is not installed here (Debian: etcd-server)"
 )
@@ -77,7 +78,6 @@ def test_etcd_keeps_its_guarantees(tmp_path: Path, run: Run) -> None:
     assert all(fault["effective"] == fault["lifted"] > 0 for fault in verdict["faults"])
 
 
-@pytest.mark.processes
 @here
 def test_serializable_reads_are_not_linearizable(tmp_path: Path, run: Run) -> None:
     """An isolated follower keeps serving them."""
@@ -95,7 +95,6 @@ async def changes(site: Site) -> None:
         await every_variant(kind)(site)
 
 
-@pytest.mark.processes
 @here
 def test_members_are_removed_and_added_back() -> None:
     with on_one_local(system="etcd", names=NAMES[:3], faulty_disks=False) as do:
@@ -134,5 +133,5 @@ def test_a_lease_expires_late_if_the_leaders_clock_is_set_back(tmp_path: Path, r
     (tmp_path / "back.toml").write_text(
         '[[fault]]\nat = 3\nfor = 12\nkind = "clock"\nnodes = ["leader"]\noffset_s = -30'
     )
-    code, verdict = run("--workload", "leases", "--schedule", "back.toml", "--time-limit", "16")
+    code, verdict = run("--workload=leases", "--schedule=back.toml", "--time-limit=16", "--keys=16", "--concurrency=32")
     assert (code, {anomaly["kind"] for anomaly in verdict["anomalies"]}) == (1, {"lease-expired-late"})
