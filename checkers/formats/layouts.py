@@ -44,9 +44,9 @@ def unwrapped(data: bytes) -> tuple[bytes, str]:
     Line numbers stay the same. Any other file is returned as it is."""
     try:
         members = _members(data)
+        lists = dict(_lists(members, MAX_NESTING))
     except (ValueError, RecursionError):
         return _without_heading(data)
-    lists = dict(_lists(members, MAX_NESTING))
     names = {
         name: re.findall(rb'"([^"]+)"\s*:', first[0])
         for name, raw in lists.items()

@@ -25,6 +25,10 @@ def test_mutated_histories(seed: int) -> None:
             assert outcome(data, format) in ("history", "refused")
 
 
+def test_a_nested_name_that_is_not_utf_8() -> None:
+    assert outcome(b'{"Input": {"\xff": 1}, "Call": 1, "Return": 2}', "auto") == "refused"
+
+
 @pytest.mark.parametrize("data", SEEDS, ids=range(len(SEEDS)))
 def test_seed_inputs_are_valid(data: bytes) -> None:
     assert outcome(data, "auto") == "history"
