@@ -29,7 +29,7 @@ from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, FaultKind, Inj
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.system import PROBE_KEY, READY, UNAVAILABLE, LocatesKeys, System, traits
-from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.config.plan import Plan, find_limitations
 from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, describe_nodes, describe_status
 from raftstorm.harness.run.driver.status_monitor import FAST_INTERVAL_S, Monitor
 from raftstorm.harness.run.progress import Display, Progress
@@ -139,9 +139,12 @@ class _Diagnosis:
             found += "" if healthy else f"; the cluster did not recover: {self.unhealthy}"
             hint = "see the servers' logs, or leave this fault out"
             yield Check(item, ok and healthy, found, hint)
+        limitations = find_limitations(self.plan.experiment, self.plan.backend)  # the images are here by now
         for name in plugins.names("fault"):
-            if limitation := self.plan.limitations.get(plugins.load("fault", name).needs):
-                yield Check(f"{name} fault", None, f"unsupported: {limitation.reason}")
+            if (needs := plugins.load("fault", name).needs) in limitations:
+                yield Check(f"{name} fault", None, f"unsupported: {limitations[needs].reason}")
+            elif needs in self.plan.limitations:
+                yield Check(f"{name} fault", None, "not tried, because the image was not here yet: run doctor again")
 
     async def wait_healthy(self) -> bool:
         started = self.world.now()
@@ -238,6 +241,8 @@ async def check_failover(world: World, view: ClusterView, capabilities: Capabili
     followers = [name for name in view.members_only().replicas if name not in (old, *view.leaders)]
     if old is None or not followers or not (capabilities.network or capabilities.processes):
         return Check(ITEM, None, "not measured: it takes a leader, a follower, and partition or kill faults")
+    if monitor.leadership.several_leaders:
+        return Check(ITEM, None, "not measured: without groups, a successor cannot be distinguished from the other leaders")
     fault: Injection = PARTITION.from_schedule({"groups": [[old]]}, view) if capabilities.network else Kill((old,))
     action, began_ns = "isolated" if capabilities.network else "killed", world.now()
     try:

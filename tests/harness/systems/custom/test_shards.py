@@ -102,3 +102,4 @@ def test_doctor_tries_faults_with_several_leaders(tmp_path, reports, item, found
     assert code == 0
     assert checks[item]["found"].startswith(found)
     assert checks["pause fault"]["ok"]
+    assert checks["failover"]["found"].startswith("not measured") == (reports == "one-role")
