@@ -23,7 +23,7 @@ from raftstorm.checkers.coverage.run_outline import PlannedStep
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.harness import plugins
-from raftstorm.harness.errors import CannotRun, PluginError
+from raftstorm.harness.errors import PluginError, StartFailed
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load, Stop
 from raftstorm.harness.nemesis.nemesis import HEAL_DEADLINE_S, Nemesis
@@ -376,7 +376,7 @@ def _log(message: str, error: BaseException | None) -> None:
 
 
 async def wait_leader(world: World, monitor: Monitor, seconds: float) -> None:
-    """Waits for a leader. On timeout, raises CannotRun with each node's status."""
+    """Waits for a leader. On timeout, raises StartFailed with each node's status."""
     deadline = world.now() + int(seconds * 1e9)
     while not monitor.is_ready():
         monitor.raise_error()
@@ -387,7 +387,7 @@ async def wait_leader(world: World, monitor: Monitor, seconds: float) -> None:
                 problem = "The cluster did not become ready"
             elif missing := [name for name, group in monitor.leadership.groups().items() if not group.leaders]:
                 problem += f" in group {missing[0]}"
-            raise CannotRun(f"{problem} within {seconds:g} s: {describe_nodes(monitor)}.")
+            raise StartFailed(f"{problem} within {seconds:g} s: {describe_nodes(monitor)}.", "ready")
         await world.sleep(POLL_INTERVAL_S)
 
 

@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 
 import raftstorm
+from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.execution import real_runner
 from tests.command import RUN_NAME
 from tests.end_to_end.processes import finish, lines, run, run_extended, start, wait
 from tests.harness.systems.custom import dictionary
@@ -49,6 +51,17 @@ def test_a_system_can_be_passed_as_an_object(tmp_path: Path, monkeypatch: pytest
     system = dictionary.Dictionary(dictionary.DictionaryClient)
     folder = raftstorm.run(system=system, results=str(tmp_path), **dictionary.OPTIONS)
     assert folder.verdict()["verdict"] == "valid"
+
+
+def test_a_cluster_without_a_leader_is_recorded_as_not_ready(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A nightly run blames the tested commit for that."""
+    monkeypatch.setattr(real_runner, "LEADER_DEADLINE_S", 1.0)
+    members = {"startup_timeout_s": 1.0, "status": lambda self: "follower"}
+    system = dictionary.Dictionary(type("NoLeader", (dictionary.DictionaryClient,), members))
+    with pytest.raises(CannotRun, match="within 1 s"):
+        raftstorm.run(system=system, results=str(tmp_path), **dictionary.OPTIONS)
+    [metadata] = {file.resolve() for file in tmp_path.glob("**/run.json")}
+    assert json.loads(metadata.read_text())["start_failure"] == "ready"
 
 
 @pytest.mark.parametrize(
