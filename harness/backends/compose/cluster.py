@@ -15,7 +15,7 @@ from raftstorm.harness.backends.clock_setup import NO_CLOCKS, ClockSetup
 from raftstorm.harness.backends.compose import server_process
 from raftstorm.harness.backends.compose.container import ContainerSpec, ServiceContainer, container_spec
 from raftstorm.harness.backends.compose.images import BUILD_REPOSITORY, Image, Upgrade, image_volumes
-from raftstorm.harness.backends.compose.observation import LONG_PATIENCE_S, Observer
+from raftstorm.harness.backends.compose.observation import LONG_TIMEOUT_S, Observer
 from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.roles import find_jobs, may_be_job
@@ -152,7 +152,7 @@ class ComposeCluster(DockerCluster):
     async def _start_services(self, nodes: Mapping[str, Node]) -> None:
         """Starts the services, and meanwhile checks the guesses: a wrong one may be why a node never becomes ready."""
         project, timeout_s = self._project, max(READY_TIMEOUT_S, self._traits.startup_timeout_s)
-        jobs = {name: LONG_PATIENCE_S for name in project.supporting if may_be_job(name, project.services, nodes)}
+        jobs = {name: LONG_TIMEOUT_S for name in project.supporting if may_be_job(name, project.services, nodes)}
         jobs |= {name: timeout_s for name in project.supporting if name in find_jobs(project.services)}
         doubtful = doubtful_nodes(project, self._topology) if self._probe else set()
         doubtful = {name for name in doubtful if not project.services[name].restart_policy.on_success}

@@ -27,9 +27,9 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.topology import Selector, Topology
 
 POLL_INTERVAL_S: Final = 0.25
-PATIENCE_S: Final = 5.0
+TIMEOUT_S: Final = 5.0
 """How long a guess may fail before other ports are tried, and again once the client works somewhere else."""
-LONG_PATIENCE_S: Final = 20.0
+LONG_TIMEOUT_S: Final = 20.0
 """The same where a slow start is the more likely reason."""
 
 
@@ -81,18 +81,18 @@ class Observer:
         while True:
             elapsed_s = time.monotonic() - began
             await self._inspect()
-            if startup.done or elapsed_s > PATIENCE_S:
-                await self._try(elapsed_s > (PATIENCE_S if self._marked or self._working() else LONG_PATIENCE_S))
+            if startup.done or elapsed_s > TIMEOUT_S:
+                await self._try(elapsed_s > (TIMEOUT_S if self._marked or self._working() else LONG_TIMEOUT_S))
             working = self._working()
             working_s, starting_s = working_s if working else elapsed_s, starting_s if startup.done else elapsed_s
             failing = [names for names in self._groups.values() if self._fails(names)]
             if working and not await self._may_be_job(elapsed_s - working_s):
-                patience_s = PATIENCE_S if all(map(self._seems_misjudged, failing)) else LONG_PATIENCE_S
+                timeout_s = TIMEOUT_S if all(map(self._seems_misjudged, failing)) else LONG_TIMEOUT_S
                 restarts = 0 in self._exits.values() or await self._find_members()
-                if (elapsed_s - working_s > patience_s) if failing else (startup.done or restarts):
+                if (elapsed_s - working_s > timeout_s) if failing else (startup.done or restarts):
                     return
             broken = ProbeResult.BROKEN in (self._results.get(each) for each in self._guess.items())
-            if not working and elapsed_s - starting_s > (2 * PATIENCE_S if broken else 2 * LONG_PATIENCE_S):
+            if not working and elapsed_s - starting_s > (2 * TIMEOUT_S if broken else 2 * LONG_TIMEOUT_S):
                 return
             await asyncio.sleep(POLL_INTERVAL_S)
 
@@ -143,7 +143,7 @@ class Observer:
     async def _may_be_job(self, waited_s: float) -> bool:
         """Returns True while a node that listens on no port may yet start to, or finish."""
         quiet = [name for name in self._doubtful if self._exits[name] is None and not self._sockets[name].listening]
-        return waited_s < LONG_PATIENCE_S and not all([await self.containers[name].is_idle() for name in quiet])
+        return waited_s < LONG_TIMEOUT_S and not all([await self.containers[name].is_idle() for name in quiet])
 
     def _choose_ports(self, working: Mapping[str, int]) -> dict[str, int]:
         """Returns the nodes that clients should connect to, with their ports."""

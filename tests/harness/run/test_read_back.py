@@ -25,7 +25,7 @@ READABLE = [
     *("register", "follower-reads", "set", "counter", "queue", "stream", "bank", "claims", "append", "rw-register"),
     *("watch", "sessions", "lin-kv", "txn-list-append", "txn-rw-register"),
 ]
-PATIENCE_S = 10
+TIMEOUT_S = 10
 
 
 class Run:
@@ -51,7 +51,7 @@ class Run:
                 return await call(session, request)
 
             monkeypatch.setattr(MemorySession, "_call", call_or_reject)
-            await read_back.run(mix.final(PATIENCE_S, interpreter.keys), PATIENCE_S)
+            await read_back.run(mix.final(TIMEOUT_S, interpreter.keys), TIMEOUT_S)
             self.seconds = (world.now() - began) / 1e9
             await interpreter.close()
 
@@ -78,7 +78,7 @@ def test_one_node_that_serves_late_is_enough(monkeypatch, name):
 def test_writes_stay_unread_if_no_node_serves(monkeypatch, name):
     run = Run(monkeypatch, [name], lambda node, seconds: False)
     assert run.unread
-    assert PATIENCE_S < run.seconds < 2 * PATIENCE_S + 1
+    assert TIMEOUT_S < run.seconds < 2 * TIMEOUT_S + 1
 
 
 def test_nothing_is_read_for_locks_and_ids(monkeypatch):

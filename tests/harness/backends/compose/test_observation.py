@@ -43,7 +43,7 @@ if "LISTEN" in os.environ:
 def raftstorm(tmp_path, monkeypatch, capsys, node_image):
     """Writes a compose file and a client, and returns a function that runs a command with them."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(observation, "PATIENCE_S", 0.5)
+    monkeypatch.setattr(observation, "TIMEOUT_S", 0.5)
     Path("program.py").write_text(PROGRAM)
 
     def run(services, *arguments, ports=()):
