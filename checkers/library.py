@@ -51,7 +51,7 @@ from raftstorm.checkers.formats.field_map import MapOption
 from raftstorm.checkers.formats.layouts import Converter
 from raftstorm.checkers.history import READS, History, HistoryError
 from raftstorm.checkers.isolation_levels import ALIASES, WEAKER_LEVELS, canonical_model
-from raftstorm.checkers.readings import check_every_reading, describe_checked
+from raftstorm.checkers.readings import WAY_OUT, check_every_reading, describe_checked
 from raftstorm.checkers.runner import run_checker
 from raftstorm.checkers.verdict import Result, Verdict, merge
 
@@ -157,7 +157,8 @@ def check_all(
         try:
             result = run_checker(checker, Recording(strong), model_budget, clock, reraise=(ModelMismatch,))
         except ModelMismatch as error:
-            raise HistoryError(candidate.line_of(error.event), f"{error.reason} (checked as {model.name})") from error
+            reason = f"{error.reason} (checked as {model.name})" + (f"; {WAY_OUT}" if history.readings else "")
+            raise HistoryError(candidate.line_of(error.event), reason) from error
         return [
             require_success(result, candidate),
             *(run_checker(weak_read_checker(initial), Recording(part), budget(), clock) for part in weak),

@@ -168,7 +168,8 @@ class Recorder:
     def known(self, operations):
         """Returns what the file can prove. A flag alone does not tell a refusal from a timeout, and a field that is
         always omitted tells nothing."""
-        if self.zeros == "omitted" and not any(op.f == "cas" and flag(op) for op in operations):
+        swaps = [op for op in operations if op.f == "cas"]
+        if self.zeros == "omitted" and not (any(map(flag, swaps)) and any(op.expected for op in swaps)):
             operations[:] = [op for op in operations if op.f != "cas"]
         if self.outcome != "flag":
             return operations

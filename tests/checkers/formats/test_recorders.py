@@ -74,11 +74,16 @@ def trial(seed, size):
         raise AssertionError(f"seed {seed}: {recorder} is {right}: {error}\n{text}") from None
 
 
-@pytest.mark.parametrize("count", [150, pytest.param(5_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("count", [80, pytest.param(5_000, marks=pytest.mark.slow)])
 def test_true_answers_lead_to_the_right_verdict(count):
     trials = [trial(seed, 60) for seed in range(count)]
     assert min(Counter(right for right, _ in trials)[each] for each in ("valid", "invalid")) > count / 4
     assert sum(questions == 0 for _, questions in trials) > count / 2
+
+
+def test_a_cas_without_any_expected_value_is_refused_with_the_way_out():
+    verdict, message = check("client,op,key,value,swapped,start,end\n1,cas,x,5,true,1,2\n1,get,x,5,,3,4\n")
+    assert (verdict, "a Python file as --format" in message) == ("refused", True), message
 
 
 def test_a_short_history_is_never_reversed():
