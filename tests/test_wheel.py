@@ -150,6 +150,7 @@ def test_only_our_own_name_is_taken(wheel: Path) -> None:
     assert "raftstorm/node_image/Dockerfile" in names
 
 
+@pytest.mark.slow
 def test_a_source_distribution_has_everything(wheel: Path, tmp_path: Path) -> None:
     subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "sdist", "-d", tmp_path], cwd=ROOT, check=True)
     (packed,) = tmp_path.glob("*.tar.gz")

@@ -138,7 +138,7 @@ on_linux = pytest.mark.skipif(sys.platform != "linux", reason="local processes n
 @pytest.mark.parametrize(
     ("backend", "system"),
     [
-        pytest.param("docker", CURRENT, marks=pytest.mark.docker),
+        pytest.param("docker", CURRENT, marks=[pytest.mark.docker, pytest.mark.slow]),
         pytest.param("local", CURRENT, marks=on_linux),
         pytest.param("local", RELEASED, marks=on_linux, id="local, as version 0.1.0 had it written"),
     ],

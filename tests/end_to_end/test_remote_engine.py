@@ -22,7 +22,7 @@ from tests.command import command
 from tests.end_to_end.processes import SHORT_HEAL_DEADLINE, finish, leftovers, lines, start, wait
 from tests.harness.backends.docker.daemon import Daemon, storage_driver, unavailable_reason
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
 HERE: Final = "10.77.0.1"
 ENGINE: Final = "10.77.0.2"

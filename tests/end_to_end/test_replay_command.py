@@ -84,6 +84,7 @@ def test_live_run(project: Path) -> None:
     assert_reproduces(printed_command(output), project, "results/runs/latest")
 
 
+@pytest.mark.slow
 def test_live_run_on_real_nodes(project: Path) -> None:
     (project / "test_restart.py").write_text(
         TEST_MODULE.replace('"sim"', '"local", rate=60').replace("forget-vote", "never-sync")

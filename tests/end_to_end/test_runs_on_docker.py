@@ -66,6 +66,7 @@ def test_clean_spares_an_active_run_and_sigint_stops_it_cleanly(
     assert leftovers(engine, name) == []
 
 
+@pytest.mark.slow
 def test_second_signal_aborts_the_run(tmp_path: Path, name: str, engine: docker.DockerClient) -> None:
     history = tmp_path / "results" / "runs" / name / "history.jsonl"
     process = start(tmp_path, "run", "--nodes", "3", "--time-limit", "300", "--nemesis", "none", "--name", name)

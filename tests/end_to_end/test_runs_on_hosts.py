@@ -100,6 +100,7 @@ def test_tcpdump_captures_only_the_servers_traffic(machines: Hosts, finished_run
     assert finished_run.elsewhere in {end for flow in flows["h2"] for end in flow}
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is not installed here (Debian: etcd-server)")
 def test_custom_server_binary(machines: Hosts, tmp_path: Path, name: str) -> None:
     check(tmp_path, ["--cluster", "ssh", "--inventory", machines.inventory(), "--name", name])
@@ -140,6 +141,7 @@ def test_a_crash_is_reported_with_its_signal(machines: Hosts, tmp_path: Path, na
     assert (code, "h2 was terminated by signal 6 (SIGABRT)" in anomaly["text"]) == (1, True), err
 
 
+@pytest.mark.slow
 def test_lost_ssh_connection_is_a_harness_error(
     machines: Hosts, tmp_path: Path, name: str, capsys: pytest.CaptureFixture[str]
 ) -> None:

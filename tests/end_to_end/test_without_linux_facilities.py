@@ -87,6 +87,7 @@ def test_the_pytest_fixture() -> None:
     assert "1 passed" in python("-m pytest test_it.py")
 
 
+@pytest.mark.slow
 @pytest.mark.docker
 @pytest.mark.usefixtures("node_image")
 def test_containers_with_clock_faults() -> None:

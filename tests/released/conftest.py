@@ -12,14 +12,19 @@ from pathlib import Path
 
 import pytest
 
+from tests.sampling import slow_after
+
 RELEASES = sorted(Path(__file__).parent.glob("version_*"))
 
 
-def releases_with(path: str) -> pytest.MarkDecorator:
-    """Restricts `stored` to the releases that had a feature, identified by a file that they stored."""
+def releases_with(path: str, *, costly: bool = False) -> pytest.MarkDecorator:
+    """Restricts `stored` to the releases that had a feature, identified by a file that they stored.
+
+    A `costly` test is slow for all but the oldest of them, which differs most from today's code."""
     releases = [release for release in RELEASES if (release / path).exists()]
     assert releases, path
-    return pytest.mark.parametrize("stored", releases, indirect=True, ids=lambda release: release.name)
+    cases = slow_after(1, releases) if costly else releases
+    return pytest.mark.parametrize("stored", cases, indirect=True, ids=lambda release: release.name)
 
 
 @pytest.fixture(params=RELEASES, ids=lambda release: release.name)

@@ -48,7 +48,7 @@ def test_workload_and_checker(stored: Path) -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
-@releases_with("server.py")
+@releases_with("server.py", costly=True)
 def test_system_and_fault(stored: Path) -> None:
     verdicts = run_with_plug_ins(
         "--cluster local --system pysyncobj --workload register --nemesis one-processor --nemesis-interval 1"
@@ -85,7 +85,7 @@ def test_node_protocol(stored: Path) -> None:
     assert command("run", "--node-command", adapter, "--nemesis-interval", "2", *options.split()) == 0
 
 
-@releases_with("pytest_examples.py")
+@releases_with("pytest_examples.py", costly=True)
 def test_pytest_fixture(stored: Path) -> None:
     Path("pytest.ini").write_text("[pytest]\nraftstorm =\n  cluster=sim\n  nodes=3\n  seed=1\n")
     arguments = [sys.executable, "-m", "pytest", "pytest_examples.py"]

@@ -9,7 +9,7 @@ import inspect
 import json
 import subprocess
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from importlib.metadata import entry_points
 from importlib.util import find_spec
 from pathlib import Path
@@ -55,16 +55,22 @@ def test_entry_points(stored: Path, released: Any) -> None:
     assert removed(released, {group: entry_points(group=group).names for group in released}) == []
 
 
+COSTLY = ("run", "shrink", "pinpoint", "nightly", "doctor")
+"""By default, these commands run only on the latest release's data, and must print the fields of all releases."""
+
+
+def json_cases() -> Iterator[object]:
+    for path, interface in INTERFACES.items():
+        for command, fields in interface.get("json", {}).items():
+            is_costly, is_latest = command.split()[0] in COSTLY, path == RELEASES[-1]
+            of_all = [field for each in INTERFACES.values() for field in each.get("json", {}).get(command, ())]
+            expected = of_all if is_costly and is_latest else fields
+            marks = [pytest.mark.slow] * (is_costly and not is_latest)
+            yield pytest.param(path, command, expected, id=f"{path.name}-{command[:20]}", marks=marks)
+
+
 @pytest.mark.processes
-@pytest.mark.parametrize(
-    ("stored", "command", "fields"),
-    [
-        pytest.param(path, command, fields, id=f"{path.name}-{command[:20]}")
-        for path, interface in INTERFACES.items()
-        for command, fields in interface.get("json", {}).items()
-    ],
-    indirect=["stored"],
-)
+@pytest.mark.parametrize(("stored", "command", "fields"), list(json_cases()), indirect=["stored"])
 def test_json_fields(stored: Path, command: str, fields: list[str]) -> None:
     missing = set(fields) - describe.json_fields(command)
     if command.startswith("explore"):  # counts by fault kind, which has only the kinds that the search chose

@@ -9,12 +9,14 @@ from pathlib import Path
 
 import pytest
 
+from tests.sampling import slow_after
+
 pytestmark = pytest.mark.processes
 
 REPOSITORY = Path(__file__).parents[2]
 
 
-@pytest.fixture(params=["485d4cf", "07b4c14", "eebfded9"], autouse=True)
+@pytest.fixture(params=slow_after(1, ["485d4cf", "07b4c14", "eebfded9", "4354899c"]), autouse=True)
 def released_node(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Extracts the release's node from the Git history to ./node."""
     command = ["git", "-C", REPOSITORY, "archive", "--prefix=node/", f"{request.param}:node_image"]

@@ -170,7 +170,7 @@ def test_a_live_run_reopens_with_the_same_operations(stored: Path) -> None:
 
 
 @pytest.mark.processes
-@releases_with("nights")
+@releases_with("nights", costly=True)
 def test_failures_of_earlier_nightly_runs_stay_known(stored: Path) -> None:
     assert command("nightly", "night.toml", "--results", "nights") == 1
     summary = json.loads(Path("nights/latest/night.json").read_text())

@@ -98,14 +98,14 @@ def compare(write: str, level: str, seeds: range) -> None:
 @pytest.mark.parametrize("write", CHECKS)
 @pytest.mark.parametrize("level", ATOMIC_LEVELS)
 def test_verdicts_equal_brute_force(write: str, level: str) -> None:
-    compare(write, level, range(80))
+    compare(write, level, range(40))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("write", CHECKS)
 @pytest.mark.parametrize("level", ATOMIC_LEVELS)
 def test_verdicts_equal_brute_force_on_many_seeds(write: str, level: str) -> None:
-    compare(write, level, range(80, 700))
+    compare(write, level, range(40, 700))
 
 
 @pytest.mark.heavy

@@ -20,6 +20,7 @@ from tests.end_to_end.processes import SHORT_HEAL_DEADLINE, finish, leftovers, l
 FEW_BYTES = 300_000
 
 
+@pytest.mark.slow
 @pytest.mark.docker
 @pytest.mark.usefixtures("node_image")
 def test_container_is_removed_during_the_run(tmp_path: Path, name: str, engine: docker.DockerClient) -> None:

@@ -76,6 +76,7 @@ def test_killed_at_a_random_moment(
     check_history(tmp_path, name, seen, capsys)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("moment", MOMENTS)
 def test_killed_on_plain_hosts(
     tmp_path: Path, name: str, plain_hosts: Hosts, moment: int, capsys: pytest.CaptureFixture[str]

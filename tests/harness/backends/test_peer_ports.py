@@ -115,6 +115,7 @@ def test_docker(name: str, node_image: str) -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.docker
 def test_ssh(name: str, node_image: str, tmp_path: Path) -> None:
     with hosts(NAMES, node_image, tmp_path) as machines:

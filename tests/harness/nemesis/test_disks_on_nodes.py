@@ -264,6 +264,7 @@ async def exit_code(site: Site, name: str) -> int:
     return (await node.control.run(f"cd {node.layout.code} && {shlex.join(command)}", timeout_s=60)).exit_code
 
 
+@pytest.mark.slow
 @pytest.mark.docker
 def test_in_containers(node_image: str) -> None:
     name = f"test-disks-{uuid4().hex[:8]}"

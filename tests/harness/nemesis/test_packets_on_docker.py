@@ -125,6 +125,7 @@ SYMPTOMS: dict[str, tuple[Impairment, Callable[[dict[str, Any]], bool]]] = {
 }
 
 
+@pytest.mark.slow
 def test_tcp_observes_each_impairment() -> None:
     on_two_nodes(impairments)
 

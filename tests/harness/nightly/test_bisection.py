@@ -49,7 +49,12 @@ def test_bug_in_one_of_eight_commits_is_found() -> None:
 @pytest.mark.processes
 @pytest.mark.parametrize(
     ("cluster", "code"),
-    [("sim", "def ("), ("sim", "import no_such_module"), ("local", "def ("), ("local", "import no_such_module")],
+    [
+        ("sim", "def ("),
+        ("local", "import no_such_module"),
+        pytest.param("sim", "import no_such_module", marks=pytest.mark.slow),
+        pytest.param("local", "def (", marks=pytest.mark.slow),
+    ],
 )
 def test_broken_source_is_a_red_result_with_all_outputs(cluster: str, code: str) -> None:
     create_repository(runs=1, nemesis="none", cluster=cluster)

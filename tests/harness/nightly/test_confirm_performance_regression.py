@@ -11,6 +11,7 @@ from tests.harness.nightly.repository import LATEST, commit, create_repository, 
 pytestmark = [pytest.mark.heavy, pytest.mark.usefixtures("in_tmp_path")]
 
 
+@pytest.mark.slow
 def test_extra_syncs_are_a_latency_regression() -> None:
     # With this many syncs, the election after a full restart can take long enough to violate liveness.
     create_repository(runs=6, nemesis="none", final_restart=False)

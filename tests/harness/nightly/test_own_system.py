@@ -22,6 +22,7 @@ from tests.end_to_end.processes import run
 from tests.harness.backends.compose.conftest import compose_installed  # noqa: F401 (a fixture)
 from tests.harness.nightly.repository import LATEST
 from tests.harness.nightly.small_server import change, create_compose, create_local
+from tests.sampling import slow_after
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]
 
@@ -79,7 +80,7 @@ def test_the_version_of_an_executable_is_its_digest_and_what_the_user_states() -
 
 @pytest.mark.docker
 @pytest.mark.usefixtures("compose_installed")
-@pytest.mark.parametrize("folder", ["server", "."], ids=["in the same repository", "outside it"])
+@pytest.mark.parametrize("folder", slow_after(1, ["server", "."]), ids=["in the same repository", "outside it"])
 def test_a_checkout_builds_the_old_source_with_todays_variables(folder: str) -> None:
     Path("server").mkdir()
     with chdir("server"):

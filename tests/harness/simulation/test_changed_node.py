@@ -18,6 +18,7 @@ from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.simulate import simulate
 from tests.command import command
 from tests.harness.exploring.helpers import experiment
+from tests.sampling import slow_after
 
 pytestmark = [pytest.mark.heavy, pytest.mark.usefixtures("in_tmp_path")]
 
@@ -178,17 +179,16 @@ SNAPSHOTS = (
 )
 
 
-@pytest.mark.parametrize("layer", COMPRESSED_BY)
+@pytest.mark.parametrize("layer", slow_after(1, COMPRESSED_BY))
 def test_copy_may_encode_its_snapshots_differently(layer: str) -> None:
     copied("mine", *COMPRESSED_BY[layer])
     assert command(*SNAPSHOTS.split()) == 0
 
 
+@pytest.mark.parametrize("layer", slow_after(1, COMPRESSED_BY))
 @pytest.mark.parametrize(
-    "layer", [pytest.param(layer, marks=[pytest.mark.slow] * (layer != "state machine")) for layer in COMPRESSED_BY]
-)
-@pytest.mark.parametrize(
-    "bug", ["snapshot-without-sessions", "reapply-after-snapshot", "skip-after-snapshot", "merge-snapshot"]
+    "bug",
+    slow_after(2, ["snapshot-without-sessions", "reapply-after-snapshot", "skip-after-snapshot", "merge-snapshot"]),
 )
 def test_snapshot_bugs_are_found_in_any_encoding(layer: str, bug: str, capsys: pytest.CaptureFixture[str]) -> None:
     copied("mine", *COMPRESSED_BY[layer])

@@ -13,6 +13,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.nemesis.fault_arguments import DELAYED_DETAILS
 from raftstorm.results.storage.store import find
 from tests.command import command
+from tests.sampling import slow_after
 
 NS = 1_000_000_000
 RESULTS = Path("results/runs")
@@ -64,7 +65,7 @@ def details(event: Event) -> dict[str, Any]:
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("seed", ["1", "2", "3"])
+@pytest.mark.parametrize("seed", slow_after(1, ["1", "2", "3"]))
 def test_faults_recur_at_the_same_times_and_targets(seed: str) -> None:
     kinds = "partition,kill,pause,clock,packets,power,disk"
     options = ("--seed", seed, "--time-limit", "12")

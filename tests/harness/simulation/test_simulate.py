@@ -213,9 +213,9 @@ def test_the_seed_decides_everything() -> None:
 
 
 def test_determinism_across_hash_seeds() -> None:
-    first = own_digests()
-    for seed in ("1", "2"):
-        assert digests(sys.executable, PYTHONHASHSEED=seed) == first
+    """This process has a random hash seed, unless the environment sets one."""
+    other = "2" if os.environ.get("PYTHONHASHSEED") == "1" else "1"
+    assert digests(sys.executable, PYTHONHASHSEED=other) == own_digests()
 
 
 @pytest.mark.parametrize("version", ["3.11", "3.12", "3.13"])

@@ -11,7 +11,7 @@ from raftstorm.harness.nemesis.themes import THEMES, choose_theme
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.run.config.loading import build_experiment, read_plan
 from raftstorm.harness.simulation import swarm
-from raftstorm.harness.simulation.simulate import simulate
+from raftstorm.harness.simulation.simulate import Simulation
 
 NAMES = ["n1", "n2", "n3"]
 KINDS = load_kinds(build_experiment({"cluster": "sim"}).nemesis)
@@ -104,4 +104,6 @@ def test_when_swarm_is_enabled(swarmed: bool) -> None:
 def test_default_concurrency_is_random(requested: dict[str, str], expected: set[str]) -> None:
     options = {"cluster": "sim", "nodes": 3, "time-limit": 1.0, "rate": 10.0, "workload": "register"}
     options |= {"swarm": True, **requested}
-    assert {simulate(read_plan(options, {"seed": seed})).experiment.concurrency for seed in range(12)} == expected
+    assert {
+        Simulation(read_plan(options, {"seed": seed})).outcome.experiment.concurrency for seed in range(12)
+    } == expected

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from tests.node_image.raft.fuzzer import FuzzedCluster, Violation
+from tests.sampling import slow_after
 
 pytestmark = pytest.mark.heavy
 
@@ -19,7 +20,7 @@ def fuzz(size: int, seed: int, steps: int = 4000, **options: Any) -> FuzzedClust
     return cluster
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", slow_after(3, range(8)))
 def test_safety_under_faults_and_liveness_afterwards(seed: int) -> None:
     cluster = fuzz(3 + seed % 3, seed)
     assert cluster.history.highest_committed > 50
@@ -27,7 +28,7 @@ def test_safety_under_faults_and_liveness_afterwards(seed: int) -> None:
     cluster.check_liveness()
 
 
-@pytest.mark.parametrize("seed", range(100, 108))
+@pytest.mark.parametrize("seed", slow_after(3, range(100, 108)))
 def test_safety_during_membership_changes(seed: int) -> None:
     """Paper, section 6: two disjoint majorities never decide, however a change is interrupted."""
     cluster = fuzz(4 + seed % 3, seed, changes=True)

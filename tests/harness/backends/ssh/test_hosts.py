@@ -70,7 +70,7 @@ async def start(cluster: HostsCluster) -> RealWorld:
     ("user", "needs", "base"),
     [
         (ROOT, NETWORK, "/var/lib/raftstorm"),
-        (SUDOER, NETWORK, "/var/lib/raftstorm"),
+        pytest.param(SUDOER, NETWORK, "/var/lib/raftstorm", marks=pytest.mark.slow),
         (PLAIN, {"processes"}, "/home/plain/.raftstorm"),
     ],
 )
@@ -283,6 +283,7 @@ def test_cancelled_during_startup(machines: Hosts, name: str) -> None:
     assert machines.changes(before) == []
 
 
+@pytest.mark.slow
 def test_packet_faults_use_the_runs_rules_and_agent(machines: Hosts, name: str) -> None:
     """Both are removed even if the fault was not healed. The run's name may exceed the limit on socket paths."""
     machine = machines.machines[0]

@@ -193,6 +193,7 @@ def test_workers_with_a_different_build_are_refused(
     assert not Path("results").exists()
 
 
+@pytest.mark.slow
 @needs_dask
 @pytest.mark.docker
 @pytest.mark.usefixtures("in_tmp_path", "compose_installed")

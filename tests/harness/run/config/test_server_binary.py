@@ -58,6 +58,7 @@ def test_on_this_machine(tmp_path: Path) -> None:
     check(tmp_path, ["--cluster", "local", "--nodes", "3"], PATH=str(commands))
 
 
+@pytest.mark.slow
 @needs_etcd
 @pytest.mark.docker
 @pytest.mark.usefixtures("node_image")

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from raftstorm.checkers.raft_invariants import INVARIANTS
+from raftstorm.harness.simulation.external import conformance
 from tests.command import command
 from tests.harness.live.time_travel.simulator_driver import player
 
@@ -124,6 +125,8 @@ def test_time_travel_replays_requests_into_a_new_process(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize(("mode", "text"), [("minimal", "agree in all"), ("unseeded", "differ at step")])
-def test_doctor_checks_determinism(mode: str, text: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_doctor_checks_determinism(mode: str, text: str, capsys: pytest.CaptureFixture[str], monkeypatch) -> None:
+    if mode == "unseeded":  # the scenarios would repeat until each feature has been exercised by chance
+        monkeypatch.setattr(conformance, "_SCENARIOS", ())
     assert (command("doctor", "--node-command", adapter(mode)) == 0) == (mode == "minimal")
     assert text in capsys.readouterr().out

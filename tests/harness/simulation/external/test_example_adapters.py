@@ -57,6 +57,7 @@ def build_etcd_adapter(old: str = "", new: str = "") -> str:
     return "./adapter"
 
 
+@pytest.mark.slow
 def test_etcd_raft_conforms() -> None:
     assert command("doctor", "--node-command", build_etcd_adapter()) == 0
 

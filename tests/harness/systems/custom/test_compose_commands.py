@@ -32,6 +32,7 @@ def test_doctor(project: Path) -> None:
     assert {"node db", "clock fault", "pause fault"} <= {row["item"] for row in json.loads(out)["checks"] if row["ok"]}
 
 
+@pytest.mark.slow
 def test_a_pytest_run_can_be_replayed_with_the_printed_command(project: Path) -> None:
     (project / "test_mine.py").write_text(
         "import pytest\n@pytest.mark.raftstorm(system='system.py', compose='compose.yml', rate=100)\n"
@@ -47,6 +48,7 @@ def test_a_pytest_run_can_be_replayed_with_the_printed_command(project: Path) ->
     assert (fault["kind"], fault["effective"]) == ("clock", 1)
 
 
+@pytest.mark.slow
 def test_nightly(project: Path) -> None:
     cell = 'name = "mine"\ncompose = "compose.yml"\nsystem = "system.py"\nnemesis = "none"\ntime-limit = 3\nruns = 1'
     (project / "night.toml").write_text(f"[[cell]]\n{cell}\n")

@@ -68,6 +68,7 @@ variant = "isolate-one"
 CHANGES = {"membership": ("leader", "followers", "hand-over"), "replacements": ("leader",)}
 
 
+@pytest.mark.slow
 @here
 def test_etcd_keeps_its_guarantees(tmp_path: Path, run: Run) -> None:
     (tmp_path / "story.toml").write_text(SCHEDULE)

@@ -1,0 +1,8 @@
+"""Keeps repetitions of a test out of the default run. `pytest -m slow` and CI's rotation still run them."""
+
+import pytest
+
+
+def slow_after(count, cases):
+    """Returns the cases of a test with one parameter, all but the first `count` of them marked as slow."""
+    return [pytest.param(case, marks=[pytest.mark.slow] * (number >= count)) for number, case in enumerate(cases)]
