@@ -34,6 +34,7 @@ nodes = ["n2"]
 
 
 @pytest.mark.slow
+@pytest.mark.processes
 def test_a_trigger_kills_a_server_that_is_still_starting(tmp_path):
     shutil.copy(versioned_server.__file__, tmp_path / "system.py")
     versioned_server.write_version(tmp_path / "v1")

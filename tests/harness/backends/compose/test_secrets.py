@@ -19,8 +19,8 @@ pytestmark = [pytest.mark.docker, pytest.mark.usefixtures("compose_installed")]
 MARKS = ("zq7dotenv", "zq7envfile", "zq7file", "zq7shell", "plainword")
 SERVER = """
 import json, os, urllib.parse
-told = [os.environ["DSN"], os.environ["API_KEY"], os.environ["WORD"], open("/run/secrets/tls").read()]
-print("panic: cannot use", told, json.dumps(told), urllib.parse.quote(os.environ["DSN"]), flush=True)
+values = [os.environ["DSN"], os.environ["API_KEY"], os.environ["WORD"], open("/run/secrets/tls").read()]
+print("panic: cannot use", values, json.dumps(values), urllib.parse.quote(os.environ["DSN"]), flush=True)
 """ + dictionary.SERVER.replace("127.0.0.1", "0.0.0.0").replace(
     "data.__setitem__", "lambda key, value: data.update({key: value}) if value % 2 else open(os.environ['DSN'])"
 )

@@ -234,6 +234,7 @@ def test_of_two_leaders_without_terms_the_role_goes_to_the_one_that_faults_targe
 
 
 @pytest.mark.slow
+@pytest.mark.processes
 def test_on_local_processes(capsys):
     assert command(*RUN, "--nodes=1", "--concurrency=4", "--time-limit=12", f"--name={RUN_NAME}") == 1
     assert command("shrink", RUN_NAME, "--system=system.py", "--json") == 0

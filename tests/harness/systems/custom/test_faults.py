@@ -177,6 +177,7 @@ def project(tmp_path):
 
 @linux
 @pytest.mark.slow
+@pytest.mark.processes
 def test_a_bug_is_found_only_through_the_custom_fault_and_replays(project):
     code, out, err = run(project, *RUN, "--nemesis=force-snapshot", f"--name={RUN_NAME}")
     assert code == 1, out + err
@@ -190,6 +191,7 @@ def test_a_bug_is_found_only_through_the_custom_fault_and_replays(project):
 
 @linux
 @pytest.mark.slow
+@pytest.mark.processes
 def test_the_built_in_faults_do_not_find_that_bug(project):
     code, out, err = run(project, *RUN, "--nemesis=kill,pause", "--time-limit=15", "--nemesis-interval=2")
     assert code == 0, out + err
@@ -216,6 +218,7 @@ def test_pytest_and_live_commands_inject_them(raftstorm_cluster):
 
 @linux
 @pytest.mark.slow
+@pytest.mark.processes
 def test_doctor_tries_them(project):
     code, out, err = run(project, "doctor", *FLAGS, "--nemesis=shrink-cache,shut-down", "--json")
     assert code == 0, err

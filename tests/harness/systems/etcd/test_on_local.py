@@ -39,6 +39,7 @@ def valid_history(directory: Path, *options: str) -> str:
 
 
 @pytest.mark.slow
+@pytest.mark.processes
 @needs_etcd
 def test_deletes_and_transactions_are_valid_under_defragmentation(tmp_path: Path) -> None:
     history = valid_history(tmp_path, "--nemesis=defragment,kill", "--nemesis-interval=2", "--time-limit=12")
@@ -46,6 +47,7 @@ def test_deletes_and_transactions_are_valid_under_defragmentation(tmp_path: Path
 
 
 @pytest.mark.slow
+@pytest.mark.processes
 @needs_etcd
 def test_watches_are_valid_under_compaction(tmp_path: Path) -> None:
     """The operations are scripted to end with a put, because older servers drop a delete at the compacted revision."""

@@ -85,6 +85,7 @@ def test_services_keep_their_data_and_serve_every_node_after_their_host_restarts
 
 
 @pytest.mark.slow
+@pytest.mark.processes
 def test_kill_reaches_the_child_of_a_script(tmp_path):
     schedule = '[[fault]]\nat = 0.5\nuntil = 1.0\nkind = "kill"\nnodes = ["n3"]\n'
     script = f"flock -n lock true || exit 7\nflock lock sleep 100 &\n{wrapper()}"
@@ -94,6 +95,7 @@ def test_kill_reaches_the_child_of_a_script(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.processes
 def test_other_output_is_an_anomaly(tmp_path):
     code, out, _ = run_node(tmp_path, f"echo starting\n{wrapper()}", "--time-limit 1", run=run)
     assert code == 1
