@@ -196,7 +196,10 @@ def _saw(op: Operation) -> bool:
 
 
 def _writes(op: Operation) -> bool:
-    return op.f not in READS and (op.f != "cas" or op.outcome is EventType.INFO or op.matched)
+    """A compare-and-set from a value to itself only observes that value."""
+    if op.f == "cas":
+        return canonical(op.value[0]) != canonical(op.value[1]) and (op.outcome is EventType.INFO or op.matched)
+    return op.f not in READS
 
 
 def _value(op: Operation) -> Any:
