@@ -20,8 +20,6 @@ from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.run.config.loading import normalize
 from tests.harness.exploring.real_search import compacting
 
-pytestmark = pytest.mark.processes
-
 EVENTS = {"log applying snapshot": {CUT: 2, CRASH: 2}, "log restarting": {CRASH: 2}}
 
 

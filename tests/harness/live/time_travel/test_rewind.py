@@ -12,8 +12,6 @@ import pytest
 from raftstorm.harness.live.time_travel import checkpoints
 from tests.harness.live.time_travel.simulator_driver import player
 
-pytestmark = pytest.mark.heavy
-
 COMMANDS = (
     "run 1s",
     "kill leader --for 2s",
@@ -31,6 +29,7 @@ COMMANDS = (
 )
 
 
+@pytest.mark.processes
 def test_rewinding_and_repeating_is_deterministic(tmp_path: Path) -> None:
     with player(tmp_path) as simulation:
         seen = [simulation.digest()]
@@ -47,6 +46,7 @@ def test_rewinding_and_repeating_is_deterministic(tmp_path: Path) -> None:
         assert simulation.digest() == seen[-1]
 
 
+@pytest.mark.processes
 def test_rewinding_by_time_keeps_earlier_commands(tmp_path: Path) -> None:
     with player(tmp_path) as simulation:
         simulation.execute("run 2s")
@@ -70,6 +70,7 @@ def test_rewinding_by_time_keeps_earlier_commands(tmp_path: Path) -> None:
         assert simulation.execute("status").endswith(" s: waiting for the cluster")
 
 
+@pytest.mark.processes
 def test_refused_commands_change_nothing(tmp_path: Path) -> None:
     with player(tmp_path) as simulation:
         simulation.execute("run 1s")
@@ -95,6 +96,7 @@ def test_refused_commands_change_nothing(tmp_path: Path) -> None:
             assert simulation.digest() == before
 
 
+@pytest.mark.processes
 def test_an_ended_run_can_be_inspected_and_rewound(tmp_path: Path) -> None:
     with player(tmp_path, time_limit=5) as simulation:
         assert simulation.execute("run 60s") == "the run has ended: use back or stop"
@@ -143,6 +145,7 @@ def test_the_number_of_checkpoints_is_bounded(monkeypatch: pytest.MonkeyPatch) -
     assert made[-1] > 500_000  # ten minutes and more
 
 
+@pytest.mark.processes
 def test_killing_a_checkpoint_ends_the_later_ones(tmp_path: Path) -> None:
     """An earlier checkpoint takes over. Killing the first process leaves nothing behind."""
     with player(tmp_path, rate=60) as simulation:

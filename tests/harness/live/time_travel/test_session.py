@@ -23,8 +23,6 @@ from raftstorm.testing import Cluster
 from tests.command import command
 from tests.harness.live.time_travel.test_rewind import descendants, wait_gone
 
-pytestmark = pytest.mark.heavy
-
 SMALL = ("--cluster", "sim", "--nodes", "3")
 SCRIPT = """
 run 1s
@@ -51,6 +49,7 @@ def stored(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, str]:
     return results, done.stdout
 
 
+@pytest.mark.processes
 def test_a_script_is_executed_and_checked(stored: tuple[Path, str]) -> None:
     results, printed = stored
     responses = re.findall(r"^> (.*)\n((?:(?!>).*\n)*)", printed, re.MULTILINE)
@@ -75,6 +74,7 @@ def faults(folder: Path) -> list[tuple[int, str, object]]:
     )
 
 
+@pytest.mark.processes
 def test_the_exported_schedule_repeats_the_faults(stored: tuple[Path, str], monkeypatch: pytest.MonkeyPatch) -> None:
     results, _ = stored
     schedule = results / "story.toml"
@@ -86,6 +86,7 @@ def test_the_exported_schedule_repeats_the_faults(stored: tuple[Path, str], monk
     assert faults(results / "again") == faults(results / "first")
 
 
+@pytest.mark.processes
 def test_a_stopped_run_reopens_identically(stored: tuple[Path, str]) -> None:
     results, _ = stored
     opened = live(results, "stop", "first", "--name", "opened")
@@ -95,6 +96,7 @@ def test_a_stopped_run_reopens_identically(stored: tuple[Path, str]) -> None:
     assert again["by_hand"] == first["by_hand"]
 
 
+@pytest.mark.processes
 def test_a_failed_run_reopens_just_before_its_anomaly(tmp_path: Path) -> None:
     simulated = ["--cluster", "sim", "--seed", "2", "--rate", "30", "--name", "failed"]
     assert command("run", *simulated, "--bug", "forget-vote", "--results", str(tmp_path)) == 1
@@ -125,6 +127,7 @@ def test_what_cannot_be_opened_is_refused(
     assert [path.name for path in tmp_path.iterdir()] == ["real"]
 
 
+@pytest.mark.processes
 def test_an_election_is_reported_once(tmp_path: Path) -> None:
     script = "run 1s\nkill leader --hold\nrun until leader changes\nundo\nrun 1s\n"
     output = live(tmp_path, script, *SMALL, "--seed", "1").stdout
@@ -132,6 +135,7 @@ def test_an_election_is_reported_once(tmp_path: Path) -> None:
     assert re.fullmatch(r", \d{3} ms after the kill", report)
 
 
+@pytest.mark.processes
 def test_ctrl_c_stops_gracefully(tmp_path: Path) -> None:
     started = [sys.executable, "-m", "raftstorm", "live", *SMALL, "--results", str(tmp_path)]
     with subprocess.Popen(started, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
@@ -143,6 +147,7 @@ def test_ctrl_c_stops_gracefully(tmp_path: Path) -> None:
     assert process.returncode == 2  # too few operations for a verdict
 
 
+@pytest.mark.processes
 def test_ctrl_c_interrupts_a_long_advance(tmp_path: Path) -> None:
     started = [sys.executable, "-m", "raftstorm", "live", *SMALL, "--name", "it", "--results", str(tmp_path)]
     with subprocess.Popen(started, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
@@ -156,6 +161,7 @@ def test_ctrl_c_interrupts_a_long_advance(tmp_path: Path) -> None:
     assert decode((tmp_path / "it" / "history.jsonl").read_bytes()).events[-1].time < 60e9
 
 
+@pytest.mark.processes
 def test_disabled_random_faults_are_not_recorded(tmp_path: Path) -> None:
     options = [*SMALL, "--seed", "1", "--rate", "20", "--nemesis", "partition", "--name", "calm"]
     live(tmp_path, "heal\nrun 10s\n", *options)
@@ -163,6 +169,7 @@ def test_disabled_random_faults_are_not_recorded(tmp_path: Path) -> None:
     assert '"command"' not in (tmp_path / "calm" / "history.jsonl").read_text()
 
 
+@pytest.mark.processes
 def test_another_client_can_stop_the_run(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     started = [sys.executable, "-m", "raftstorm", "live", *SMALL, "--results", str(tmp_path)]
     with subprocess.Popen(started, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
@@ -174,6 +181,7 @@ def test_another_client_can_stop_the_run(tmp_path: Path, capsys: pytest.CaptureF
         assert "Report: " in process.stdout.read()
 
 
+@pytest.mark.processes
 def test_a_killed_run_leaves_no_process_and_reopens(tmp_path: Path) -> None:
     options = {"cluster": "sim", "steered": True, "results": str(tmp_path), "rate": 60}
     session = BackgroundRun(dispatch.with_seed_and_name(build_experiment(options)))
