@@ -197,6 +197,10 @@ def test_claims_agree_with_the_simulator():
     assert {"operation", "leader", "cut-off", "fault", "no-fault", "stale-reads", "failover", "gap"} <= {*facts}
 
 
+def test_a_write_between_two_polls_is_not_attributed_to_the_earlier_leader():
+    assert checked_facts("small quorum", 9, indexes=True)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("scenario", SCENARIOS)
 @pytest.mark.parametrize("seed", range(2, 12))

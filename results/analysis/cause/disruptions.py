@@ -99,8 +99,14 @@ def serving_leader(node: str, time: int, evidence: Evidence) -> Leadership | Non
     """Returns the leadership under which a client of a node was served: its own, or else the only one."""
     own = [each for each in last_leaders(time, evidence) if each.node == node]
     own += [each for each in evidence.leaderships if each.node == node and time < each.begin <= time + POLL_NS]
-    leaders = own[:1] or last_leaders(time, evidence)
-    return leaders[0] if len(leaders) == 1 else None
+    if own:
+        return own[0]
+    leaders = last_leaders(time, evidence)
+    if len(leaders) != 1:
+        return None
+    # If an election came between the polls before and after this time, either leader may have served the client.
+    is_replaced = any(leaders[0].end < time < each.begin <= time + POLL_NS for each in evidence.leaderships)
+    return None if is_replaced else leaders[0]
 
 
 def successor(old: Leadership, begin: int, end: int, evidence: Evidence) -> Leadership | None:
