@@ -7,20 +7,20 @@ threads are daemons and are never joined, so a stuck call delays neither the run
 from __future__ import annotations
 
 import asyncio
+import gc
 import sys
-from collections.abc import Callable, Iterable
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import cache
 from importlib.machinery import ExtensionFileLoader
 from inspect import isawaitable
+from logging import Logger
 from queue import SimpleQueue
 from threading import Thread
-from traceback import walk_stack
-from types import FrameType
-from typing import Any, NamedTuple
-
-from raftstorm.checkers.formatting.exception_text import package_of
+from types import BuiltinFunctionType, FrameType, FunctionType, ModuleType
+from typing import Any, Final, NamedTuple
 
 
 class Outcome(NamedTuple):
@@ -52,11 +52,6 @@ class ClientThread:
         if self._task is not None:
             self._call_in_loop(self._task.cancel)
         return self._task is not None
-
-    def stack(self) -> list[FrameType]:
-        """Returns the frames that the thread is executing."""
-        innermost = sys._current_frames().get(self._thread.ident or 0)
-        return [frame for frame, _ in walk_stack(innermost)] if innermost else []
 
     def stop(self) -> None:
         """Ends the thread after the jobs submitted so far."""
@@ -98,10 +93,37 @@ class ClientThread:
 # points to, and the whole harness dies of a segmentation fault.
 
 
-def uses_native_code(client: object, stack: Iterable[FrameType]) -> bool:
-    """Looks at the third-party packages of the client's attributes, and at those on the stack of its current call."""
-    held = {type(value).__module__.partition(".")[0] for value in list(vars(client).values())}
-    return any(map(_has_extension, {*held, *map(package_of, stack)} - sys.stdlib_module_names))
+MAX_OBJECTS: Final = 2000
+_CODE: Final = (ModuleType, type, FunctionType, BuiltinFunctionType)
+_OWN_PACKAGE: Final = __name__.partition(".")[0]
+
+
+def uses_native_code(client: object) -> bool:
+    """Looks at the third-party packages of what the client holds, and of the globals that its methods name.
+
+    The stack of its call would be more exact, but walking another thread's frames can crash Python 3.11."""
+    classes = [each for each in type(client).__mro__ if _package(each) != _OWN_PACKAGE]
+    methods = [each for cls in classes for each in vars(cls).values() if isinstance(each, FunctionType)]
+    named = [method.__globals__.get(name) for method in methods for name in method.__code__.co_names]
+    packages = set(map(_package, _reachable([*vars(client).values(), *named])))
+    return any(map(_has_extension, packages - sys.stdlib_module_names))
+
+
+def _reachable(roots: Iterable[object]) -> Iterator[object]:
+    """Yields the nearest objects first, and does not look inside code or the harness's own objects."""
+    queue, seen = deque(roots), set[int]()
+    while queue and len(seen) < MAX_OBJECTS:
+        if id(value := queue.popleft()) not in seen:
+            seen.add(id(value))
+            yield value
+            if not issubclass(type(value), (*_CODE, FrameType, Logger)) and _package(value) != _OWN_PACKAGE:
+                queue += gc.get_referents(value)
+
+
+def _package(value: object) -> str:
+    owner: Any = value if issubclass(type(value), _CODE) else type(value)
+    name = getattr(owner, "__name__" if isinstance(owner, ModuleType) else "__module__", "")
+    return str(name).partition(".")[0]
 
 
 @cache

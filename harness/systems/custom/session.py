@@ -173,7 +173,7 @@ class ClientSession:
             return
         thread = connection.thread
         blocked = connection.call is not None and connection.call.running() and not thread.cancel()
-        if blocked and connection.connected and not uses_native_code(connection.client, thread.stack()):
+        if blocked and connection.connected and not uses_native_code(connection.client):
             # Closing a connection from another thread is the only way to interrupt a blocking call.
             thread.stop()
             thread = ClientThread()

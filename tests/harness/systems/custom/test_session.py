@@ -77,9 +77,10 @@ def test_a_stuck_blocking_call_times_out_and_is_interrupted_by_close() -> None:
     assert closed.wait(30)
 
 
-@pytest.mark.parametrize("found_by", ["attribute", "stack"])
+@pytest.mark.parametrize("found_by", ["attribute", "name"])
 def test_a_library_with_native_code_is_closed_only_after_its_call_returns(found_by: str) -> None:
     entered, release, closed, threads = threading.Event(), threading.Event(), threading.Event(), []
+    pool = {"idle": [numpy.zeros(1)]}
 
     def wait(*arguments: Any) -> None:
         threads.append(threading.current_thread())
@@ -87,11 +88,11 @@ def test_a_library_with_native_code_is_closed_only_after_its_call_returns(found_
         release.wait()
 
     def write(self: Any, key: str, value: int) -> None:
-        if found_by == "stack":
-            numpy.fromfunction(wait, [1])
-        else:
-            self.connection = numpy.zeros(1)
-            wait()
+        self.pool = pool
+        wait()
+
+    def write_by_name(self: Any, key: str, value: int) -> None:
+        numpy.fromfunction(wait, [1])
 
     def close(self: Any) -> None:
         threads.append(threading.current_thread())
@@ -99,7 +100,8 @@ def test_a_library_with_native_code_is_closed_only_after_its_call_returns(found_
 
     async def main() -> None:
         node = Node("n1", "127.0.0.1", 0, "", None)  # type: ignore[arg-type]
-        session = client(write=write, close=close).as_system().connect(RealWorld(1), node, timeout_s=30, session="s")
+        system = client(write=write_by_name if found_by == "name" else write, close=close).as_system()
+        session = system.connect(RealWorld(1), node, timeout_s=30, session="s")
         pending = asyncio.create_task(session.call(*WRITE))
         await asyncio.to_thread(entered.wait, 30)
         session.close()
