@@ -151,9 +151,10 @@ def _abort(process: subprocess.Popen[bytes]) -> None:
 
 def _read_entry(run: PlannedRun, child: ChildResult) -> JournalEntry:
     if child.exit_code not in VERDICT_EXIT_CODES:
-        return _start_failure_entry(run, child) or error_entry(
-            run, child.last_error or f"exited with code {child.exit_code} and no message"
-        )
+        reason = child.last_error or f"exited with code {child.exit_code} and no message"
+        if (number := -(child.exit_code or 0)) > 0:  # its last line is then only a progress message
+            reason = f"the raftstorm process was terminated by signal {number} ({signal.strsignal(number)})"
+        return _start_failure_entry(run, child) or error_entry(run, reason)
     try:
         return stored_entry(run, msgspec.json.decode(child.last_output, type=dict[str, Any]), child.lag_ms)
     except (msgspec.MsgspecError, StoreError) as error:

@@ -42,6 +42,14 @@ def test_a_failed_build_command_is_a_failure_with_its_log() -> None:
     assert load_run(LATEST / failure["artifact"]).missing[0].startswith("The system did not start. `seq 100;")
 
 
+def test_a_run_that_dies_of_a_signal_is_reported_with_it() -> None:
+    create_local()
+    with Path("system.py").open("a") as file:
+        file.write("import os\nKv.install = lambda *_, **__: os.kill(os.getpid(), 9)\n")
+    code, out, _ = run(Path(), "nightly", "night.toml")
+    assert (code, "terminated by signal 9" in out) == (2, True), out
+
+
 @pytest.mark.docker
 @pytest.mark.usefixtures("compose_installed")
 def test_a_failed_compose_build_is_a_failure_with_its_log(node_image: str) -> None:
