@@ -40,12 +40,11 @@ _FRAGMENT: Final = re.compile(r"[A-Za-z][A-Za-z_-]+(?: [A-Za-z][A-Za-z_-]*)*")
 
 def log_event(line: str, nodes: Collection[str] = ()) -> str | None:
     """Returns the event for lines like this one, or None if it has no words or continues another line."""
-    if line[:1].isspace():
+    stamp = find_timestamp(line)
+    prefix = stamp.end if stamp is not None and stamp.end <= MAX_PREFIX else 0
+    if line[:1].isspace() and not prefix:  # some servers, such as Consul, indent every line
         return None
-    if structured := _MESSAGE.search(line):
-        line = structured[1]
-    elif (stamp := find_timestamp(line)) is not None and stamp.end <= MAX_PREFIX:
-        line = line[stamp.end :]
+    line = structured[1] if (structured := _MESSAGE.search(line)) else line[prefix:]
     line = _VARIABLE.sub("#", line[:300])
     for node in nodes:
         if node in line:

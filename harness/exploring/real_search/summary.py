@@ -94,5 +94,6 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
         yield "no trigger was used: they need kill, power, pause or partition faults on local or container nodes."
     for what, pool, key in (("workloads", space.workloads, "workload"), ("faults", space.kinds, "nemesis")):
         tried = {name for outcome in outcomes for name in outcome.choices[key]}
+        tried.update(kind for outcome in outcomes for kind in outcome.faults)  # triggers start faults too
         if untried := [name for name in pool if name not in tried]:
             yield f"these {what} were not tried: {', '.join(untried)}. Resume the search, or name them with --{key}."

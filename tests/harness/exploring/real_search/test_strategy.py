@@ -54,6 +54,7 @@ def search(space, runs, **figures):
         ('{"msg":"8e9e05c5 became leader at term 3"}', "became leader at term", "election"),
         ('time="2026-01-02T03:04:05Z" level=info msg="compacted 40 entries"', "compacted.*entries", "compaction"),
         ("2026-01-02 03:04:05.678 INFO voted for alpha in term=7", "INFO voted for.*in term", "election"),
+        ("    2026-01-02T03:04:05.678Z starting snapshot up to: 70", "starting snapshot up to", "snapshot"),
         ("replaying /data/wal-0003.log", "replaying", "recovery"),
         ("No snapshot found", "No snapshot found", "other"),
     ],
