@@ -12,7 +12,7 @@ from typing import Final
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.leadership import ReplicationGroup, polled_groups
-from raftstorm.checkers.cluster.node_timelines import Leadership
+from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership
 from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS, key_groups
 from raftstorm.checkers.cluster.version_changes import assess_changes
 from raftstorm.checkers.coverage.gaps import Finding, unread_gap
@@ -174,8 +174,10 @@ def _leader_changes(recording: Recording, run: RunOutline) -> Iterator[Finding]:
     if disturbed and _changed_leader(group, run):
         yield "Faults caused a change of leader."
     elif disturbed and len(held := {(each.node, each.term) for each in _during_main(group.leaderships, run)}) == 1:
-        text = f"{held.pop()[0]} stayed leader throughout, so no failover was tested. {advice}"
-        yield Gap("undisturbed-leader", text)
+        node, (begin, end) = held.pop()[0], run.main
+        deposed = any(begin <= each.time <= end and each.role != LEADER for each in group.timelines[node].states)
+        led = f"No node but {node} was seen as leader" if deposed else f"{node} stayed leader throughout"
+        yield Gap("undisturbed-leader", f"{led}, so no failover was tested. {advice}")
 
 
 def _during_main(leaderships: Iterable[Leadership], run: RunOutline) -> list[Leadership]:

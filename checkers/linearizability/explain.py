@@ -18,7 +18,7 @@ An old value seen on only one node is a stale read rather than a lost write, bec
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise
@@ -206,7 +206,7 @@ class _Case(Case[Action]):
             text += fmt.acknowledgement(written[0])
         elif self._cut_time and self._appended:
             text += f"; no operation open at {self._cut_time} or invoked later can have restored it"
-        return self._stale_kind(last, old[0]), text, written
+        return self._stale_kind(last, old[0], {action.value for action in rest}), text, written
 
     def _written_before_cut(self, value: Value) -> Sequence[Operation]:
         """Returns the last write of the value that completed before the start of the retained suffix."""
@@ -218,7 +218,7 @@ class _Case(Case[Action]):
     def _if_initial(self, value: Value) -> str:
         return " (the initial value)" if value == canonical(self.initial) else ""
 
-    def _stale_kind(self, last: Action, old: Value) -> str:
+    def _stale_kind(self, last: Action, old: Value, newer: Collection[Value]) -> str:
         if last.kind == CAS:
             return "stale-cas"
         since = [a for a in self.all_actions if a.certain and a.returned >= last.returned]
@@ -228,7 +228,14 @@ class _Case(Case[Action]):
         }
         reappeared = any(other_values & set(required_values(a)) for a in since if a.returned > showed_old[-1].returned)
         excluded = len({self._server(a) for a in showed_old}) > 1 and not reappeared
-        return "lost-write" if excluded else "stale-read"
+        return "lost-write" if excluded and self._was_replaced(old, newer) else "stale-read"
+
+    def _was_replaced(self, old: Value, newer: Collection[Value]) -> bool:
+        """Returns False if the writes overlapped. The value that stayed may then simply be the later one."""
+        shown = (a.returned for a in self.all_actions if a.certain and old in (a.value, *required_values(a)))
+        since = -1 if old == canonical(self.initial) else min(shown)
+        updates = (a for a in self.all_actions if a.kind != READ and a.value in newer and a.value != old)
+        return any(a.invoked > since or old in required_values(a) for a in updates)
 
     def _server(self, action: Action) -> object:
         """Returns the node that responded, or the process if nodes are not recorded."""

@@ -99,6 +99,12 @@ def test_every_node_must_answer_clients(on_n2, role, expected):
     assert gaps(findings) == expected
 
 
+@pytest.mark.parametrize(("role", "text"), [("leader", "n1 stayed leader"), ("follower", "No node but n1 was seen")])
+def test_a_leader_that_returns_without_terms_did_not_stay(role, text):
+    findings = assess(FAULT, statuses=[poll(0, "n1", "leader"), poll(5, "n1", role), poll(9, "n1", "leader")])
+    assert [gap.text.startswith(text) for gap in findings if getattr(gap, "kind", "") == "undisturbed-leader"] == [True]
+
+
 @pytest.mark.parametrize(
     ("faults", "later", "expected"),
     [

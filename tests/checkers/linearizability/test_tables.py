@@ -203,6 +203,12 @@ def test_invalid(rows: Sequence[Row], kind: str, needed: Sequence[int], text: st
     assert anomaly.details["minimal"]
 
 
+def test_the_later_of_two_overlapping_writes_does_not_lose_the_other() -> None:
+    writes = [(0, "w", 1, 0, 3), (1, "w", 2, 1, 2)]
+    reads = [(2, "r", 2, 4, 5), (3, "r", 1, 6, 7), (2, "r", 2, 8, 9), (4, "r", 2, 10, 11)]
+    assert [anomaly.kind for anomaly in check_register(operations([*writes, *reads])).anomalies] == ["stale-read"]
+
+
 @pytest.mark.parametrize(
     ("name", "algorithm"),
     [
