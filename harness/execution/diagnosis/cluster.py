@@ -242,7 +242,7 @@ async def check_failover(world: World, view: ClusterView, capabilities: Capabili
     if old is None or not followers or not (capabilities.network or capabilities.processes):
         return Check(ITEM, None, "not measured: it takes a leader, a follower, and partition or kill faults")
     if monitor.leadership.several_leaders:
-        return Check(ITEM, None, "not measured: without groups, a successor cannot be distinguished from the other leaders")
+        return Check(ITEM, None, "not measured: without groups, its successor could be any of the other leaders")
     fault: Injection = PARTITION.from_schedule({"groups": [[old]]}, view) if capabilities.network else Kill((old,))
     action, began_ns = "isolated" if capabilities.network else "killed", world.now()
     try:
