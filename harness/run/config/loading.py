@@ -39,7 +39,6 @@ from raftstorm.harness.run.config.option import Option
 from raftstorm.harness.run.config.plan import Plan, create_plan, find_limitations, read_topology
 from raftstorm.harness.run.config.plugin_selection import (
     ALL,
-    BETWEEN_NODES,
     NONE,
     OWN_PLUGINS,
     USUAL,
@@ -169,14 +168,12 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
         services=experiment.services if backend.has_guesses else tuple(backend.selection()),
         workload=resolve_workloads(experiment.workload, backend.system),
     )
-    topology = read_topology(backend)
-    script = read_schedule(experiment, topology)
+    script = read_schedule(experiment, read_topology(backend))
     limitations = find_limitations(experiment, backend)
     swarm = experiment.swarm
     if swarm is None:
         swarm = backend.simulated and list(experiment.nemesis) in ([ALL], [USUAL]) and script is None
-    unavailable = {*limitations, *(BETWEEN_NODES if len(topology.names) == 1 and not backend.simulated else ())}
-    faults = resolve_faults(experiment.nemesis, backend, unavailable, swarm=swarm) if script is None else script.kinds
+    faults = resolve_faults(experiment.nemesis, backend, limitations, swarm=swarm) if script is None else script.kinds
     random_faults = script is None and list(experiment.nemesis) != [NONE]
     if experiment.upgrade_to is not None and random_faults and UPGRADE.name not in kind_names(faults):
         faults = (*faults, UPGRADE.name)

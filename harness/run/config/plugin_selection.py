@@ -23,7 +23,7 @@ NONE: Final = "none"
 USUAL: Final = "usual"
 """The default for `--nemesis`. A short run has time for only a few fault kinds, and these find the most bugs."""
 DEFAULT_FAULTS: Final = ("partition", "kill", "pause", "clock")
-BETWEEN_NODES: Final = ("network", "packets", "resets", "membership")
+BETWEEN_NODES: Final = frozenset({"network", "packets", "resets", "membership"})
 """The capabilities that have nothing to act on if there is only one node."""
 OWN_PLUGINS: Final = {"workload": "workload", "nemesis": "fault", "checker": "checker"}
 """The options that accept locations, each with the kind of plug-in that it selects."""
@@ -104,6 +104,8 @@ def resolve_faults(
         return ()
     if list(requested) in ([ALL], [USUAL]):
         supported = set(backend.capabilities) - set(unavailable)
+        if not backend.simulated and len(backend.node_names()) == 1:
+            supported -= BETWEEN_NODES
         own = [plugin.name for kind, plugin in plugins.contributions(backend.system) if kind == "fault"]
         kinds = load_kinds(
             sorted([*DEFAULT_FAULTS, *own]) if list(requested) == [USUAL] and not backend.simulated else known
