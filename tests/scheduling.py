@@ -18,6 +18,8 @@ from xdist.scheduler import LoadFileScheduling
 from xdist.workermanage import WorkerController
 
 IO_BOUND: Final = (
+    "tests/harness/nightly/test_five_nights.py",
+    "tests/harness/backends/compose/test_etcd_example.py",
     "tests/harness/backends/ssh/test_hosts.py",
     "tests/end_to_end/conformance/test_backends.py",
     "tests/end_to_end/cleanup/test_killed.py",

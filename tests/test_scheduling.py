@@ -34,7 +34,7 @@ def test_assignment_does_not_depend_on_registration_order() -> None:
     assert assigned == {"gw0": ["waits.py"], "gw1": ["computes.py"]}
 
 
-def test_the_tests_in_the_rotation_of_slow_tests_exist() -> None:
+def test_the_tests_that_the_rotation_leaves_out_exist() -> None:
     for line in (ROOT / ".ci/rotation.txt").read_text().splitlines():
-        file, _, function = line.partition("::")
+        file, _, function = line.removeprefix("--deselect=").partition("::")
         assert f"def {function or 'test_'}" in (ROOT / file).read_text(), line

@@ -204,6 +204,7 @@ def test_the_start_up_hook_is_frozen() -> None:
     assert hashlib.sha256((ROOT / "raftstorm/old_names.pth").read_bytes()).hexdigest().startswith("7d444aa4b649")
 
 
+@pytest.mark.slow
 def test_the_pytest_plugin_in_such_a_project(python: Path, project: Path) -> None:
     """pytest discovers the plug-in, which imports nothing else into the test process."""
     (project / "test_failover.py").write_text(TESTS)

@@ -140,7 +140,9 @@ on_linux = pytest.mark.skipif(sys.platform != "linux", reason="local processes n
     [
         pytest.param("docker", CURRENT, marks=[pytest.mark.docker, pytest.mark.slow]),
         pytest.param("local", CURRENT, marks=on_linux),
-        pytest.param("local", RELEASED, marks=on_linux, id="local, as version 0.1.0 had it written"),
+        pytest.param(
+            "local", RELEASED, marks=[on_linux, pytest.mark.slow], id="local, as version 0.1.0 had it written"
+        ),
     ],
 )
 def test_run_finds_the_system_by_its_entry_point(backend: str, system: Path, tmp_path: Path) -> None:

@@ -94,6 +94,7 @@ def test_live_run_on_real_nodes(project: Path) -> None:
     assert "\nReproduced: " in output_of_failure(command, downloads)
 
 
+@pytest.mark.slow
 def test_pytest_failure(project: Path) -> None:
     (project / "test_restart.py").write_text(TEST_MODULE)
     assert_reproduces(printed_command(output_of_failure("pytest", project)), project, "results")

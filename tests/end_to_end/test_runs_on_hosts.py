@@ -132,6 +132,7 @@ def test_missing_tcpdump_is_reported_before_deployment(
     assert (code, err.splitlines()[-1]) == (3, "raftstorm: Host h2 (127.0.0.1) cannot run a node: it lacks tcpdump.")
 
 
+@pytest.mark.slow
 def test_a_crash_is_reported_with_its_signal(machines: Hosts, tmp_path: Path, name: str) -> None:
     process = start(tmp_path, *on(machines.inventory(), name, "--nemesis", "none", "--time-limit", "600", "--json"))
     wait(lambda: lines(tmp_path / "results" / "runs" / name / "history.jsonl") > 20, "20 events", process)

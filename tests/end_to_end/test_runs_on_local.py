@@ -142,6 +142,7 @@ def kept(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kept]:
         yield Kept(machine, began_ns, code, err)
 
 
+@pytest.mark.slow
 def test_clocks_drift_throughout_the_run(kept: Kept) -> None:
     assert kept.code == 0, kept.err
     recorded = kept.machine.recorded("kept")

@@ -77,6 +77,7 @@ def test_a_session_stops_gracefully_upgrades_and_downgrades(tmp_path):
     ]  # fmt: skip
 
 
+@pytest.mark.slow
 def test_a_version_that_refuses_the_old_data_is_invalid(tmp_path):
     write_version(tmp_path / "v2", data_format="2")
     code, out = random_upgrade(tmp_path)
@@ -95,6 +96,7 @@ def test_an_upgrade_is_ineffective_if_the_system_launches_another_file(tmp_path)
     assert "The upgrade from" not in out
 
 
+@pytest.mark.slow
 def test_an_upgrade_to_a_wrapper_that_replaces_itself_counts(tmp_path):
     write_version(tmp_path / "real")
     (tmp_path / "v2").write_text(f'#!/bin/sh\nexec {sys.executable} {tmp_path}/real "$@"\n')

@@ -55,7 +55,7 @@ def test_entry_points(stored: Path, released: Any) -> None:
     assert removed(released, {group: entry_points(group=group).names for group in released}) == []
 
 
-COSTLY = ("run", "shrink", "pinpoint", "nightly", "doctor")
+COSTLY = ("run", "shrink", "pinpoint", "nightly", "doctor", "explore")
 """By default, these commands run only on the latest release's data, and must print the fields of all releases."""
 
 

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from tests.command import command
+from tests.released.conftest import releases_with
 
 RESULTS = ("--results", "runs")
 NEW = {"of a later version": [{"a": None}]}
@@ -80,6 +81,7 @@ def test_unknown_members_change_no_verdict(
 
 
 @pytest.mark.heavy
+@releases_with("runs/valid", costly=True)
 def test_a_run_json_with_fewer_members(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = stored / "runs" / "valid" / "run.json"
     original = path.read_text()

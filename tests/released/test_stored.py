@@ -153,7 +153,7 @@ def test_comments_are_read_and_searched(stored: Path, capsys: pytest.CaptureFixt
 
 
 @pytest.mark.processes
-@releases_with("runs/live")
+@releases_with("runs/live", costly=True)
 def test_a_live_run_reopens_with_the_same_operations(stored: Path) -> None:
     assert command("check", "live", "--results", "runs") == 0
     reopen = [sys.executable, "-m", "raftstorm", "live", "live", "--results", "runs", "--name", "reopened"]

@@ -14,6 +14,7 @@ from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.library import check_bytes
 from raftstorm.checkers.operations.timestamp_order import Interval, interleave
 from tests.checkers.formats.writers import WRITERS, Call, edn_maps
+from tests.sampling import slow_after
 
 
 def random_step(rng: random.Random, model: str, number: int) -> tuple[str, Any, Any]:
@@ -45,7 +46,9 @@ def random_history(rng: random.Random, model: str) -> list[Call]:
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("model", ["cas-register", "kv", "counter", "set", "fifo-queue", "rw-register", "list-append"])
+@pytest.mark.parametrize(
+    "model", slow_after(3, ["cas-register", "set", "list-append", "kv", "counter", "fifo-queue", "rw-register"])
+)
 def test_every_format_gives_the_same_verdict(model: str) -> None:
     rng, seen = random.Random(model), Counter[str]()
     meanings = [None, False] + [True] * (model in ("cas-register", "kv", "counter", "set"))

@@ -46,7 +46,9 @@ def plain_hosts(node_image: str, tmp_path_factory: pytest.TempPathFactory) -> It
 
 
 @pytest.mark.parametrize("moment", MOMENTS)
-@pytest.mark.parametrize(("backend", "more"), [("docker", ["--tcpdump"]), ("local", [])])
+@pytest.mark.parametrize(
+    ("backend", "more"), [pytest.param("docker", ["--tcpdump"], marks=pytest.mark.slow), ("local", [])]
+)
 def test_killed_at_a_random_moment(
     tmp_path: Path,
     name: str,

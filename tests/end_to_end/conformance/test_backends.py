@@ -39,6 +39,8 @@ ON_DISKS = ("disk", "power")
 """The kinds that need faulty disks. tests/harness/nemesis/test_disks_on_nodes.py tests some of their variants by
 default.
 """
+LIKE_KILLS = ("restart", "terminate", "replace")
+"""On local nodes, these use the same process control as kills, and only slow tests try them."""
 MARKS = {
     "docker": [pytest.mark.docker, pytest.mark.slow],
     "ssh": [pytest.mark.docker, pytest.mark.slow],
@@ -89,7 +91,7 @@ def cases() -> Iterator[object]:
                 continue
             every = marks if backend == "sim" else [*marks, pytest.mark.slow]
             yield pytest.param(backend, checks.every_variant(kind), id=f"{backend}: every {name}", marks=every)
-            if backend == "local":
+            if backend == "local" and name not in LIKE_KILLS:
                 some = VariantSubset(kind, covering_variants(kind.variants))
                 yield pytest.param(backend, checks.every_variant(some), id=f"{backend}: some {name}", marks=marks)
 

@@ -20,6 +20,7 @@ from raftstorm.harness.world.random_streams import Fork
 from raftstorm.results.storage.failure_curve import Curve, read_curve
 from tests.command import command
 from tests.harness.exploring.helpers import experiment
+from tests.sampling import slow_after
 
 SMALL = ("--cluster", "sim", "--no-swarm", "--nodes", "3", "--workload", "register", "--time-limit", "8")
 CALM = (*SMALL, "--rate", "10", "--concurrency", "1n")
@@ -42,7 +43,7 @@ def pinpointed(capsys: pytest.CaptureFixture[str], run: Path, *options: str) -> 
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("at_s", [0.2, 1.5, 3.3])
+@pytest.mark.parametrize("at_s", slow_after(1, [1.5, 0.2, 3.3]))
 def test_forking_mid_run_equals_the_fork_option(at_s: float) -> None:
     """This covers active faults, future faults, and faults that end simultaneously."""
     options = {"time_limit": 4.0, "nemesis": "kill,partition,clock,packets,restart", "nemesis_interval": 1.0}
@@ -89,6 +90,7 @@ def test_inevitable_failure_has_no_step(tmp_path: Path, capsys: pytest.CaptureFi
     assert curve.answer.startswith("No decisive moment: the failure was inevitable from the start")
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 def test_random_failure_has_no_step(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Two clients get the same log index if their requests overlap, which depends on a millisecond of latency."""

@@ -33,6 +33,7 @@ from raftstorm.harness.systems.raft import RaftSystem
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.exploring.helpers import BUGGY, FOUND, MAX_SEEDS, experiment, first_finding, outcome
+from tests.sampling import slow_after
 
 SECOND = 1_000_000_000
 FAILURES = frozenset({FOUND.failure})
@@ -123,7 +124,7 @@ def test_final_checks_remain_if_only_they_fail() -> None:
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("seed", [2, 3, 6, 8, 9, 10, 14, 15])
+@pytest.mark.parametrize("seed", slow_after(3, [2, 3, 6, 8, 9, 10, 14, 15]))
 def test_script_repeats_a_random_run(seed: int) -> None:
     """These seeds have refused membership changes, retries, restart storms and triggers."""
 

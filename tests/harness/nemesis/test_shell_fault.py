@@ -86,6 +86,7 @@ def test_example_pins_and_unpins_servers(one_processor: FaultKind, on_site: Call
     on_site(check)
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 @on_two_processors
 @pytest.mark.usefixtures("one_processor")

@@ -27,6 +27,7 @@ def test_extra_syncs_are_a_latency_regression() -> None:
     assert "p50 ms" in [regression["figure"] for regression in run_nightly(2, 0)["slower"]]
 
 
+@pytest.mark.slow
 def test_doubled_election_timeout_is_a_failover_regression() -> None:
     Path("faults.toml").write_text('[[fault]]\nat = 0.5\nfor = 3.0\nkind = "kill"\nvariant = "leader"\n')
     create_repository(runs=6, time_limit=4, schedule="faults.toml")

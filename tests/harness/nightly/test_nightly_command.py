@@ -103,6 +103,7 @@ def test_failure_is_stored_once_and_replays_from_the_artifact(capsys: pytest.Cap
     assert again["anomalies"][0]["text"] == failed[-1].failures[0].text
 
 
+@pytest.mark.slow
 def test_resume_after_kill_executes_every_run_once() -> None:
     Path("night.toml").write_text(SIMULATED.format(name="quick", runs=8), "utf-8")
     process = subprocess.Popen([sys.executable, "-m", "raftstorm", "nightly", "night.toml"], stderr=subprocess.DEVNULL)

@@ -50,6 +50,7 @@ def test_a_run_that_dies_of_a_signal_is_reported_with_it() -> None:
     assert (code, "terminated by signal 9" in out) == (2, True), out
 
 
+@pytest.mark.slow
 @pytest.mark.docker
 @pytest.mark.usefixtures("compose_installed")
 def test_a_failed_compose_build_is_a_failure_with_its_log(node_image: str) -> None:

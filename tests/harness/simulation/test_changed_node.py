@@ -89,6 +89,7 @@ def test_source_is_reloaded_for_each_run() -> None:
     assert command("run", *QUICK, "--node-source", "mine") == 3
 
 
+@pytest.mark.slow
 def test_copy_has_its_own_bug_catalogue(capsys: pytest.CaptureFixture[str]) -> None:
     copied("mine", ("bugs.py", '"forget-vote"', '"lose-vote"'))
     bug = ("--bug", "lose-vote")

@@ -55,6 +55,7 @@ def test_event_triggers_find_a_snapshot_that_is_not_replaced_atomically(monkeypa
     assert not finds_bug(random_faults("kill", **options))
 
 
+@pytest.mark.slow
 @pytest.mark.heavy
 def test_replay_finds_a_follower_that_cannot_handle_very_old_appends(monkeypatch: pytest.MonkeyPatch) -> None:
     merge = Log.merge
@@ -123,6 +124,7 @@ def test_candidate_that_counts_its_votes_late(monkeypatch: pytest.MonkeyPatch) -
     assert any("but does not lead it" in finding.text for finding in simulate(plan(nemesis="none")).findings)
 
 
+@pytest.mark.slow
 @pytest.mark.heavy
 def test_careless_operator_finds_a_demoted_leader_that_stays_in_office(monkeypatch: pytest.MonkeyPatch) -> None:
     removes_leader = Membership.removes_leader.fget
@@ -135,6 +137,7 @@ def test_careless_operator_finds_a_demoted_leader_that_stays_in_office(monkeypat
     assert not finds_bug(random_faults("membership"))
 
 
+@pytest.mark.slow
 @pytest.mark.heavy
 def test_replacement_within_a_term_finds_a_leader_that_remembers_the_old_log(monkeypatch: pytest.MonkeyPatch) -> None:
     forget_removed, configuration_changed = Replication.forget_removed, Replication.configuration_changed

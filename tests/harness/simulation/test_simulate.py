@@ -206,6 +206,7 @@ def own_digests() -> list[str]:
     return [simulate(read_plan(FEW | {"time-limit": 10.0, "seed": seed})).digest for seed in range(2)]
 
 
+@pytest.mark.slow
 def test_the_seed_decides_everything() -> None:
     first = own_digests()
     assert own_digests.__wrapped__() == first
@@ -233,6 +234,7 @@ def test_determinism_across_python_versions(version: str) -> None:
     assert digests(python) == own_digests()
 
 
+@pytest.mark.slow
 def test_other_options_are_another_run() -> None:
     """The digest covers the run's behaviour, not its seed."""
     assert simulate(read_plan(FEW | {"time-limit": 10.0, "seed": 0, "rate": 61.0})).digest != own_digests()[0]

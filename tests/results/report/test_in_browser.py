@@ -117,6 +117,7 @@ def test_keys_move_the_timeline(report: str, page: Page) -> None:
     assert shown_s(page) == everything
 
 
+@pytest.mark.slow
 def test_a_hundred_thousand_operations(tmp_path: Path, page: Page) -> None:
     folder = make(tmp_path / "run", operations=100_000, seconds=300, concurrency=20, stale=True)
     page.goto(render(folder).as_uri())

@@ -131,7 +131,7 @@ async def exercise(cluster: ComposeCluster) -> None:
         assert (get(main, "/state") or "").startswith("original\n")
 
 
-@pytest.mark.parametrize(("faulty_disks", "skew"), [(False, "vdso"), (True, None)])
+@pytest.mark.parametrize(("faulty_disks", "skew"), [(False, "vdso"), pytest.param(True, None, marks=pytest.mark.slow)])
 def test_project_is_honoured_and_user_data_is_untouched(
     tmp_path: Path, name: str, node_image: str, engine: docker.DockerClient, faulty_disks: bool, skew: Any
 ) -> None:

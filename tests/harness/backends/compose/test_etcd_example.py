@@ -74,6 +74,7 @@ def test_stale_reads_are_not_linearizable(tmp_path: Path, command: list[str]) ->
     assert "stale-read" in {anomaly["kind"] for anomaly in json.loads(out.splitlines()[-1])["anomalies"]}
 
 
+@pytest.mark.slow
 @needs_fuse
 def test_clean_after_sigkill(tmp_path: Path, command: list[str], name: str, engine: docker.DockerClient) -> None:
     # --keep stops concurrent runs from removing the leftovers first.

@@ -60,6 +60,7 @@ def raftstorm(tmp_path, monkeypatch, capsys, node_image):
     return run
 
 
+@pytest.mark.slow
 def test_doctor_corrects_the_port_and_the_members(raftstorm):
     services = {
         "kv": {"environment": {"LISTEN": 9090, "SERVE": 8080, "CALL": "meta/70"}, "expose": [9090, 8080]},

@@ -145,6 +145,7 @@ def journal() -> list[JournalEntry]:
     ]
 
 
+@pytest.mark.slow
 @needs_dask
 @pytest.mark.usefixtures("in_tmp_path")
 def test_killed_worker_neither_loses_nor_repeats_a_run(cluster: Cluster) -> None:

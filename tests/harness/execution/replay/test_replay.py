@@ -174,6 +174,7 @@ def test_a_missing_node_source_names_the_commit(failing: RunFolder, capsys: pyte
     assert "`git checkout ab12ab12ab12`" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 @pytest.mark.heavy
 def test_a_crash_replays_identically_in_another_checkout(replay: Replay) -> None:
     shutil.copytree(ROOT / "node_image", "here", ignore=shutil.ignore_patterns("__pycache__"))
@@ -200,6 +201,7 @@ def test_a_failed_session_is_replayed_with_the_named_node(replay: Replay) -> Non
     assert shlex.split(replay_command(result["folder"].path))[-2:] == ["--node-source", "fixed"]
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 def test_real_faults_keep_the_roles_and_names_that_the_user_gave(tmp_path: Path) -> None:
     from raftstorm.testing import Cluster

@@ -45,6 +45,7 @@ def test_a_supplied_server_is_not_a_prerequisite() -> None:
     assert list(remaining_prerequisites(system, needed, own_server=True)) == ["tar"]
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 @needs_etcd
 def test_on_this_machine(tmp_path: Path) -> None:

@@ -103,6 +103,7 @@ def test_doctor_tries_operations_and_faults(tmp_path: Path, patch: str, failures
     assert {"node n1", "kill fault"} <= {row["item"] for row in checks if row["ok"]}
 
 
+@pytest.mark.slow
 def test_nightly_finds_the_system_next_to_its_configuration(tmp_path: Path) -> None:
     (tmp_path / "ci").mkdir()
     write_system(tmp_path / "ci")
@@ -113,6 +114,7 @@ def test_nightly_finds_the_system_next_to_its_configuration(tmp_path: Path) -> N
     assert code == 0, out + err
 
 
+@pytest.mark.slow
 def test_the_pytest_fixture_runs_a_system_file(tmp_path: Path) -> None:
     write_system(tmp_path)
     (tmp_path / "test_mine.py").write_text(

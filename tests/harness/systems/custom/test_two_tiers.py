@@ -53,6 +53,7 @@ def test_faults_hit_each_role_and_only_the_replicas_fail_over(tmp_path):
     assert '"title":"role: lock"' in (tmp_path / f"{RUN_NAME}/report.html").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 def test_doctor_shows_the_roles_and_measures_a_failover(tmp_path):
     options = ["--system=system.py", "--cluster=local", "--nodes=3", "--nemesis=kill", "--json"]

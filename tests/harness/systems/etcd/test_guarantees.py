@@ -96,6 +96,7 @@ async def changes(site: Site) -> None:
         await every_variant(kind)(site)
 
 
+@pytest.mark.slow
 @here
 def test_members_are_removed_and_added_back() -> None:
     with on_one_local(system="etcd", names=NAMES[:3], faulty_disks=False) as do:
