@@ -8,7 +8,6 @@ from __future__ import annotations
 import json
 import socket
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -17,6 +16,7 @@ from functools import partialmethod
 from pathlib import Path
 from typing import Any, Final
 
+from raftstorm.python_child import python_argv
 from raftstorm.socket_address import socket_path
 
 POLL_S: Final = 0.05
@@ -59,8 +59,7 @@ class Cluster:
             options = {"rate": VIRTUAL_RATE, **options}
         ours = {"name": folder.name, "results": folder.parent, "interactive": True, "idle_timeout": 0, "json": True}
         self._process = subprocess.Popen(
-            # -P: a project directory must not shadow a package that raftstorm needs
-            [sys.executable, "-P", "-m", "raftstorm", "run", *_flags({**options, **ours})],
+            python_argv("-m", "raftstorm", "run", *_flags({**options, **ours})),
             cwd=home,
             stdin=subprocess.DEVNULL,
             stdout=self._output,

@@ -105,7 +105,8 @@ def test_failover(raftstorm_cluster):
     raftstorm_cluster.kill("leader", seconds=0.5)
     assert (harness.OWNER, results.OWNER) == ("user of harness", "user of results")
     ours = {name for name in sys.modules if name.startswith("raftstorm")}
-    assert ours == {"raftstorm", "raftstorm.pytest_plugin", "raftstorm.socket_address", "raftstorm.testing"}
+    light = ("pytest_plugin", "python_child", "socket_address", "testing")
+    assert ours == {"raftstorm", *(f"raftstorm.{name}" for name in light)}
 """
 
 

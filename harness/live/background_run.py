@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 from pathlib import Path
@@ -13,6 +12,7 @@ from typing import IO, Final
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.live.control_client import ControlClient
 from raftstorm.harness.run.config.experiment import Experiment, to_flags
+from raftstorm.python_child import python_argv
 
 CONNECT_TIMEOUT_S: Final = 30.0
 
@@ -26,7 +26,7 @@ class BackgroundRun:
         self.is_virtual = experiment.simulated
         self._output: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115 - open for the whole run
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "raftstorm", "run", *to_flags(experiment)],
+            python_argv("-m", "raftstorm", "run", *to_flags(experiment)),
             stdin=subprocess.DEVNULL,
             stdout=self._output,
             stderr=subprocess.STDOUT,

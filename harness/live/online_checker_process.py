@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import sys
 from asyncio.subprocess import PIPE, Process
 from collections.abc import Callable, Mapping
 from typing import Any
 
 import msgspec
 
+from raftstorm.python_child import python_argv
 from raftstorm.results.storage.store import RunFolder
 
 log = logging.getLogger("raftstorm")
@@ -38,7 +38,7 @@ async def run_online_checker(folder: RunFolder, publish: Callable[[Mapping[str, 
 async def _start(folder: RunFolder) -> Process:
     with folder.log_path.open("ab") as log_file:
         return await asyncio.create_subprocess_exec(
-            *(sys.executable, "-m", "raftstorm.harness.live.online_checker", str(folder.path)),
+            *python_argv("-m", "raftstorm.harness.live.online_checker", str(folder.path)),
             stdin=PIPE,
             stdout=PIPE,
             stderr=log_file,

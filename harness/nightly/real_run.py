@@ -7,7 +7,6 @@ import shlex
 import shutil
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -32,6 +31,7 @@ from raftstorm.harness.nightly.journal_entries import (
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.plugins.system_loader import is_location
 from raftstorm.harness.run.config.experiment import OPTIONS, option_flags, to_flags
+from raftstorm.python_child import python_argv
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import replay_command
@@ -118,7 +118,7 @@ def _read_search(run: PlannedRun, child: ChildResult) -> JournalEntry:
 
 def run_child(arguments: Sequence[str], should_abort: Callable[[], bool]) -> ChildResult:
     """Runs a raftstorm command with --json, measuring this machine's scheduling lag while waiting for it."""
-    command = [sys.executable, "-m", "raftstorm.harness.cli.child_process", *arguments, "--json"]
+    command = python_argv("-m", "raftstorm.harness.cli.child_process", *arguments, "--json")
     lags_ms = [0.0]
     with TemporaryFile() as stdout, TemporaryFile() as stderr:
         # The new session keeps Ctrl-C away from the child: the parent decides when it stops.

@@ -35,7 +35,8 @@ async def run(node: Node, command: str, *, input: bytes = b"", timeout_s: float 
 
 def python_command(node: Node, source: str, *arguments: str) -> str:
     """Returns a command that runs a standard-library script with minimal start-up time."""
-    return shlex.join([node.layout.python, "-S", "-E", "-c", source, *arguments])
+    # -I keeps the working directory, which for a local node is the user's, off sys.path.
+    return shlex.join([node.layout.python, "-S", "-I", "-c", source, *arguments])
 
 
 def reason(result: CommandResult) -> str:

@@ -41,6 +41,7 @@ from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.partitions import ShellNetwork
 from raftstorm.harness.shell.server import PID_FILE
 from raftstorm.harness.world import World
+from raftstorm.python_child import python_argv
 
 _ALWAYS_PRESENT: Final = ("python3-msgpack",)
 """Prerequisites that raftstorm itself depends on. Skipping their check saves 0.2 s."""
@@ -222,7 +223,7 @@ def check_platform() -> None:
 
 async def check_prerequisites(prerequisites: Mapping[str, str]) -> None:
     """Raises CannotRun if this machine lacks one of the system's prerequisites."""
-    nodes_python = f'python3() {{ {shlex.quote(sys.executable)} "$@"; }}'
+    nodes_python = f'python3() {{ {shlex.join(python_argv())} "$@"; }}'
     result = await LocalControl("here", {}).run(f"{nodes_python}\n{check_script(prerequisites)}")
     if lacks := describe_missing(prerequisites, result.stdout):
         raise CannotRun(f"This machine cannot run a node: {lacks}.")

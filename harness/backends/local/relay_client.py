@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections.abc import Mapping
 from contextlib import suppress
 from itertools import count
@@ -15,6 +14,7 @@ import msgspec
 from raftstorm.harness.backends.local.relay.control_protocol import Command, PathState, Request, Response, Start
 from raftstorm.harness.errors import CannotRun, ControlError
 from raftstorm.harness.world.real import start_background
+from raftstorm.python_child import python_argv
 
 LOG: Final = "relay.log"
 """The relay's stderr, in the run directory. It is normally empty."""
@@ -97,10 +97,7 @@ async def start_relay(start: Start, environment: Mapping[str, str]) -> tuple[Rel
     log = Path(start.folder) / LOG
     with log.open("ab") as file:
         process = await asyncio.create_subprocess_exec(
-            sys.executable,
-            "-P",  # keep the working directory off sys.path
-            "-m",
-            "raftstorm.harness.backends.local.relay",
+            *python_argv("-m", "raftstorm.harness.backends.local.relay"),
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             stderr=file,

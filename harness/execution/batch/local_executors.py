@@ -9,7 +9,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, ProcessPoolExecutor, ThreadPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import ExitStack
-from multiprocessing import connection, get_context, parent_process
+from multiprocessing import connection, parent_process
 from pathlib import Path
 from queue import LifoQueue
 from typing import Final
@@ -19,6 +19,7 @@ from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.execution.batch.runner import IS_CANCELLED, Executor, R, T, WorkerDied
 from raftstorm.harness.run.checking.time_budgets import available_cpus
 from raftstorm.harness.run.runtime_tuning import tune_process
+from raftstorm.python_child import process_pool
 
 PRELOADED: Final = (
     "raftstorm.harness.execution.in_memory_check",
@@ -97,9 +98,7 @@ class ProcessExecutor(ThreadExecutor):
 
 
 def _create_worker() -> ProcessPoolExecutor:
-    context = get_context("forkserver")
-    context.set_forkserver_preload([*PRELOADED])
-    return ProcessPoolExecutor(1, mp_context=context, initializer=_initialize_worker)
+    return process_pool(1, _initialize_worker, PRELOADED)
 
 
 def _initialize_worker() -> None:

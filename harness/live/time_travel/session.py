@@ -26,6 +26,7 @@ from raftstorm.harness.run.progress import Display, Progress
 from raftstorm.harness.run.provenance import identify_system
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.world.real import start_background
+from raftstorm.python_child import python_argv
 from raftstorm.results.storage.replay_command import explicit_options
 from raftstorm.results.storage.store import RunFolder
 
@@ -70,7 +71,7 @@ class VirtualSession:
         ours, theirs = socket.socketpair()
         with theirs:
             process = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-m", "raftstorm.harness.live.time_travel"),
+                *python_argv("-m", "raftstorm.harness.live.time_travel"),
                 stdin=theirs.fileno(),
                 start_new_session=True,
             )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -13,6 +12,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
 from raftstorm.checkers.checker import Budget
+from raftstorm.python_child import process_pool
 
 if TYPE_CHECKING:
     from concurrent.futures import Executor
@@ -71,11 +71,7 @@ def budgets(time_limit_s: float, operations: int, jobs: int | None = None) -> It
     if jobs == 1:
         yield lambda: Budget(Deadline(time.monotonic() + time_limit_s), _map_serial, _set_progress)
         return
-    from concurrent.futures import ProcessPoolExecutor
-    from multiprocessing import get_context
-
-    _start_resource_tracker()
-    with ProcessPoolExecutor(jobs, mp_context=get_context("forkserver"), initializer=_exit_with_parent) as pool:
+    with process_pool(jobs, _exit_with_parent) as pool:
         map_keys = partial(_map_parallel, pool, jobs)
         yield lambda: Budget(Deadline(time.monotonic() + time_limit_s), map_keys, _set_progress)
 
@@ -112,17 +108,6 @@ def _with_progress(results: Iterable[Any], of: int) -> Iterator[Any]:
     KEY_PROGRESS.of = of
     for KEY_PROGRESS.done, result in enumerate(results, start=1):
         yield result
-
-
-def _start_resource_tracker() -> None:
-    """Starts multiprocessing's resource tracker without the misleading warning it prints after a killed check."""
-    from multiprocessing import resource_tracker
-
-    sys.warnoptions.append("ignore:resource_tracker:UserWarning")
-    try:
-        resource_tracker.ensure_running()
-    finally:
-        sys.warnoptions.pop()
 
 
 def _exit_with_parent() -> None:
