@@ -1,0 +1,35 @@
+"""How many real clusters run at once."""
+
+import os
+import time
+
+import pytest
+
+from raftstorm.harness.execution.batch import machine_load
+from raftstorm.harness.execution.batch.machine_load import CpuMeter, CpuUse, affordable_jobs
+
+
+@pytest.mark.parametrize(
+    ("use", "running", "cap", "jobs"),
+    [
+        pytest.param(CpuUse(2, 0.5, 0.4), 1, None, 2, id="a light run on an idle machine"),
+        pytest.param(CpuUse(2, 1.0, 0.4), 1, None, 1, id="a heavy run"),
+        pytest.param(CpuUse(2, 0.5, 26.0), 1, None, 1, id="a loaded machine"),
+        pytest.param(CpuUse(8, 4.0, 8.0), 8, None, 4, id="the load has risen"),
+        pytest.param(CpuUse(64, 2.0, 2.0), 4, None, 8, id="at most twice as many"),
+        pytest.param(CpuUse(64, 2.0, 2.0), 4, 5, 5, id="a cap"),
+        pytest.param(CpuUse(2, 0.0, 0.0), 1, None, 2, id="nothing measurable"),
+    ],
+)
+def test_affordable_jobs(use, running, cap, jobs):
+    assert affordable_jobs(use, running, cap) == jobs
+
+
+def test_the_meter_averages_over_its_lifetime(monkeypatch):
+    assert machine_load._busy_cpu_s() > 0
+    with monkeypatch.context() as patch:
+        patch.setattr(machine_load, "_busy_cpu_s", iter([100.0, 115.0]).__next__)
+        patch.setattr(time, "monotonic", iter([20.0, 30.0]).__next__)
+        patch.setattr(os, "getloadavg", lambda: (3.0, 0.0, 0.0))
+        use = CpuMeter().read()
+    assert (use.busy, use.load) == (1.5, 3.0)
