@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import os
+from functools import partial
 
 import pytest
 
+from raftstorm.harness.backends.docker import cleanup
+from raftstorm.harness.backends.local import run_directories
 from raftstorm.harness.cli import main
 
 RUN_NAME = f"it-{os.getpid()}"
@@ -17,3 +20,15 @@ def command(*arguments: str) -> int:
     with pytest.raises(SystemExit) as exit_:
         main(list(arguments))
     return int(exit_.value.code or 0)
+
+
+def clean_run(name: str) -> int:
+    """Runs `raftstorm clean` as if `name` were the only run on this machine, and returns the exit code.
+
+    The plain command would also remove the clusters that the developer left with --keep.
+    """
+    abandoned = run_directories.abandoned
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(cleanup, "remove", partial(cleanup.remove, run=name))
+        patch.setattr(run_directories, "abandoned", lambda: [path for path in abandoned() if path.name == name])
+        return command("clean")

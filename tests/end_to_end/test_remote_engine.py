@@ -18,7 +18,7 @@ import docker
 import pytest
 
 from raftstorm.checkers.history import decode
-from tests.command import command
+from tests.command import clean_run
 from tests.end_to_end.processes import SHORT_HEAL_DEADLINE, finish, leftovers, lines, start, wait
 from tests.harness.backends.docker.daemon import Daemon, storage_driver, unavailable_reason
 
@@ -156,6 +156,6 @@ def test_daemon_restart(
     assert len(decode(history.read_bytes()).events) > 300
 
     monkeypatch.setenv("DOCKER_HOST", daemon.url)
-    assert command("clean") == 0, capsys.readouterr().err
+    assert clean_run(name) == 0, capsys.readouterr().err
     with closing(docker.DockerClient(daemon.url)) as engine:
         assert leftovers(engine, name) == []

@@ -12,7 +12,7 @@ import pytest
 
 from raftstorm.checkers.history import decode
 from raftstorm.harness.plugins.node.layout import CLIENT_PORT, PEER_PORT
-from tests.command import command
+from tests.command import clean_run, command
 from tests.end_to_end.pcap import flows_in
 from tests.end_to_end.processes import QUICK, ROOT, finish, leftovers, lines, run, start, wait
 
@@ -55,7 +55,7 @@ def test_clean_spares_an_active_run_and_sigint_stops_it_cleanly(
     process = start(tmp_path, "run", "--nodes", "3", "--time-limit", "300", "--nemesis", "kill", "--name", name)
     wait(lambda: leftovers(engine, name) != [], "something to clean away", process)
     stood = leftovers(engine, name)
-    assert command("clean") == 0
+    assert clean_run(name) == 0
     assert {*stood} <= {*leftovers(engine, name)}
     wait(lambda: lines(history) > 200, "200 events", process)
     process.send_signal(signal.SIGINT)

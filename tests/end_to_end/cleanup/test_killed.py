@@ -20,7 +20,7 @@ import pytest
 
 from raftstorm.checkers.history import decode
 from raftstorm.harness.backends.local import run_directories
-from tests.command import command
+from tests.command import clean_run, command
 from tests.end_to_end.cleanup.machine import check_unchanged, machine, processes_of, shared_memory
 from tests.end_to_end.processes import leftovers, lines, start, wait
 from tests.hosts import Hosts, hosts
@@ -65,7 +65,7 @@ def test_killed_at_a_random_moment(
     monkeypatch.setattr(tempfile, "tempdir", None)  # release this process's own resources
     seen = kill(tmp_path, name, moment, "--cluster", backend, "--nodes", "3", *more)
     pids, stood = processes_of(name).keys(), leftovers(engine, name)
-    code = command("clean")
+    code = clean_run(name)
     out, err = capsys.readouterr()
     assert code == 0, err
     if is_crowded(moment):

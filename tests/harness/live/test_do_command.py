@@ -150,6 +150,6 @@ def test_clean_removes_a_killed_live_run(
 
     wait(is_gone, "a starting child process to release the inherited socket")
     assert command("check", name) in (0, 2)
-    code, out, err = run(tmp_path, "clean")
+    code, out, err = run(tmp_path, "clean", environment={"DOCKER_HOST": "unix:///nowhere/docker.sock"})
     assert (code, name in out) == (0, True), out + err
     assert processes_of(name) == {}
