@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any
 
 import msgspec
@@ -46,13 +46,27 @@ from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.model.logs.files import unchecked_logs
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.format_versions import written_by
-from raftstorm.results.storage.recorded_cluster import RecordedBackend, recorded_backend
+from raftstorm.results.storage.recorded_cluster import recorded_backend
 from raftstorm.results.storage.sanitize import encodable
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.formatting import interrupted_text
 from raftstorm.results.views.junit import write_junit
 from raftstorm.results.views.report import render
+
+
+@dataclass(frozen=True)
+class _StoredRun:
+    """What was read from a run directory."""
+
+    folder: RunFolder
+    run: Mapping[str, Any]
+    """The content of run.json, from which `metadata` and `experiment` were parsed."""
+    metadata: RunMetadata
+    experiment: Experiment
+    recording: Recording
+    damage: str | None
+    """Why the history could not be parsed, in which case the recording's history is empty."""
 
 
 def check_run(
@@ -76,52 +90,91 @@ def check_run(
     began = time.monotonic()
     run = folder.run() if run is None else run
     metadata, experiment = parse_metadata(run), stored_experiment(run, system, plugin, checkers)
-    other_level = expect not in (None, experiment.expect)
-    if other_level:
+    is_other_level = expect not in (None, experiment.expect)
+    if is_other_level:
         experiment = msgspec.structs.replace(experiment, expect=expect)
     history, damage = _history(folder, metadata)
     recording = Recording(history, folder.traces(), folder.logs(), experiment.fault_kinds, statuses=folder.statuses())
-    simulation = None if metadata.simulation is None else msgspec.to_builtins(metadata.simulation)
-    limit_s = experiment.judge_time_limit if time_limit_s is None else time_limit_s
-    results = run_checkers(experiment, recording, simulation, limit_s, jobs)
-    results += [] if metadata.states is None else [compare_states(metadata.states)]
-    results += [check_assertions(outputs)] if (outputs := folder.assertions()) else []
-    missing = _evidence(folder, metadata, recorded_backend(run), recording, damage)
-    if metadata.exits is not None:
-        # Past the end of a truncated history, a kill cannot be told from a crash.
-        known_ns = math.inf if not missing else history.events[-1].time if history.events else 0
-        results.insert(
-            0, check_exits([each for each in metadata.exits if each.time <= known_ns], history.nemesis, recording.logs)
-        )
-    results += [*incomplete_run_results(metadata.trouble, metadata.interrupted), *missing]
-    outline = metadata.outline(experiment)
-    findings = [] if outline is None else [*assess_run(recording, outline)]
-    verdict = verdict_object(results, history, experiment.fault_kinds, findings)
-    verdict |= {
-        "run": encodable(str(folder.path)),
-        "seed": run.get("seed"),
-        "phases": run.get("phases", []),
-        "interrupted": msgspec.to_builtins(metadata.interrupted),
-        "seconds": round((metadata.run_seconds or 0.0) + time.monotonic() - began, 3),
-    }
-    # An anomaly may show long after the upgrade that caused it, and the summary then omits what was tested.
-    changes = version_changes(history.nemesis) if any(result.anomalies for result in results) else []
-    if remark := " ".join(filter(None, [*describe_changes(changes), unused_level_remark(experiment.expect, results)])):
-        verdict["remark"] = remark
-    logs = {**recording.logs, **(unchecked_logs(folder.path) if any(result.anomalies for result in results) else {})}
-    evidence = Evidence.of(history, recording.traces, run, recording.statuses, logs)
-    verdict = with_expected(with_causes(verdict, evidence), experiment.expected, experiment.system, evidence)
-    left_out = any(NOT_IMPORTED in result.details for result in results)
-    if (left_out or other_level) and (folder.path / "verdict.json").exists():
-        why = "some checks were left out" if left_out else "it is for another isolation level"
-        return verdict | {"not_kept": f"{why}, so the run keeps its earlier verdict."}
+    stored = _StoredRun(folder, run, metadata, experiment, recording, damage)
+
+    results = _check(stored, experiment.judge_time_limit if time_limit_s is None else time_limit_s, jobs)
+    verdict = _explain(stored, results, _build_verdict(stored, results, began))
+    if reason := _why_keep_earlier_verdict(folder, results, is_other_level):
+        return verdict | {"not_kept": f"{reason}, so the run keeps its earlier verdict."}
     try:
-        folder.save_verdict(verdict)
-        write_junit(folder.path)
-        render(folder.path)
+        _save(folder, verdict)
     except StoreError as error:
         return verdict | {"not_kept": encodable(str(error))}
     return verdict
+
+
+def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Result]:
+    """Returns the results of all checks, in the order in which they are reported."""
+    folder, metadata, recording = stored.folder, stored.metadata, stored.recording
+    simulation = None if metadata.simulation is None else msgspec.to_builtins(metadata.simulation)
+    results = run_checkers(stored.experiment, recording, simulation, time_limit_s, jobs)
+    if metadata.states is not None:
+        results.append(compare_states(metadata.states))
+    if outputs := folder.assertions():
+        results.append(check_assertions(outputs))
+    missing = check_completeness(folder, metadata, recorded_backend(stored.run), recording, stored.damage)
+    if metadata.exits is not None:
+        known_ns = math.inf
+        if missing is not None:  # past the end of a truncated history, a kill cannot be told from a crash
+            known_ns = recording.history.events[-1].time if recording.history.events else 0
+        exits = [each for each in metadata.exits if each.time <= known_ns]
+        results.insert(0, check_exits(exits, recording.history.nemesis, recording.logs))
+    results += incomplete_run_results(metadata.trouble, metadata.interrupted)
+    if missing is not None:
+        results.append(missing)
+    return results
+
+
+def _build_verdict(stored: _StoredRun, results: Sequence[Result], began: float) -> dict[str, Any]:
+    """Returns verdict.json without its explanations. `began` is when checking began, on the monotonic clock."""
+    metadata, experiment = stored.metadata, stored.experiment
+    outline = metadata.outline(experiment)
+    findings = [] if outline is None else [*assess_run(stored.recording, outline)]
+    return verdict_object(results, stored.recording.history, experiment.fault_kinds, findings) | {
+        "run": encodable(str(stored.folder.path)),
+        "seed": stored.run.get("seed"),
+        "phases": stored.run.get("phases", []),
+        "interrupted": msgspec.to_builtins(metadata.interrupted),
+        "seconds": round((metadata.run_seconds or 0.0) + time.monotonic() - began, 3),
+    }
+
+
+def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, Any]) -> dict[str, Any]:
+    """Returns the verdict with a remark, the causes of its anomalies, and which of them were expected."""
+    experiment, recording = stored.experiment, stored.recording
+    remarks: list[str] = []
+    logs = dict(recording.logs)
+    if any(result.anomalies for result in results):
+        # An anomaly may show long after the upgrade that caused it, and the summary then omits what was tested.
+        remarks += describe_changes(version_changes(recording.history.nemesis))
+        logs |= unchecked_logs(stored.folder.path)
+    if unused_level := unused_level_remark(experiment.expect, results):
+        remarks.append(unused_level)
+    if remarks:
+        verdict = verdict | {"remark": " ".join(remarks)}
+    evidence = Evidence.of(recording.history, recording.traces, stored.run, recording.statuses, logs)
+    return with_expected(with_causes(verdict, evidence), experiment.expected, experiment.system, evidence)
+
+
+def _why_keep_earlier_verdict(folder: RunFolder, results: Sequence[Result], is_other_level: bool) -> str | None:
+    """Returns why the new verdict must not replace the stored one, or None if it may."""
+    if not (folder.path / "verdict.json").exists():
+        return None
+    if any(NOT_IMPORTED in result.details for result in results):
+        return "some checks were left out"
+    return "it is for another isolation level" if is_other_level else None
+
+
+def _save(folder: RunFolder, verdict: dict[str, Any]) -> None:
+    """Writes verdict.json, junit.xml and report.html. Raises StoreError."""
+    folder.save_verdict(verdict)
+    write_junit(folder.path)
+    render(folder.path)
 
 
 def _history(folder: RunFolder, metadata: RunMetadata) -> tuple[History, str | None]:
@@ -138,13 +191,6 @@ def _history(folder: RunFolder, metadata: RunMetadata) -> tuple[History, str | N
         return History([]), None
     why = f": {plain(metadata.trouble, 600)}" if metadata.trouble else "."
     raise BadInput(f"The run {folder.name} never started, so there is nothing to check{why}")
-
-
-def _evidence(
-    folder: RunFolder, metadata: RunMetadata, backend: RecordedBackend, recording: Recording, damage: str | None
-) -> list[Result]:
-    gaps = check_completeness(folder, metadata, backend, recording, damage)
-    return [gaps] if gaps else []
 
 
 def incomplete_run_results(harness_error: str | None, interrupted: Interrupted | None) -> list[Result]:
