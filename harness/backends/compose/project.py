@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
 from ipaddress import IPv4Address, IPv4Network, ip_network
@@ -56,17 +56,10 @@ def plan_subnet(path: str, config: Config, services: Mapping[str, Service]) -> S
         fixed = {name: IPv4Address(service.address) for name, service in services.items() if service.address}
         if not fixed:
             return None
-        first = min(fixed.values())
-        definitions = [network or {} for network in (config.get("networks") or {}).values()]
-        pools = [pool for network in definitions for pool in (network.get("ipam") or {}).get("config") or ()]
-        # The subnet of an external network is not in the file.
-        pools = [*(pool for pool in pools if pool.get("subnet")), {"subnet": f"{first}/24"}]
-        pool = next(pool for pool in pools if first in ip_network(pool["subnet"], strict=False))
+        pool = _find_pool(config, min(fixed.values()))
         network = IPv4Network(pool["subnet"], strict=False)
-        free = (network[index] for index in range(network.num_addresses - 2, 0, -1))
-        free = (address for address in free if address not in fixed.values())
-        gateway = IPv4Address(pool.get("gateway") or (next(free) if network[1] in fixed.values() else network[1]))
-        free = (address for address in free if address != gateway)
+        gateway = _choose_gateway(pool, network, fixed.values())
+        free = _free_addresses(network, {gateway, *fixed.values()})
         addresses = {name: fixed.get(name) or next(free) for name, s in services.items() if not s.network_of}
     except (ValueError, IndexError) as error:
         raise BadInput(f"A static address or subnet in {path} is invalid: {error}.") from error
@@ -78,6 +71,30 @@ def plan_subnet(path: str, config: Config, services: Mapping[str, Service]) -> S
         if [gateway, *fixed.values()].count(address) > 1:
             raise BadInput(f"The address {address} of service {name} in {path} is used twice.")
     return Subnet(network, str(gateway), {name: str(address) for name, address in addresses.items()})
+
+
+def _find_pool(config: Config, address: IPv4Address) -> Config:
+    """Returns the entry of a network's `ipam` section whose subnet contains an address."""
+    for network in (config.get("networks") or {}).values():
+        ipam = (network or {}).get("ipam") or {}
+        for pool in ipam.get("config") or ():
+            if pool.get("subnet") and address in ip_network(pool["subnet"], strict=False):
+                return dict(pool)
+    return {"subnet": f"{address}/24"}  # the subnet of an external network is not in the file
+
+
+def _choose_gateway(pool: Config, network: IPv4Network, taken: Collection[IPv4Address]) -> IPv4Address:
+    """Raises StopIteration if the subnet is full."""
+    if pool.get("gateway"):
+        return IPv4Address(pool["gateway"])
+    return next(_free_addresses(network, taken)) if network[1] in taken else network[1]
+
+
+def _free_addresses(network: IPv4Network, taken: Collection[IPv4Address]) -> Iterator[IPv4Address]:
+    """Yields the host addresses that are not taken, highest first."""
+    for index in range(network.num_addresses - 2, 0, -1):
+        if network[index] not in taken:
+            yield network[index]
 
 
 @dataclass(frozen=True)
@@ -168,45 +185,32 @@ def read_project(path: str, services: Sequence[str] = (), variables: Mapping[str
 def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_variables: Sequence[str] = ()) -> Project:
     """Parses the output of `compose config`. Raises BadInput."""
     selectors, excluded = parse_selection(nodes)
-    containers, replicas = expand_replicas(path, config)
-    services, problems = _parse_services({**config, "services": containers})
-    roles = group_services(services)
-    groups = {**roles, **replicas, **{name: [name] for name in services}}
-    others = {name: "left out, 0 replicas" for name, names in replicas.items() if not names}
-    others |= {name: "left out by --services" for entry in excluded for name in _members(entry, groups)}
-    selected = {name: entry._replace(name=name) for entry in selectors for name in _members(entry.name, groups)}
-    outsiders = find_outsiders(_without(services, others), roles)
-    chosen = list(selected) or [name for name in _without(services, others) if name not in outsiders]
-    if not chosen or (selectors and not selected):
-        raise BadInput(f"The compose file {path} has no services{' to run' if replicas else ''}.")
+    file = _parse_file(path, config)
+    left_out = _left_out(file, excluded)
+    selected = {name: entry._replace(name=name) for entry in selectors for name in file.members(entry.name)}
+    candidates = _without(file.services, left_out)
+    outsiders = find_outsiders(candidates, file.roles)
+    chosen = list(selected) if selectors else [name for name in candidates if name not in outsiders]
+    if not chosen:
+        raise BadInput(f"The compose file {path} has no services{' to run' if file.replicas else ''}.")
     for name in chosen:
-        if owner := services[name].network_of:
-            raise BadInput(f"Service {name} shares the network of {owner}, so it cannot be a node of its own.")
-        if services[name].offline:
-            raise BadInput(f"Service {name} has no network, so it cannot be a node.")
-        if name in others:
-            raise BadInput(f"--services both selects {name} and leaves it out.")
-    for name in _needed(chosen, _without(services, others)):
-        if name in problems:
-            optional = name not in selected and [name] in roles.values() and len(services) > 1
-            advice = f" If the cluster works without it, add --services=-{name}." if optional else ""
-            if users := [user for user in chosen if name in services[user].depends_on]:
-                advice = f" It is not left out, because {users[0]} depends on it."
-            raise BadInput(f"Service {name} in {path}: {problems[name]}.{advice}")
-    others = {name: f"left out, because {problem}" for name, problem in problems.items()} | others
-    running = _without(services, others)
+        _check_can_be_node(name, file.services[name], left_out)
+    for name in _needed(chosen, candidates):
+        if name in file.problems:
+            raise BadInput(f"Service {name} in {path}: {file.problems[name]}.{_advice(file, name, chosen, selected)}")
+
+    left_out = {name: f"left out, because {problem}" for name, problem in file.problems.items()} | left_out
+    running = _without(file.services, left_out)
     _check_order(path, running)
-    for name in sorted(set(services) - set(chosen) - set(others)):
-        reason = "not in --services" if selected and not services[name].network_of else outsiders.get(name)
-        others[name] = reason if reason and name in running else f"left out with {services[name].network_of}"
-    role_of = {name: role for role, names in roles.items() for name in names}
-    role_of |= {name: entry.role for name, entry in selected.items() if entry.role}
+    others = dict(left_out)
+    for name in sorted(set(file.services) - set(chosen) - set(left_out)):
+        others[name] = _why_no_node(file.services[name], name in running, bool(selected), outsiders)
     return Project(
         path,
         running,
         tuple(chosen),
         tuple(unset_variables),
-        roles={name: role_of[name] for name in chosen},
+        roles=_node_roles(file, chosen, selected),
         selected=selected,
         excluded=tuple(excluded),
         others=others,
@@ -214,21 +218,74 @@ def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_va
     )
 
 
-def _parse_services(config: Config) -> tuple[dict[str, Service], dict[str, str]]:
-    """Returns all services, and why some cannot run. Those are only outlined, to tell whether they are needed."""
+@dataclass(frozen=True)
+class _ComposeFile:
+    """The containers of a compose file, before any is selected."""
+
+    services: Mapping[str, Service]
+    problems: Mapping[str, str]
+    """Why some containers cannot run. Those are only outlined in `services`, to tell whether they are needed."""
+    replicas: Mapping[str, list[str]]
+    """The containers of each service in the file."""
+    roles: Mapping[str, list[str]]
+    """The containers of each inferred role."""
+
+    def members(self, name: str) -> list[str]:
+        """Returns the containers that a name in `--services` stands for. Raises BadInput."""
+        groups = {**self.roles, **self.replicas, **{each: [each] for each in self.services}}
+        if name not in groups:
+            raise unknown("service", name, list(groups))
+        return groups[name]
+
+
+def _parse_file(path: str, config: Config) -> _ComposeFile:
+    containers, replicas = expand_replicas(path, config)
+    config = {**config, "services": containers}
     services, problems = {}, {}
-    for name in config["services"]:
+    for name in containers:
         try:
             services[name] = parse_service(name, config)
         except BadInput as error:
             services[name], problems[name] = outline_service(name, config), str(error)
-    return services, problems
+    return _ComposeFile(services, problems, replicas, group_services(services))
 
 
-def _members(name: str, groups: Mapping[str, list[str]]) -> list[str]:
-    if name not in groups:
-        raise unknown("service", name, list(groups))
-    return groups[name]
+def _left_out(file: _ComposeFile, excluded: Sequence[str]) -> dict[str, str]:
+    """Returns the services that the user does not want to run, each with the reason."""
+    reasons = {name: "left out, 0 replicas" for name, names in file.replicas.items() if not names}
+    return reasons | {name: "left out by --services" for entry in excluded for name in file.members(entry)}
+
+
+def _check_can_be_node(name: str, service: Service, left_out: Collection[str]) -> None:
+    if service.network_of:
+        raise BadInput(f"Service {name} shares the network of {service.network_of}, so it cannot be a node of its own.")
+    if service.offline:
+        raise BadInput(f"Service {name} has no network, so it cannot be a node.")
+    if name in left_out:
+        raise BadInput(f"--services both selects {name} and leaves it out.")
+
+
+def _advice(file: _ComposeFile, name: str, nodes: Sequence[str], selected: Collection[str]) -> str:
+    """Returns a sentence on leaving out a service that cannot run, with a leading space, or an empty string."""
+    for node in nodes:
+        if name in file.services[node].depends_on:
+            return f" It is not left out, because {node} depends on it."
+    is_alone_in_role = [name] in file.roles.values()
+    if name not in selected and is_alone_in_role and len(file.services) > 1:
+        return f" If the cluster works without it, add --services=-{name}."
+    return ""
+
+
+def _why_no_node(service: Service, is_running: bool, has_selection: bool, outsiders: Mapping[str, str]) -> str:
+    reason = "not in --services" if has_selection and not service.network_of else outsiders.get(service.name)
+    return reason if reason and is_running else f"left out with {service.network_of}"
+
+
+def _node_roles(file: _ComposeFile, nodes: Sequence[str], selected: Mapping[str, Selector]) -> dict[str, str]:
+    """Returns the role of each node. A role in `--services` overrides the inferred one."""
+    role_of = {name: role for role, names in file.roles.items() for name in names}
+    role_of |= {name: entry.role for name, entry in selected.items() if entry.role}
+    return {name: role_of[name] for name in nodes}
 
 
 def _without(services: Mapping[str, Service], left_out: Collection[str]) -> dict[str, Service]:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from raftstorm.harness.backends.compose.ports import Ports, find_ports
 from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.roles import needs, stem
-from raftstorm.harness.backends.compose.software import Tier, identify, repository
+from raftstorm.harness.backends.compose.software import Software, Tier, identify, repository
 from raftstorm.harness.plugins.node.layout import DeclaredPorts
 from raftstorm.harness.plugins.topology import Selector, Topology, TopologyNode
 
@@ -18,24 +18,73 @@ def infer_topology(project: Project, declared: DeclaredPorts) -> Topology:
     ports = {name: find_ports(project, name) for name in project.nodes}
     ports = {name: replace(found, internal=found.internal | set(declared.peer)) for name, found in ports.items()}
     members = {role: [name for name in ports if project.roles[name] == role] for role in project.roles.values()}
-    serving, certain = [name for name, choice in project.selected.items() if choice.clients], True
-    if not serving:
-        roles, certain = _serving_roles(project, members, ports, declared.client)
-        serving = [name for role in roles for name in members[role]]
-    serving_roles, nodes = {project.roles[name] for name in serving}, []
-    for name, role in project.roles.items():
-        choice, client_ports = project.selected.get(name, Selector(name)), []
-        guessed = [] if choice.role or _is_one_kind(project, members[role]) else ["role"]
-        guessed += ["clients"] if name in serving and not certain else []
-        if role in serving_roles:  # even without clients, the node's status is polled through this port
-            siblings = [ports[other] for other in members[role]]
-            pinned = [entry.port for other in members[role] if (entry := project.selected.get(other)) and entry.port]
-            wanted = declared.client if name in serving else (*pinned, *declared.client)
-            port, known = (choice.port, True) if choice.port else _client_port(ports[name], siblings, wanted)
-            client_ports = list(dict.fromkeys([port, *declared.client])) if port else []
-            guessed += [] if known or name not in serving else ["port"]
-        nodes.append(TopologyNode(name, role, name in serving, tuple(client_ports), declared.peer, tuple(guessed)))
-    return Topology(nodes)
+    layout = _Layout(project, members, ports)
+    serving, is_certain = _serving_nodes(layout, declared.client)
+    return Topology([_describe_node(layout, name, declared, serving, is_certain) for name in project.roles])
+
+
+@dataclass(frozen=True)
+class _Layout:
+    """The nodes of a project, with the members of each role and the ports of each node."""
+
+    project: Project
+    members: Mapping[str, list[str]]
+    ports: Mapping[str, Ports]
+
+    def tier(self, role: str) -> Tier:
+        return _tier(self.project, self.members[role])
+
+    def software(self, role: str) -> Software:
+        return identify(self.project.services[self.members[role][0]])
+
+    def best_port(self, role: str) -> int | None:
+        return next((port for name in self.members[role] for port in self.ports[name].candidates), None)
+
+    def evidence(self, role: str, port: int) -> int:
+        """Returns the strongest evidence that a member of the role listens on a port."""
+        return max(_evidence(self.ports[name], port) for name in self.members[role])
+
+    def rank(self, role: str, has_declared_port: bool) -> tuple[int, ...]:
+        """Returns a key by which the role that most probably serves clients is the greatest."""
+        members, services, tier = self.members[role], self.project.services, self.tier(role)
+        others = (services[name] for name in self.project.nodes if name not in members)
+        is_needed = any(not needs(other, services).isdisjoint(members) for other in others)
+        lists_port = any(set(self.ports[name].listed) - self.ports[name].internal for name in members)
+        is_published = any(services[name].published for name in members)
+        has_port = has_declared_port or bool(self.best_port(role))
+        return tier > Tier.INTERNAL, has_port, tier, lists_port, is_published, not is_needed
+
+
+def _describe_node(
+    layout: _Layout, name: str, declared: DeclaredPorts, serving: Sequence[str], is_certain: bool
+) -> TopologyNode:
+    """`serving` are the nodes that clients connect to, and `is_certain` is False if that was a guess."""
+    project = layout.project
+    role, serves = project.roles[name], name in serving
+    guessed, client_ports = [], []
+    if not project.selected.get(name, Selector(name)).role and not _is_one_kind(project, layout.members[role]):
+        guessed.append("role")
+    if serves and not is_certain:
+        guessed.append("clients")
+    # Even without clients of its own, the node's status is polled through the client port of its role.
+    if any(project.roles[other] == role for other in serving):
+        port, is_known = _node_port(layout, name, serves, declared.client)
+        if port:
+            client_ports = list(dict.fromkeys([port, *declared.client]))
+        if serves and not is_known:
+            guessed.append("port")
+    return TopologyNode(name, role, serves, tuple(client_ports), declared.peer, tuple(guessed))
+
+
+def _node_port(layout: _Layout, name: str, serves: bool, declared: Sequence[int]) -> tuple[int | None, bool]:
+    """Returns a node's client port, and whether it is certain. A port in `--services` comes first."""
+    pinned = {node: entry.port for node, entry in layout.project.selected.items() if entry.port}
+    if name in pinned:
+        return pinned[name], True
+    siblings = layout.members[layout.project.roles[name]]
+    if not serves:
+        declared = [*(pinned[other] for other in siblings if other in pinned), *declared]
+    return _client_port(layout.ports[name], [layout.ports[other] for other in siblings], declared)
 
 
 def _is_one_kind(project: Project, names: Sequence[str]) -> bool:
@@ -71,43 +120,43 @@ def pin_selection(project: Project, declared: DeclaredPorts, topology: Topology)
     return [*map(str, entries.values()), *(f"-{name}" for name in project.excluded)]
 
 
-def _serving_roles(
-    project: Project, members: Mapping[str, list[str]], ports: Mapping[str, Ports], declared: Sequence[int]
-) -> tuple[list[str], bool]:
+def _serving_nodes(layout: _Layout, declared: Sequence[int]) -> tuple[list[str], bool]:
+    """Returns the nodes that clients connect to, and whether that is certain."""
+    if selected := [name for name, choice in layout.project.selected.items() if choice.clients]:
+        return selected, True
+    roles, is_certain = _serving_roles(layout, declared)
+    return [name for role in roles for name in layout.members[role]], is_certain
+
+
+def _serving_roles(layout: _Layout, declared: Sequence[int]) -> tuple[list[str], bool]:
     """Returns the roles that clients connect to, and whether the file and the system leave no doubt about it."""
-    if len(members) == 1:
-        return list(members), True
-    tiers = {role: _tier(project, names) for role, names in members.items()}
-    roles = list(members)
-    for port in declared:
-        evidence = {role: max(_evidence(ports[name], port) for name in members[role]) for role in members}
-        if any(evidence.values()):
-            roles = [role for role in members if evidence[role]]
-            listing = [role for role in roles if evidence[role] == 2 and tiers[role] > Tier.INTERNAL]
-            if len(roles) == 1 or (project.selected and listing):
-                return listing or roles, len(roles) == len(listing) == 1
-            break
-    else:
-        if declared and project.selected:  # the file is silent, so only well-known software can be ruled out
-            unknown = [role for role in roles if not identify(project.services[members[role][0]]).name]
-            if unknown:
-                return unknown, False
+    roles, has_selection = list(layout.members), bool(layout.project.selected)
+    if len(roles) == 1:
+        return roles, True
+    port = next((port for port in declared if any(layout.evidence(role, port) for role in roles)), None)
+    if port is not None:
+        roles = [role for role in roles if layout.evidence(role, port)]
+        listing = [role for role in roles if layout.evidence(role, port) == 2 and layout.tier(role) > Tier.INTERNAL]
+        if len(roles) == 1:
+            return roles, bool(listing)
+        if has_selection and listing:
+            return listing, False
+    elif declared and has_selection:  # the file is silent, so only well-known software can be ruled out
+        unknown = [role for role in roles if not layout.software(role).name]
+        if unknown:
+            return unknown, False
+    return _best_ranked_roles(layout, roles, declared)
 
-    def best_port(role: str) -> int | None:
-        return next((port for name in members[role] for port in ports[name].candidates), None)
 
-    def rank(role: str) -> tuple[int, ...]:
-        others = (project.services[name] for name in project.nodes if name not in members[role])
-        used = any(not needs(other, project.services).isdisjoint(members[role]) for other in others)
-        listed = any(set(ports[name].listed) - ports[name].internal for name in members[role])
-        published = any(project.services[name].published for name in members[role])
-        return tiers[role] > Tier.INTERNAL, bool(declared or best_port(role)), tiers[role], listed, published, not used
-
-    best = max(roles, key=lambda role: (rank(role), len(members[role])))
-    serving = [role for role in roles if (rank(role), best_port(role)) == (rank(best), best_port(best))]
-    # Only a well-known server that outranks every other role leaves no doubt.
-    known = identify(project.services[members[best][0]]).port in (*declared, *([] if declared else [best_port(best)]))
-    return serving, known and bool(best_port(best)) and all(tiers[role] < tiers[best] for role in roles if role != best)
+def _best_ranked_roles(layout: _Layout, roles: Sequence[str], declared: Sequence[int]) -> tuple[list[str], bool]:
+    """Returns the best role and its equals. Only a well-known server that outranks every other role is certain."""
+    ranks = {role: layout.rank(role, bool(declared)) for role in roles}
+    best = max(roles, key=lambda role: (ranks[role], len(layout.members[role])))
+    port = layout.best_port(best)
+    serving = [role for role in roles if ranks[role] == ranks[best] and layout.best_port(role) == port]
+    is_well_known = layout.software(best).port in (declared or [port])
+    outranks_others = all(layout.tier(role) < layout.tier(best) for role in roles if role != best)
+    return serving, is_well_known and bool(port) and outranks_others
 
 
 def _tier(project: Project, names: Sequence[str]) -> Tier:
