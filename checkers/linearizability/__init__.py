@@ -4,7 +4,7 @@ Linearizability is compositional (Herlihy and Wing, 1990), so each key is checke
 
 1. actions.py: the effect of each operation, given its outcome
 2. zones.py, write_clusters.py: the O(n log n) algorithm for unique values, with its proof
-3. frontier_search.py, frontier_sweep.py, open_actions.py, live_values.py: the general search
+3. frontier_search.py, frontier_sweep.py, open_actions.py, live_values.py, relaxations.py: the general search
 4. register.py: chooses between the two
 5. shortest_prefix.py, shrink.py, prefix_states.py: minimal counterexamples, using ../shrinking.py
 6. explain.py: their descriptions

@@ -19,24 +19,30 @@ Each pruning rule drops only configurations that another one covers:
 
 Indeterminate actions stay open forever and multiply the configurations. So a sweep (frontier_sweep.py) first runs
 without them. When it is blocked, it backs up a few events and allows one more, then backs up further and allows more
-(DETOURS).
+(`Detour`).
 
-If that fails, a sweep that may reuse indeterminate actions is tried. It has few configurations, and if it is blocked
-the history is invalid. Remaining cases, and short histories, use beam searches of growing width, ending with an
-unlimited one (WIDTHS). A frontier is trimmed round-robin across states, because the cheapest configurations overall are
-too similar to each other.
+No detour gets past a violation, and the long ones are slow. So before them come three tests that can only prove a
+violation, and whose cost does not grow with the number of indeterminate actions (relaxations.py): the values that were
+written once, the last actions before the block from any state, and a sweep that may reuse indeterminate actions.
+
+Remaining cases, and short histories, use beam searches of growing width, ending with an unlimited one (WIDTHS). A
+frontier is trimmed round-robin across states, because the cheapest configurations overall are too similar to each
+other.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.counterexample import Linearizable, Outcome, Violation
-from raftstorm.checkers.linearizability.actions import Action, Value, drop_unobserved
+from raftstorm.checkers.linearizability import zones
+from raftstorm.checkers.linearizability.actions import APPEND, Action, Value, drop_unobserved
 from raftstorm.checkers.linearizability.frontier_sweep import NO_LIMIT, Sweep, unfold
-from raftstorm.checkers.linearizability.shortest_prefix import prefix_until
+from raftstorm.checkers.linearizability.relaxations import observing_unique_values, possible_starts, suffix_from
+from raftstorm.checkers.linearizability.shortest_prefix import first_violation, known_at, prefix_until
 
 WIDTH: Final = 24
 SHORT: Final = 200
@@ -52,15 +58,17 @@ class Detour(NamedTuple):
     width: int
 
 
-DETOURS: Final = (
-    Detour(16, 1, WIDTH),
-    Detour(64, 1, WIDTH),
-    Detour(64, 2, 2 * WIDTH),
+SHORT_DETOURS: Final = (Detour(16, 1, WIDTH), Detour(64, 1, WIDTH), Detour(64, 2, 2 * WIDTH))
+LONG_DETOURS: Final = (
     Detour(256, 1, 2 * WIDTH),
     Detour(256, 2, 4 * WIDTH),
     Detour(1024, 2, 8 * WIDTH),
     Detour(4096, 4, 16 * WIDTH),
 )
+WINDOWS: Final = (4, 16, 64)
+"""The numbers of actions before a block that are checked from any state."""
+PROOF_WIDTH: Final = 512
+"""A test for a violation gives up if it needs a wider frontier."""
 
 
 def search(actions: Sequence[Action], initial: Value, budget: Budget) -> Outcome[Action]:
@@ -72,28 +80,79 @@ def search_from(starts: Sequence[Value], actions: Sequence[Action], budget: Budg
     """Searches for a linearization that starts from any of the given initial values."""
     relevant = drop_unobserved(actions)
     if len(relevant) <= SHORT:
-        return _widening_search(relevant, starts, budget, (WIDTH, *WIDTHS))
+        return _widening_search(relevant, starts, budget, (WIDTH, *WIDTHS), _Refuter(relevant, starts, budget))
     return search_long(relevant, starts, budget)
 
 
 def search_long(relevant: Sequence[Action], starts: Sequence[Value], budget: Budget) -> Outcome[Action]:
     """Searches a long history from which unobserved indeterminate actions have been removed."""
     lean = Sweep(relevant, starts, budget, width=WIDTH, max_spent=0)
-    blocked = _with_detours(lean)
-    if blocked is None:
-        return _linearization(lean)
-    if not lean.truncated:
-        return Violation(prefix_until(relevant, blocked.returned))
-    reuse_indeterminate = Sweep(relevant, starts, budget, reuse_indeterminate=True)
-    if (
-        blocked := reuse_indeterminate.advance(len(reuse_indeterminate))
-    ) is not None and not reuse_indeterminate.truncated:
-        return Violation(prefix_until(relevant, blocked.returned))
-    return _widening_search(relevant, starts, budget, WIDTHS)
+    refuter = _Refuter(relevant, starts, budget)
+    while (blocked := lean.advance(len(lean))) is not None:
+        if not lean.truncated:
+            return Violation(prefix_until(relevant, blocked.returned))
+        at, spent = lean.at, min(each.spent.bit_count() for each in lean.frontier)
+        if not any(_detour(lean, detour, at, spent) for detour in SHORT_DETOURS):
+            if (violation := refuter.refute(blocked)) is not None:
+                return violation
+            if not any(_detour(lean, detour, at, spent) for detour in LONG_DETOURS):
+                return refuter.with_reuse(NO_LIMIT) or _widening_search(relevant, starts, budget, WIDTHS, refuter)
+        lean.width, lean.max_spent = WIDTH, 0
+    return _linearization(lean)
+
+
+class _Refuter:
+    """Runs the tests that can only prove a violation. Each returns an invalid prefix, or None."""
+
+    def __init__(self, actions: Sequence[Action], starts: Sequence[Value], budget: Budget) -> None:
+        self._actions = actions
+        self._starts = starts
+        self._budget = budget
+        self._tried_whole_history = False
+
+    def refute(self, blocked: Action) -> Violation[Action] | None:
+        violation = self._in_window(blocked)
+        if violation is None and not self._tried_whole_history:
+            self._tried_whole_history = True
+            return self._among_unique_values() or self.with_reuse(PROOF_WIDTH)
+        return violation
+
+    def with_reuse(self, width: int) -> Violation[Action] | None:
+        sweep = Sweep(self._actions, self._starts, self._budget, width=width, reuse_indeterminate=True)
+        blocked = _proven_block(sweep)
+        return None if blocked is None else Violation(prefix_until(self._actions, blocked.returned))
+
+    def _in_window(self, blocked: Action) -> Violation[Action] | None:
+        prefix = prefix_until(self._actions, blocked.returned)
+        cuts = [action.invoked for action in prefix if action.certain and action.invoked <= blocked.invoked]
+        for size in WINDOWS:
+            window = drop_unobserved(suffix_from(prefix, cuts[-size:][0]))
+            if _proven_block(Sweep(window, possible_starts(window), self._budget, width=PROOF_WIDTH)) is not None:
+                return Violation(prefix)
+        return None
+
+    def _among_unique_values(self) -> Violation[Action] | None:
+        if len(self._starts) > 1 or any(action.kind == APPEND for action in self._actions):
+            return None
+        relaxed = observing_unique_values(self._actions, self._starts)
+        decide = partial(zones.decide, initial=self._starts[0])
+        outcome = decide(relaxed)
+        if not isinstance(outcome, Violation):
+            return None
+        first = first_violation(relaxed, outcome, decide, self._budget)
+        return Violation(prefix_until(self._actions, max(map(known_at, first.actions))))
+
+
+def _proven_block(sweep: Sweep) -> Action | None:
+    """Returns the action that blocks the sweep, or None if it ends or drops a configuration first."""
+    while sweep.at < len(sweep) and not sweep.truncated:
+        if (blocked := sweep.advance(sweep.at + 1)) is not None:
+            return None if sweep.truncated else blocked
+    return None
 
 
 def _widening_search(
-    actions: Sequence[Action], starts: Sequence[Value], budget: Budget, widths: Sequence[int]
+    actions: Sequence[Action], starts: Sequence[Value], budget: Budget, widths: Sequence[int], refuter: _Refuter
 ) -> Outcome[Action]:
     for width in widths:
         sweep = Sweep(actions, starts, budget, width=width)
@@ -101,24 +160,13 @@ def _widening_search(
             return _linearization(sweep)
         if not sweep.truncated:
             return Violation(prefix_until(actions, blocked.returned))
+        if (violation := refuter.refute(blocked)) is not None:
+            return violation
     raise AssertionError("the last width is unlimited")
 
 
 def _linearization(sweep: Sweep) -> Linearizable[Action]:
     return Linearizable(unfold(sweep.frontier[0].path))
-
-
-def _with_detours(sweep: Sweep) -> Action | None:
-    """Runs the sweep to the end, backtracking to try indeterminate actions when it is blocked.
-
-    Returns the blocking action if that fails.
-    """
-    while (blocked := sweep.advance(len(sweep))) is not None:
-        at, spent = sweep.at, min(each.spent.bit_count() for each in sweep.frontier)
-        if not sweep.truncated or not any(_detour(sweep, detour, at, spent) for detour in DETOURS):
-            return blocked
-        sweep.width, sweep.max_spent = WIDTH, 0
-    return None
 
 
 def _detour(sweep: Sweep, detour: Detour, at: int, spent: int) -> bool:

@@ -9,30 +9,23 @@ Actions that leave the core are weakened in ways that preserve linearizability:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
-import msgspec
-
 from raftstorm.checkers import counterexample
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.counterexample import Violation
-from raftstorm.checkers.history import PENDING
 from raftstorm.checkers.linearizability.actions import (
-    APPEND,
-    IMPOSSIBLE,
     READ,
-    WRITE,
     Action,
     Value,
     drop_unobserved,
-    required_values,
 )
 from raftstorm.checkers.linearizability.frontier_search import search_from
-from raftstorm.checkers.linearizability.live_values import UNOBSERVED
 from raftstorm.checkers.linearizability.prefix_states import PrefixStates, states_before_failure
+from raftstorm.checkers.linearizability.relaxations import possible_starts, suffix_from, weaken
 from raftstorm.checkers.linearizability.shortest_prefix import prefix_until
 from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget, Shrinker, last_invalid_cut
 
@@ -51,14 +44,6 @@ MAX_SELF_CONTAINED: Final = 5
 class Counterexample(counterexample.Counterexample[Action]):
     known: PrefixStates | None = None
     """The states from which `core` is not linearizable, if it starts in the middle of the history."""
-
-
-def weaken(action: Action) -> Action | None:
-    """Returns an optional (indeterminate) version of the action, or None if the action can be dropped."""
-    if action.kind in (READ, IMPOSSIBLE):
-        return None
-    kind = APPEND if action.kind == APPEND else WRITE
-    return msgspec.structs.replace(action, kind=kind, expected=None, certain=False, returned=PENDING)
 
 
 def with_context(all_actions: Sequence[Action], core: Sequence[Action]) -> list[Action]:
@@ -139,7 +124,7 @@ def _self_contained(
     """Finds operations that are invalid from any earlier state, or returns None."""
 
     def from_any_state(actions: Sequence[Action]) -> bool:
-        return shrink_budget.run(invalid_from_any_state, actions)
+        return shrink_budget.run(invalid_from_any_state, drop_unobserved(actions))
 
     last = max((action for action in found if action.certain), key=lambda action: action.returned)
     try:
@@ -179,33 +164,14 @@ def shrink_from_states(
 
 def _initial_values(actions: Sequence[Action], is_violation: ViolationTest) -> Sequence[Value]:
     """Recovers the initial value by testing which observed values could have been read first."""
-    *needed, anything_else = _candidate_values(actions)
+    *needed, anything_else = possible_starts(actions)
     read = [value for value in needed if not is_violation([Action(READ, value, None, True, -2, -1)])]
     return read or [anything_else]
 
 
-def suffix_from(actions: Iterable[Action], cut: int) -> list[Action]:
-    """Returns the suffix that starts at event `cut`."""
-    found = (a if a.invoked >= cut or not a.certain else weaken(a) for a in actions if a.returned > cut)
-    return [action for action in found if action is not None]
-
-
 def invalid_from_any_state(actions: Sequence[Action], budget: Budget) -> bool:
     """Returns True if the actions are not linearizable from any initial value."""
-    return isinstance(search_from(_candidate_values(actions), actions, budget), Violation)
-
-
-def _candidate_values(actions: Sequence[Action]) -> Sequence[Value]:
-    """Returns a finite set of initial values that covers the behaviour of every possible one."""
-    needed = dict.fromkeys(value for action in actions for value in required_values(action))
-    texts = {str(action.value) for action in actions if action.kind == APPEND}
-    todo = [value for value in needed if isinstance(value, str)] if texts else []
-    while todo:
-        value = todo.pop()
-        shorter = [value.removesuffix(text) for text in texts if text and value.endswith(text)]
-        todo += [each for each in shorter if each not in needed]
-        needed |= dict.fromkeys(shorter)
-    return [*needed, UNOBSERVED]
+    return isinstance(search_from(possible_starts(actions), actions, budget), Violation)
 
 
 def latest_cut(actions: Sequence[Action], end: int, violates: ViolationTest) -> int | None:

@@ -10,7 +10,7 @@ A read that returns an element twice matches no state.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, cast
 
 from raftstorm.checkers.events import EventType
@@ -75,6 +75,15 @@ class Set(Model):
 
     def independent(self, first: Call, second: Call) -> bool:
         return "read" not in (first.f, second.f) and (first.input != second.input or first.f == second.f)
+
+    def updates_before(self, state: State, observation: Call) -> Iterator[Call]:
+        """Yields the additions and removals after which the observation is legal."""
+        elements = cast(Elements, state)
+        if observation.f == "contains":
+            yield Call("add" if observation.output else "remove", observation.input, None)
+        elif isinstance(observation.output, frozenset):
+            for element in elements ^ observation.output:
+                yield Call("remove" if element in elements else "add", element, None)
 
     def possible_starts(self, actions: Sequence[Action]) -> Sequence[State]:
         """Returns the first read's result, with each element that changed before it either present or absent. If there

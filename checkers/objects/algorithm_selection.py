@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.counterexample import Linearizable, NotApplicable, Outcome, Violation, merge_orders
@@ -13,6 +12,7 @@ from raftstorm.checkers.models import MODELS, Action, Model, State
 from raftstorm.checkers.models.counters import Counter
 from raftstorm.checkers.objects import (
     counter_bounds,
+    counter_search,
     fifo,
     fifo_search,
     greedy,
@@ -73,12 +73,7 @@ def decide(model: Model, actions: Sequence[Action], budget: Budget, starts: Sequ
     """Decides linearizability, from any of the states in `starts` if given. Raises OutOfTime."""
     relevant = model.relevant(actions)
     if type(model) is Counter:
-        with suppress(NotApplicable):
-            return Decision(
-                counter_bounds.decide(relevant, starts_at_zero=not starts),
-                counter_bounds.NAME,
-                "two reads are conclusive",
-            )
+        return _decide_counter(relevant, budget, cast("Sequence[int]", starts))
     if starts:
         return Decision(search(model, relevant, budget, starts), SEARCH, "the start of the history was dropped")
     decisions = []
@@ -90,6 +85,14 @@ def decide(model: Model, actions: Sequence[Action], budget: Budget, starts: Sequ
             return decision
         decisions.append(decision)
     return _all_linearizable(decisions or [_decide_part(model, (), budget)])
+
+
+def _decide_counter(actions: Sequence[Action], budget: Budget, starts: Sequence[int]) -> Decision:
+    try:
+        outcome = counter_bounds.decide(actions, starts_at_zero=not starts)
+    except NotApplicable as why:
+        return Decision(counter_search.decide(actions, budget, starts or (0,)), counter_search.NAME, str(why))
+    return Decision(outcome, counter_bounds.NAME, "two reads are conclusive")
 
 
 def _decide_part(model: Model, part: Sequence[Action], budget: Budget) -> Decision:

@@ -2,15 +2,17 @@
 
 Suppose read a returned before read b was invoked. An addition may fall between them if it was invoked before b returned
 and had not returned when a was invoked; it must if it lies entirely between them. This bounds b - a from both sides.
-Each read is compared with the last one that preceded it, and a known initial value counts as a read.
+Each read is compared with the last one that preceded it, and with the two earlier ones that bound it most tightly. A
+known initial value counts as a read.
 
-Passing all bounds proves nothing unless there is only one read, so the general search then decides.
+Passing all bounds proves nothing unless there is only one read, so counter_search.py then decides.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
+from functools import partial
 from itertools import accumulate
 from typing import Final, cast
 
@@ -45,6 +47,10 @@ class _Bounds:
     def most(self, first: Action, second: Action) -> int:
         return self._sent.before(second.returned) - self._done.before(first.invoked)
 
+    def offset(self, first: Action, opposite: _Bounds) -> int:
+        """Returns the first read's term in `self.most(first, second) - opposite.least(first, second)`."""
+        return opposite._certainly_sent.before(first.returned) - self._done.before(first.invoked)
+
     def least(self, first: Action, second: Action) -> int:
         """Returns a lower bound on the sum of the additions between two reads.
 
@@ -64,13 +70,20 @@ def decide(actions: Sequence[Action], *, starts_at_zero: bool) -> Outcome[Action
         return Linearizable(sorted((a for a in actions if a.certain), key=lambda a: a.invoked))
     returned = sorted(reads, key=lambda read: read.returned)
     ends = [read.returned for read in returned]
+    # A bound is the sum of one term for each read, so the tightest first read is a running minimum.
+    lowest = list(accumulate(returned, partial(min, key=lambda a: _value(a) + increments.offset(a, decrements))))
+    highest = list(accumulate(returned, partial(min, key=lambda a: decrements.offset(a, increments) - _value(a))))
     for second in returned:
-        at = bisect_left(ends, second.invoked)
-        if not at:
+        at = bisect_left(ends, second.invoked) - 1
+        if at < 0:
             continue
-        first = returned[at - 1]
-        change = cast(int, second.call.output) - cast(int, first.call.output)
-        least = increments.least(first, second) - decrements.most(first, second)
-        if not least <= change <= increments.most(first, second) - decrements.least(first, second):
-            return Violation([a for a in actions if a.certain and a.returned <= second.returned])
+        for first in returned[at], lowest[at], highest[at]:
+            least = increments.least(first, second) - decrements.most(first, second)
+            most = increments.most(first, second) - decrements.least(first, second)
+            if not least <= _value(second) - _value(first) <= most:
+                return Violation([a for a in actions if a.certain and a.returned <= second.returned])
     raise NotApplicable("every pair of reads is within its bounds")
+
+
+def _value(read: Action) -> int:
+    return cast(int, read.call.output)

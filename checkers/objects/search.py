@@ -8,15 +8,17 @@ protocol:
   observations done, and it has used no other indeterminate actions.
 - Independence: an action is not taken directly after an independent one that returns later, unless the state between
   them was observed. Each swap removes an inversion, so every order has an equivalent that is not skipped. Other actions
-  therefore wait until needed: indeterminate additions to a counter are not guessed before it is read.
+  therefore wait until needed: additions to a set are not guessed before it is read.
+- Direction: if the model can name the updates that an observation needs (`Directed`), indeterminate actions are taken
+  only for that purpose, and all at once.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.counterexample import Linearizable, Outcome, Violation
@@ -32,6 +34,14 @@ MAX_COMPARED: Final = 64
 
 Path: TypeAlias = "tuple[Path, Action] | None"
 """A linked list of linearized actions, latest first."""
+
+
+@runtime_checkable
+class Directed(Protocol):
+    """A model in which an update can be delayed until it is observed, or else dropped."""
+
+    def updates_before(self, state: State, observation: Call) -> Iterable[Call]:
+        """Returns the one minimal set of updates after which the observation is legal."""
 
 
 class Configuration(NamedTuple):
@@ -68,7 +78,8 @@ class _Run:
     def __init__(self, model: Model, width: int, budget: Budget, starts: Sequence[State]) -> None:
         self.truncated = False
         self._model = model
-        self._open = OpenActions(model)
+        self._directed = model if isinstance(model, Directed) else None
+        self._open = OpenActions(model, defer=self._directed is not None)
         self._width = width
         self._budget = budget
         self._steps = 0
@@ -121,12 +132,36 @@ class _Run:
                 return
             self._count()
             current, last = queue.popleft()
-            for action in self._steps_from(current, last):
-                for successor, unseen in self._step(current, action):
-                    if successor.done & goal_bit:
-                        yield successor
-                    elif _is_new(seen, successor, unseen):
-                        queue.append((successor, unseen))
+            for successor, unseen in self._successors(current, last):
+                if successor.done & goal_bit:
+                    yield successor
+                elif _is_new(seen, successor, unseen):
+                    queue.append((successor, unseen))
+
+    def _successors(self, current: Configuration, last: Action | None) -> Iterator[Node]:
+        for action in self._steps_from(current, last):
+            yield from self._step(current, action)
+        if self._directed is not None and self._open.deferred:
+            for _, observer in self._open.waiting(current.done):
+                successor = self._spend(current, self._directed.updates_before(current.state, observer.call))
+                if successor is not None:
+                    yield self._observed(successor), None
+
+    def _spend(self, current: Configuration, calls: Iterable[Call]) -> Configuration | None:
+        """Linearizes one indeterminate action for each call, or returns None if one is missing."""
+        spent = current.spent
+        actions = []
+        for call in calls:
+            action = self._open.first(self._open.deferred.get(call, ()), spent)
+            if action is None:
+                return None
+            actions.append(action)
+            spent |= self._open.slot[action.invoked]
+        state, path = current.state, current.path
+        for action in actions:
+            (state,) = self._model.step(state, action.call)
+            path = (path, action)
+        return Configuration(state, current.done, spent, path) if actions else None
 
     def _count(self) -> None:
         if self._steps % CHECK_INTERVAL == 0:
@@ -232,15 +267,18 @@ def unfold(path: Path) -> list[Action]:
 class OpenActions:
     """The actions that are invoked and have not returned. Indeterminate ones stay open forever."""
 
-    def __init__(self, model: Model) -> None:
+    def __init__(self, model: Model, *, defer: bool) -> None:
         self.slot: dict[int, int] = {}
         """The bit of each open action, by invocation index."""
         self.twins: dict[Call, list[Action]] = {}
         """The state-changing actions, grouped by call and sorted by return."""
+        self.deferred: dict[Call, list[Action]] = {}
+        """With `defer`, the indeterminate actions are here instead of in `twins`."""
         self.observers: dict[int, Action] = {}
         """The read-only actions, by bit."""
         self.all_observers = 0
         self._model = model
+        self._defer = defer
         self._unused: list[int] = []
         self._next = 1
 
@@ -250,6 +288,8 @@ class OpenActions:
         if self._model.observes(action.call):
             self.observers[bit] = action
             self.all_observers |= bit
+        elif self._defer and not action.certain:
+            self.deferred.setdefault(action.call, []).append(action)
         else:
             twins = self.twins.setdefault(action.call, [])
             twins.append(action)

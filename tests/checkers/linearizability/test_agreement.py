@@ -26,7 +26,8 @@ from raftstorm.checkers.linearizability.actions import (
 )
 from raftstorm.checkers.linearizability.column_actions import ActionColumns, action_columns
 from raftstorm.checkers.linearizability.register import SEARCH, check_long, check_short
-from raftstorm.checkers.linearizability.shrink import suffix_from, with_context
+from raftstorm.checkers.linearizability.relaxations import suffix_from
+from raftstorm.checkers.linearizability.shrink import with_context
 from raftstorm.checkers.linearizability.write_clusters import Ambiguous
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation_columns import NONE, Operations
@@ -80,9 +81,17 @@ def compare(rng: random.Random, shape: Shape) -> None:
         agrees(zones.decide(found, initial), truth, operations, initial)
     except Ambiguous:
         assert shape.appends or not shape.distinct or has_repeated_values(found, initial)
-    if not truth:
+    if truth:
+        never_refuted(drop_unobserved(found), initial)
+    else:
         is_minimal(operations, found, initial)
     columns_agree(operations, found, initial)
+
+
+def never_refuted(found: Sequence[Action], initial: Value) -> None:
+    """The search rarely needs these tests on a short history, so they are called directly, at every action."""
+    refuter = frontier_search._Refuter(found, (initial,), Budget())
+    assert all(refuter.refute(action) is None for action in found if action.certain)
 
 
 def columns_agree(operations: Sequence[Operation], found: Sequence[Action], initial: Any) -> None:

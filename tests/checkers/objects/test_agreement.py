@@ -15,7 +15,7 @@ from raftstorm.checkers.counterexample import Linearizable, NotApplicable, Outco
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models import MODELS
 from raftstorm.checkers.models.model import read_actions
-from raftstorm.checkers.objects import check_object, greedy, prefix_removal
+from raftstorm.checkers.objects import check_object, counter_search, greedy, prefix_removal
 from raftstorm.checkers.objects.algorithm_selection import FAST, SEARCHES
 from raftstorm.checkers.objects.search import search
 from raftstorm.checkers.verdict import Verdict
@@ -48,8 +48,10 @@ SHAPES = {
     "set, elements one by one": Shape("set", wrong=0.2, balance=0.0, max_operations=10),
     "set, adds and reads": Shape("set", wrong=0.1, balance=1.0, max_operations=10),
     "set, repeating": Shape("set", wrong=0.2, repeats=True, max_operations=8),
+    "set, repeating, many unknown": Shape("set", wrong=0.1, repeats=True, unknown=0.5, max_operations=9),
     "counter": Shape("counter"),
     "counter, wrong": Shape("counter", wrong=0.2),
+    "counter, many unknown": Shape("counter", wrong=0.2, unknown=0.5, max_operations=10),
     "multi-register": Shape("multi-register", max_operations=8),
     "multi-register, wrong": Shape("multi-register", wrong=0.2, repeats=True, max_operations=8),
     "mutex": Shape("mutex", wrong=0.1),
@@ -156,6 +158,8 @@ def compare_operations(operations: Sequence[Operation], shape: Shape) -> bool:
         fast_agrees(shape, operations, outcomes)
     if shape.model in SEARCHES:
         specialized_search_agrees(shape, operations, truth)
+    if shape.model == "counter":
+        assert isinstance(counter_search.decide(actions, Budget()), Linearizable) == truth
     certified(shape, operations, truth)
     return truth
 

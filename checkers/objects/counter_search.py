@@ -1,0 +1,327 @@
+"""Decides linearizability of a counter, also when many additions are indeterminate.
+
+This is the frontier search of search.py, with three rules that hold because additions commute:
+
+- An addition waits until it returns or a read needs it. A step is therefore a read together with the additions that
+  make up the difference to its value.
+- Indeterminate additions of one amount are interchangeable, so a configuration only counts how many it has used.
+- Given the same value, a configuration dominates if it has done more reads and fewer additions.
+
+A sweep uses no indeterminate addition until a read blocks it. It then goes back to that read's invocation, and allows
+more and more of them. The first sweeps keep few configurations and can only find a linearization. The last is exact.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from typing import Final, NamedTuple, TypeAlias, cast
+
+from raftstorm.checkers.checker import Budget
+from raftstorm.checkers.counterexample import Linearizable, Outcome, Violation
+from raftstorm.checkers.models import Action
+
+NAME: Final = "search from read to read"
+NO_LIMIT: Final = 1 << 62
+CHECK_INTERVAL: Final = 2048
+"""The number of steps between checks of the time limit."""
+STEPS_PER_EVENT: Final = 256
+"""The number of steps per event and unit of width."""
+MAX_COMPARED: Final = 64
+"""The maximum number of dominance tests per configuration. Skipping the rest is safe."""
+MAX_REWIND: Final = 64
+"""The number of returns that a sweep can go back."""
+
+
+class Effort(NamedTuple):
+    width: int
+    """The maximum number of configurations."""
+    variants: int
+    """The maximum number of configurations that differ only in their indeterminate additions."""
+    slack: int
+    """How many more indeterminate additions a configuration may use than the most frugal one."""
+
+
+EXACT: Final = Effort(NO_LIMIT, NO_LIMIT, NO_LIMIT)
+EFFORTS: Final = (Effort(32, 1, 0), Effort(128, 4, 1), Effort(1024, 32, 3), EXACT)
+
+Amounts: TypeAlias = tuple[int, ...]
+"""A multiset of amounts, sorted."""
+Path: TypeAlias = "tuple[Path, int, int, Amounts, Action] | None"
+"""A linked list of steps, latest first: the event's position, the open and the indeterminate additions that were
+taken, and the action that followed them."""
+
+
+class Configuration(NamedTuple):
+    value: int
+    done: int
+    """The bit set of the open certain actions that have been linearized."""
+    used: tuple[int, ...]
+    """The number of indeterminate additions used, for each of `_Timeline.amounts`."""
+    cost: int
+    """The sum of `used`."""
+    path: Path
+    start: int
+
+
+class _Return(NamedTuple):
+    """The return of a certain action, with everything that is open at that moment."""
+
+    action: Action
+    bit: int
+    adds: Sequence[tuple[int, Action]]
+    """The other open certain additions with their bits, in order of return."""
+    reads: Sequence[tuple[int, Action]]
+    supply: tuple[int, ...]
+    """The number of indeterminate additions invoked so far, for each amount."""
+    first: int
+    """The position of the first return after the action's invocation."""
+
+
+def decide(actions: Sequence[Action], budget: Budget, starts: Sequence[int] = (0,)) -> Outcome[Action]:
+    """Returns a linearization, or the completed actions of the shortest invalid prefix. Raises OutOfTime."""
+    timeline = _Timeline(actions)
+    for effort in EFFORTS:
+        sweep = _Sweep(timeline, starts, effort, budget)
+        blocked = sweep.run()
+        if blocked is None:
+            return Linearizable(timeline.unfold(sweep.frontiers[-1][0].path))
+        if not sweep.truncated:
+            return Violation([a for a in actions if a.certain and a.returned <= blocked.returned])
+    raise AssertionError("the last effort is unlimited")
+
+
+def _amount(add: Action) -> int:
+    return cast(int, add.call.input)
+
+
+class _Timeline:
+    """The returns of a history, in order."""
+
+    def __init__(self, actions: Sequence[Action]) -> None:
+        self._indeterminate = sorted(
+            (a for a in actions if not a.certain and a.call.f == "add" and _amount(a)), key=lambda a: a.invoked
+        )
+        self.amounts = sorted({_amount(add) for add in self._indeterminate}, key=abs, reverse=True)
+        self.position = {amount: at for at, amount in enumerate(self.amounts)}
+        self.returns = list(self._returns([action for action in actions if action.certain]))
+
+    def _returns(self, certain: Sequence[Action]) -> Iterator[_Return]:
+        events = [(action.invoked, action) for action in (*certain, *self._indeterminate)]
+        events += [(action.returned, action) for action in certain]
+        events.sort(key=lambda event: event[0])
+        supply = (0,) * len(self.amounts)
+        open_: list[tuple[int, Action]] = []
+        first: dict[int, int] = {}
+        taken = returned = 0
+        for index, action in events:
+            if not action.certain:
+                supply = self.plus(supply, (_amount(action),))
+            elif index == action.invoked:
+                bit = ~taken & (taken + 1)
+                taken |= bit
+                open_ = sorted([*open_, (bit, action)], key=lambda each: each[1].returned)
+                first[index] = returned
+            else:
+                bit = open_[0][0]
+                adds = [each for each in open_[1:] if each[1].call.f == "add"]
+                reads = [each for each in open_ if each[1].call.f == "read"]
+                yield _Return(action, bit, adds, reads, supply, first.pop(action.invoked))
+                taken, open_, returned = taken & ~bit, open_[1:], returned + 1
+
+    def plus(self, counts: tuple[int, ...], amounts: Amounts) -> tuple[int, ...]:
+        more = list(counts)
+        for amount in amounts:
+            more[self.position[amount]] += 1
+        return tuple(more)
+
+    def unfold(self, path: Path) -> list[Action]:
+        """Converts a path to a linearization, using the indeterminate additions in order of invocation."""
+        steps = []
+        while path is not None:
+            steps.append(path)
+            path = path[0]
+        unused: dict[int, list[Action]] = {}
+        for add in reversed(self._indeterminate):
+            unused.setdefault(_amount(add), []).append(add)
+        order: list[Action] = []
+        for _, at, bits, amounts, action in reversed(steps):
+            order += [add for bit, add in self.returns[at].adds if bit & bits]
+            order += [unused[amount].pop() for amount in amounts]
+            order.append(action)
+        return order
+
+
+class _Sweep:
+    """One pass over the returns. Unless it is `truncated`, a blocked sweep proves the history invalid."""
+
+    def __init__(self, timeline: _Timeline, starts: Sequence[int], effort: Effort, budget: Budget) -> None:
+        self.truncated = effort != EXACT and bool(timeline.amounts)
+        unused = (0,) * len(timeline.amounts)
+        self.frontiers = [[Configuration(start, 0, unused, 0, None, start) for start in starts]]
+        """The frontier before each return so far. Those that the sweep cannot go back to are emptied."""
+        self._timeline = timeline
+        self._effort = effort
+        self._budget = budget
+        self._steps = 0
+        self._last_step = 0
+        self._subsets: dict[int, dict[int, list[int]]] = {}
+
+    def run(self) -> Action | None:
+        """Returns the action whose return blocks the sweep, if any."""
+        oldest = 0
+        for at, event in enumerate(self._timeline.returns):
+            cost = self.frontiers[-1][0].cost
+            if not self._advance(at, cost + self._effort.slack) and not self._go_back(at, cost):
+                return event.action
+            while oldest < at - MAX_REWIND:
+                self.frontiers[oldest] = []
+                oldest += 1
+        return None
+
+    def _go_back(self, at: int, cost: int) -> bool:
+        """Repeats the returns since the blocked read's invocation with a growing number of indeterminate additions."""
+        event = self._timeline.returns[at]
+        first = max(event.first, at - MAX_REWIND)
+        limit = cost + self._effort.slack
+        while limit < sum(event.supply):
+            limit += 1 + (limit - cost) // 3
+            del self.frontiers[first + 1 :]
+            if all(self._advance(again, limit) for again in range(first, at + 1)):
+                return True
+        return False
+
+    def _advance(self, at: int, limit: int) -> bool:
+        """Processes one return, using at most `limit` indeterminate additions in all. Returns False if it blocks."""
+        event = self._timeline.returns[at]
+        self._subsets = {}
+        self._last_step = self._steps + self._effort.width * STEPS_PER_EVENT
+        after = []
+        todo = [each for each in self.frontiers[-1] if each.cost <= limit]
+        seen = {each[:3] for each in todo}
+        for current in todo:
+            value, done, used, cost, path, start = current
+            if done & event.bit:
+                after.append(Configuration(value, done ^ event.bit, used, cost, path, start))
+                continue
+            if event.action.call.f == "add":
+                step = (path, at, 0, (), event.action)
+                after.append(Configuration(value + _amount(event.action), done, used, cost, step, start))
+            for successor in self._reads(current, at, limit - cost):
+                if successor[:3] not in seen:
+                    seen.add(successor[:3])
+                    todo.append(successor)
+        if after:
+            self.frontiers.append(self._narrow(after, event))
+        return bool(after)
+
+    def _reads(self, current: Configuration, at: int, spare: int) -> Iterator[Configuration]:
+        """Yields the configurations after one more read. A read that needs no addition is the only choice."""
+        event = self._timeline.returns[at]
+        value, done, used, cost, path, start = current
+        waiting = [(bit, read, cast(int, read.call.output)) for bit, read in event.reads if not done & bit]
+        for bit, read, target in waiting:
+            if target == value:
+                yield Configuration(value, done | bit, used, cost, (path, at, 0, (), read), start)
+                return
+        if not waiting or not self._step():
+            return
+        subsets = self._subsets_by_sum(event, done)
+        for bit, read, target in waiting:
+            for adds in subsets.get(target - value, ()):
+                yield Configuration(target, done | adds | bit, used, cost, (path, at, adds, (), read), start)
+        if spare <= 0 or cost == sum(event.supply):
+            return
+        counts = zip(self._timeline.amounts, event.supply, used, strict=True)
+        left = [(amount, sent - taken) for amount, sent, taken in counts if sent > taken]
+        for bit, read, target in waiting:
+            for total, choices in subsets.items():
+                for amounts in self._sums(target - value - total, left, spare):
+                    more = self._timeline.plus(used, amounts)
+                    for adds in choices:
+                        step = (path, at, adds, amounts, read)
+                        yield Configuration(target, done | adds | bit, more, cost + len(amounts), step, start)
+
+    def _subsets_by_sum(self, event: _Return, done: int) -> dict[int, list[int]]:
+        """Returns the subsets of the open additions that are not done. Equal amounts are taken in order of return."""
+        adds = [(bit, _amount(add)) for bit, add in event.adds if not done & bit]
+        key = sum(bit for bit, _ in adds)
+        if key not in self._subsets:
+            subsets = [(0, 0)]
+            twin: dict[int, int] = {}
+            for bit, amount in adds:
+                needs = twin.get(amount, 0)
+                if self._step(len(subsets) // 4):
+                    subsets += [(total + amount, bits | bit) for total, bits in subsets if bits & needs == needs]
+                twin[amount] = bit
+            by_sum = self._subsets[key] = {}
+            for total, bits in subsets:
+                by_sum.setdefault(total, []).append(bits)
+        return self._subsets[key]
+
+    def _sums(self, total: int, left: Sequence[tuple[int, int]], most: int) -> Iterator[Amounts]:
+        """Yields ways to make up `total` from at most `most` of the (amount, count) pairs, largest amounts first.
+
+        Ways in which a part sums to zero are not needed, and the obvious ones are skipped.
+        """
+        todo: list[tuple[int, int, Amounts]] = [(total, 0, ())] if total else []
+        while todo and self._step():
+            missing, start, taken = todo.pop()
+            room = most - len(taken)
+            for at, (amount, count) in enumerate(islice(left, start, None), start):
+                if abs(missing) > room * abs(amount):
+                    break
+                if -amount in taken:
+                    continue
+                for times in range(1, min(count, room) + 1):
+                    if missing == times * amount:
+                        yield taken + (amount,) * times
+                        break
+                    if times < room and at + 1 < len(left):
+                        todo.append((missing - times * amount, at + 1, taken + (amount,) * times))
+
+    def _step(self, steps: int = 1) -> bool:
+        """Counts work. Returns False if this event has had its share."""
+        if self._steps >= self._last_step:
+            self.truncated = True
+            return False
+        if not self._steps or self._steps % CHECK_INTERVAL + steps >= CHECK_INTERVAL:
+            self._budget.spend()
+        self._steps += steps
+        return True
+
+    def _narrow(self, found: list[Configuration], event: _Return) -> list[Configuration]:
+        """Drops dominated configurations, and keeps the most frugal of the rest."""
+        if len(found) == 1:
+            return found
+        reads = sum(bit for bit, _ in event.reads)
+        # With these bits flipped, fewer bits are better.
+        found.sort(key=lambda each: (each.cost, (each.done ^ reads).bit_count(), _scarcity(each, event)))
+        by_value: dict[tuple[int, int], list[Configuration]] = {}
+        variants: Counter[tuple[int, int]] = Counter()
+        kept = []
+        for each in found:
+            rivals = by_value.setdefault((each.start, each.value), [])
+            if any(_covers(other, each, reads) for other in rivals[:MAX_COMPARED]):
+                continue
+            variants[each.value, each.done] += 1
+            if variants[each.value, each.done] <= self._effort.variants:
+                rivals.append(each)
+                kept.append(each)
+            if len(kept) > self._effort.width:
+                self.truncated = True
+                break
+        return kept
+
+
+def _scarcity(each: Configuration, event: _Return) -> float:
+    """Returns a measure that is high if some amount is nearly used up."""
+    return sum([1 / (1 + sent - used) for sent, used in zip(event.supply, each.used, strict=True)])
+
+
+def _covers(one: Configuration, other: Configuration, reads: int) -> bool:
+    """Returns True if `one` dominates `other`. With equal starts and values, the extra additions sum to zero."""
+    if (one.done ^ reads) & ~(other.done ^ reads):
+        return False
+    return one.used == other.used or all(map(int.__le__, one.used, other.used))
