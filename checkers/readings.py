@@ -26,7 +26,6 @@ MAX_READINGS: Final = 48
 MIN_EVIDENCE: Final = 5
 """The number of operations from which a pattern is no longer taken for chance."""
 WAY_OUT: Final = "a Python file as --format can read any layout (see `raftstorm docs checking`)"
-NO_READS: Final = "no read succeeded"
 Reading = tuple[int, ...]
 """The position of the option that is taken for each choice."""
 
@@ -37,8 +36,8 @@ def check_every_reading(history: History, check: Check) -> list[Result]:
     verdict, rival = verdict_of(results), history.rival
     if history.doubt:
         return withhold(results, history.doubt)
-    if verdict is Verdict.UNKNOWN and " --" not in (results[0].reason or ""):  # advice may hold for one reading only
-        return results
+    if verdict is Verdict.UNKNOWN and not history.ambiguous_nil and not history.split_clients:
+        return results  # otherwise the reason may be advice that holds for one reading only
     is_implied = verdict is Verdict.UNKNOWN or (rival is not None and rival.lenient and verdict is Verdict.VALID)
     if rival is not None and not is_implied and verdict_of(check_both_orders(rival.read(), check)) is not verdict:
         return withhold(results, rival.advice)
@@ -62,16 +61,19 @@ def open_question(history: History) -> str:
 
 def implausibility(history: History, verdict: Verdict) -> str:
     """Returns why a verdict is more likely to come from misreading the file than from the system, if it is."""
-    counts = count(history.operations)
-    reads = [counts[f]["ok"] for f in counts if f in QUERIES]
-    if verdict is Verdict.VALID and reads and not any(reads):
-        return NO_READS
-    for f, outcomes in counts.items():
+    if verdict is Verdict.VALID and _lacks_reads(history):
+        return "no read succeeded"
+    for f, outcomes in count(history.operations).items():
         if f in ("write", "put") and outcomes["fail"] == sum(outcomes.values()) > 1:
             return f"every {f} failed"
         if verdict is Verdict.VALID and not outcomes["ok"] and sum(outcomes.values()) >= MIN_EVIDENCE:
             return f"no {f} succeeded"
     return ""
+
+
+def _lacks_reads(history: History) -> bool:
+    reads = [outcomes["ok"] for f, outcomes in count(history.operations).items() if f in QUERIES]
+    return bool(reads) and not any(reads)
 
 
 class _Comparison:
@@ -115,7 +117,7 @@ class _Comparison:
         return [entry for option in options for entry in option.entries]
 
     def _verdict(self, reading: Reading) -> Verdict | None:
-        """Returns None for a reading that is implausible, or that does not fit the file."""
+        """Returns None for a reading that is implausible. One that cannot be checked is unknown."""
         if reading not in self._verdicts:
             stricter = (
                 (*reading[:at], 0, *reading[at + 1 :])
@@ -130,11 +132,11 @@ class _Comparison:
         try:
             history = self._readings.read(self._entries(reading))
             verdict = verdict_of(check_both_orders(history, self._check))
-        except BadOption:
-            return None
-        except HistoryError as error:
-            return Verdict.UNKNOWN if "--order" in error.reason else None
-        return {"": verdict, NO_READS: Verdict.UNKNOWN}.get(implausibility(history, verdict))
+        except (BadOption, HistoryError):
+            return Verdict.UNKNOWN
+        if verdict is Verdict.VALID and _lacks_reads(history):
+            return Verdict.UNKNOWN
+        return None if implausibility(history, verdict) else verdict
 
 
 def _nearest_first(ranges: Sequence[Sequence[int]]) -> Iterator[Reading]:
@@ -151,7 +153,7 @@ def describe_checked(history: History) -> str:
     for f, outcomes in count(history.operations).items():
         indeterminate = 0 if f in QUERIES else outcomes["info"]
         used = outcomes["ok"] + indeterminate
-        checked.append(f"{used:,} {f}" + f" ({indeterminate:,} indeterminate)" * bool(indeterminate))
+        checked.append(f"{used:,} {f} ({indeterminate:,} indeterminate)" if indeterminate else f"{used:,} {f}")
         if unused := sum(outcomes.values()) - used:
             left_out.append(f"{unused:,} {f}")
     failed = f"Left out {', '.join(left_out)} that failed or had no result." if left_out else "Left out none."

@@ -1,4 +1,4 @@
-"""Finds the choices that a file leaves open, from its data. checkers/readings.py checks each combination.
+"""Finds the choices that the fields with a role leave open. checkers/readings.py checks each combination.
 
 Field names play no part here. An option is left out only if the data contradicts it, and a choice with one option is a
 conclusion. Every option consists of --map entries, and a choice that the user's entries settle is not raised.
@@ -9,15 +9,16 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from functools import cached_property, partial
-from itertools import compress, islice, pairwise
+from itertools import compress, islice
 from operator import eq
 from typing import Any, Final
 
 from raftstorm.checkers.formats.field_map import FLAGS, OUTCOMES, VOCABULARY, FieldMap, likely_meaning, spelling
-from raftstorm.checkers.formats.map_hints import REGISTER, Columns, alternates, as_times
+from raftstorm.checkers.formats.map_hints import Columns
 from raftstorm.checkers.formats.records import CONDITIONAL, RETURNING, marks_completions, row_times
-from raftstorm.checkers.formats.table import Table, short_repr
+from raftstorm.checkers.formats.table import Table
 from raftstorm.checkers.history import Choice, Option
 from raftstorm.checkers.readings import MIN_EVIDENCE
 
@@ -36,19 +37,6 @@ _NO_ERROR: Final = re.compile(r"\W*(nil|null|none|undefined|0|false|no.?err(or)?
 _AS_FLAG: Final = {"ok": "true", "fail": "false", "info": "unknown", "absent": "absent"}
 
 
-def may_matter(values: Sequence[Any], *, keyed: bool) -> bool:
-    """Returns False if an unused field of events in a known format cannot raise a choice."""
-    present = [each for each in values if not isinstance(each, list | dict | tuple | frozenset | None)]
-    distinct = {*present}
-    if len(distinct) <= MAX_OUTCOMES and _holds_outcomes({*map(spelling, distinct)}):
-        return True
-    return not keyed and len(distinct) > 1 and 2 * len(distinct) < len(present) and 2 * len(present) >= len(values) + 1
-
-
-def _holds_outcomes(texts: set[str]) -> bool:
-    return any(likely_meaning(text) in ("fail", "info") for text in texts) or (bool(texts) and texts <= {"", *FLAGS})
-
-
 def _template(text: str, key: Any = None) -> str:
     """Returns a pattern for --map that also matches the same message about another key, address or time."""
     words = re.split(r"([\s,]+)", text)
@@ -58,6 +46,31 @@ def _template(text: str, key: Any = None) -> str:
     general = ("*" if re.search(r"\d|,", word) or word.strip("'\":.") == name else word for word in words)
     pattern = re.sub(r"\*[\s*]*\*", "*", "".join(general))
     return pattern if re.search("[a-z]", pattern) else text.replace(",", "*")
+
+
+@dataclass(frozen=True)
+class _FlagUse:
+    """How a file uses its success flag. Pairs are an operation's name and the flag's spelling."""
+
+    unclear: dict[tuple[str, str], int]
+    """The number of operations that completed without an error, although their flag is not true."""
+    true_on: set[str]
+    with_results: set[tuple[str, str]]
+    omits_false: bool
+    has_cas: bool
+
+    @property
+    def marks_failures(self) -> bool:
+        """True if the flag varies on an update that can only succeed or fail."""
+        return any(f in self.true_on and f not in (*RETURNING, *CONDITIONAL) for f, _ in self.unclear)
+
+    @property
+    def is_response(self) -> bool:
+        """True if the flag only says whether a conditional update took effect."""
+        if not self.true_on <= {*CONDITIONAL} or not (self.true_on or self.has_cas):
+            return False
+        others = sum(number for (f, text), number in self.unclear.items() if text and f not in CONDITIONAL)
+        return bool(self.with_results) or not 0 < others < MIN_EVIDENCE
 
 
 class Choices(Columns):
@@ -117,6 +130,8 @@ class Choices(Columns):
         return mask
 
     def _is_success(self, role: str, text: str) -> bool:
+        if role == "error" and FLAGS.get(text) == "true":
+            return self._given.meaning(role, text) in ("ok", "null")
         meaning = self._stated(role, text) or likely_meaning(text)
         return meaning in ("ok", "null") or (role == "error" and bool(_NO_ERROR.fullmatch(text)))
 
@@ -131,72 +146,96 @@ class Choices(Columns):
     def _statuses(self) -> Iterator[Choice]:
         texts, errors = (self.texts(self.mapping.fields.get(role)) for role in ("status", "error"))
         distinct = {*texts} - {""}
-        unknown = sorted(text for text in distinct if self._stated("status", text) is None)
         good, on_updates = {*compress(texts, self.informative)}, {*compress(texts, self.is_update)}
-        for text in sorted(distinct & {"fail", "failed", "error"} - on_updates - good) if self._home_made else ():
-            is_explained = all(compress(errors, (each == text for each in texts)))
-            if self._is_open("status", text) and self._may_be_absent and not is_explained:
-                yield self._choice("status", text, [OUTCOMES[text], "absent"])
-        is_guess = self._has_few_results and not any(self._is_success("status", text) for text in distinct)
-        for text in unknown if len(unknown) <= MAX_OUTCOMES else ():
-            likely = likely_meaning(text)
-            if likely == "ok" or ({text} == good and likely is None and FLAGS.get(text.strip("0")) != "false"):
-                meanings = ["ok", *["fail", "info"] * (is_guess and len(distinct) > 1)]
-            elif likely == "info":
-                meanings = ["info"]
-            elif text in good:  # the word contradicts the results, so the user must explain it
-                continue
-            elif likely == "absent" or (likely is None and text not in on_updates):
-                meanings = ["absent", "info"] if likely == "absent" or self._may_be_absent else ["info"]
-                meanings += ["ok"] * (is_guess and likely is None)
-            else:
-                meanings = ["fail", "info", *["ok"] * (likely is None)]
-            yield self._choice("status", text, meanings)
+        if self._home_made and self._may_be_absent:
+            for text in sorted(distinct & {"fail", "failed", "error"} - on_updates - good):
+                is_explained = all(compress(errors, (each == text for each in texts)))
+                if self._is_open("status", text) and not is_explained:
+                    yield self._choice("status", text, [OUTCOMES[text], "absent"])
+        unknown = sorted(text for text in distinct if self._stated("status", text) is None)
+        if len(unknown) <= MAX_OUTCOMES:
+            for text in unknown:
+                if meanings := self._status_meanings(text, distinct, good, on_updates):
+                    yield self._choice("status", text, meanings)
+
+    def _status_meanings(self, text: str, distinct: set[str], good: set[str], on_updates: set[str]) -> list[str]:
+        """Returns what a status that we do not know may mean. `good` are the statuses of reads with results."""
+        likely = likely_meaning(text)
+        is_guess = self._has_few_results and not any(self._is_success("status", each) for each in distinct)
+        if likely == "ok" or ({text} == good and likely is None and FLAGS.get(text.strip("0")) != "false"):
+            return ["ok", "fail", "info"] if is_guess and len(distinct) > 1 else ["ok"]
+        if likely == "info":
+            return ["info"]
+        if text in good:  # the word contradicts the results, so the user must explain it
+            return []
+        if likely == "absent":
+            return ["absent", "info"]
+        if likely is not None:
+            return ["fail", "info"]
+        if text in on_updates:
+            return ["fail", "info", "ok"]
+        meanings = ["absent", "info"] if self._may_be_absent else ["info"]
+        return [*meanings, "ok"] if is_guess else meanings
 
     def _flags(self) -> Iterator[Choice]:
         """A flag that is not true may mean refused, timed out or not found, or be a zero value that means nothing."""
-        texts, errors = (self.texts(self.mapping.fields.get(role)) for role in ("success", "error"))
-        no_error = {*compress(errors, self.informative), *filter(partial(self._is_success, "error"), {*errors})}
-        counts = Counter(zip(self.kinds, texts, self.informative, errors, self.completed, strict=True))
-        true = {f for f, text, *_ in counts if self._stated("success", text) == "true"}
-        unclear: Counter[tuple[str, str]] = Counter()
-        for (f, text, _, error, completed), number in counts.items():
-            if f and completed and error in no_error and self._stated("success", text) in ("false", None):
-                unclear[f, text] += number
-        with_results = {(f, text) for f, text, has_result, *_ in counts if has_result}
-        omits_false = all(self._stated("success", text) in ("true", None) or not text for _, text, *_ in counts)
-        marks_failures = any(f in true and f not in (*RETURNING, *CONDITIONAL) for f, _ in unclear)
-        others = sum(number for (f, text), number in unclear.items() if text and f not in CONDITIONAL)
-        is_response = true <= {*CONDITIONAL} and bool(true or "cas" in self.counts)
-        is_response &= bool(with_results) or not 0 < others < MIN_EVIDENCE
-        failures = set()
-        for (f, text), number in unclear.items():
+        use, failures = self._flag_use(), set()
+        for f, text in use.unclear:
             if text in self._given.values.get(f"{f}:success", ()) or (text and not self._stated("success", text)):
                 continue
-            if not text and not omits_false:  # the file writes both true and false, so this is neither
-                meanings = ["null", "info"] if f in true and self._is_open("success", text) else []
-            elif f in RETURNING and f not in true and ((f, text) in with_results or is_response or not text):
-                meanings = ["null", *["info"] * (self._has_few_results and bool(text) and not is_response)]
-            elif f in RETURNING:
-                meanings = ["fail", *["absent"] * (self._may_be_absent and not (marks_failures and number > 1))]
-            elif f in true or f in CONDITIONAL:
+            meanings = self._flag_meanings(use, f, text)
+            if meanings is None:
                 failures.add(text)
-                continue
-            else:  # that all operations of a kind failed is plausible only if they are few
-                meanings = ["null"] if is_response or number >= MIN_EVIDENCE else ["null", "fail", "info"]
-            if meanings and (meanings != ["fail"] or not text):
+            elif meanings and (meanings != ["fail"] or not text):
                 yield self._choice("success", text, meanings, f)
-        is_definite = self._has_status or any(errors) or is_response or "unknown" in self.mapping.fields
+        has_errors = any(self.texts(self.mapping.fields.get("error")))
+        is_definite = self._has_status or has_errors or use.is_response or "unknown" in self.mapping.fields
         for text in sorted(failures):
-            if self._is_open("success", text) and not (text and (is_definite or "success" in self._given.fields)):
+            is_default = bool(text) and (is_definite or "success" in self._given.fields)
+            if self._is_open("success", text) and not is_default:
                 yield self._choice("success", text, ["fail"] if is_definite else ["fail", "info"])
+
+    def _flag_use(self) -> _FlagUse:
+        texts, errors = (self.texts(self.mapping.fields.get(role)) for role in ("success", "error"))
+        no_error = {*compress(errors, self.informative), *filter(partial(self._is_success, "error"), {*errors})}
+        stated = {text: self._stated("success", text) for text in {*texts}}
+        pairs = [*zip(self.kinds, texts, strict=True)]
+        answered = Counter(compress(pairs, map(min, self.completed, map(no_error.__contains__, errors))))
+        return _FlagUse(
+            unclear={(f, text): n for (f, text), n in answered.items() if f and stated[text] in ("false", None)},
+            true_on={f for f, text in {*pairs} if stated[text] == "true"},
+            with_results={*compress(pairs, self.informative)},
+            omits_false=all(meaning in ("true", None) for text, meaning in stated.items() if text),
+            has_cas="cas" in self.counts,
+        )
+
+    def _flag_meanings(self, use: _FlagUse, f: str, text: str) -> list[str] | None:
+        """Returns what a flag that is not true may mean on operations named f, or None if it marks failed updates."""
+        number = use.unclear[f, text]
+        if not text and not use.omits_false:  # the file writes both true and false, so this is neither
+            return ["null", "info"] if f in use.true_on and self._is_open("success", text) else []
+        if f in RETURNING:
+            return self._read_flag_meanings(use, f, text)
+        if f in use.true_on or f in CONDITIONAL:
+            return None
+        # That all operations of a kind failed is plausible only if they are few.
+        return ["null"] if use.is_response or number >= MIN_EVIDENCE else ["null", "fail", "info"]
+
+    def _read_flag_meanings(self, use: _FlagUse, f: str, text: str) -> list[str]:
+        if f not in use.true_on:
+            if use.is_response or not text:
+                return ["null"]
+            if (f, text) in use.with_results:
+                return ["null", "info"] if self._has_few_results else ["null"]
+        is_failure = use.marks_failures and use.unclear[f, text] > 1
+        return ["fail", "absent"] if self._may_be_absent and not is_failure else ["fail"]
 
     def _errors(self) -> Iterator[Choice]:
         """An error text may stand for no error, for a certain failure, or on a read for a missing key."""
         texts = self.texts(self.mapping.fields["error"])
         distinct = {text for text in {*texts} if text and self._is_open("error", text)}
         harmless = {text for text in distinct if self._is_success("error", text)}
-        if distinct and "" not in texts:  # every operation has a text, so one of them stands for none
+        if distinct and not harmless and "" not in texts:  # every operation has a text, so one of them stands for none
             harmless |= {text for text, _ in Counter(compress(texts, self.informative)).most_common(1)} & distinct
         for text in sorted(harmless):
             yield Choice("", [Option((f"error.null={_template(text)}",), "")])
@@ -205,13 +244,17 @@ class Choices(Columns):
             if f and text not in harmless and self._is_open("error", text, f):
                 found.setdefault(_template(text, key), set()).add(f)
         for pattern, kinds in found.items():
-            likely, reads = likely_meaning(pattern), sorted(kinds & RETURNING)
-            if likely == "fail" and not self._has_status and kinds - RETURNING:
-                yield self._choice("error", pattern, ["fail", "info"])
-            elif likely == "absent" and self._builtin:
-                yield from (self._choice("error", pattern, ["absent", "info"], f) for f in reads)
-            elif likely is None and kinds.isdisjoint(("write", "put")) and self._may_be_absent:
-                yield from (self._choice("error", pattern, ["info", "absent"], f) for f in reads)
+            yield from self._error_choices(pattern, kinds)
+
+    def _error_choices(self, pattern: str, kinds: set[str]) -> Iterator[Choice]:
+        is_flag = pattern in FLAGS  # it says that something went wrong, but not what
+        likely, reads = None if is_flag else likely_meaning(pattern), sorted(kinds & RETURNING)
+        if (likely == "fail" or is_flag) and not self._has_status and kinds - RETURNING:
+            yield self._choice("error", pattern, ["fail", "info"])
+        elif likely == "absent" and self._builtin:
+            yield from (self._choice("error", pattern, ["absent", "info"], f) for f in reads)
+        elif likely is None and kinds.isdisjoint(("write", "put")) and self._may_be_absent:
+            yield from (self._choice("error", pattern, ["info", "absent"], f) for f in reads)
 
     def _placeholders(self) -> Iterator[Choice]:
         """A response that nobody wrote may be a word for a timeout or for a missing key."""
@@ -292,157 +335,6 @@ class Choices(Columns):
         expected = compress(self.role("expected"), (f == "cas" for f in self.kinds)) if "cas" in self.counts else ()
         unwritten = self._unwritten | ({*expected} - self.written)
         return next((each for each in (0, "") if each in unwritten and self.is_register), None)
-
-    def of_unused(self, names: Sequence[str], *, keys: bool) -> Iterator[Choice]:
-        """Yields a choice for each unused field that may be an outcome, a clock, a client, or with `keys` a key."""
-        for name in names:
-            values, options = self.field(name), [Option((f"ignore={name}",), "it does not matter")]
-            options += self._as_clock(name)
-            if (1 < len({*values}) < len(values) or len(values) <= MAX_OUTCOMES) and not self._is_derived(values):
-                outcomes = [*self._as_outcome(name)]
-                if outcomes and not self._has_status and self._names_outcomes(name):
-                    yield Choice(f"what {short_repr(name)} means", outcomes)
-                    continue
-                options += [*(self._as_key(name) if keys else ()), *self._as_process(name), *outcomes]
-            if any(option.likeliest for option in options):
-                options = [
-                    each._replace(lenient=False) for each in sorted(options, key=lambda each: not each.likeliest)
-                ]
-            if len(options) > 1:
-                yield Choice(f"the unused field {short_repr(name)}", options)
-
-    def _names_outcomes(self, name: str) -> bool:
-        """Returns True if all values are words or codes for outcomes, and only reads that are ok have a result."""
-        texts = self.texts(name)
-        with_results = {*map(likely_meaning, {*compress(texts, self.informative)})}
-        return with_results == {"ok"} and all(likely_meaning(text) and text not in FLAGS for text in {*texts})
-
-    def _is_derived(self, values: Sequence[Any]) -> bool:
-        """Returns True for a field that holds each operation's duration in some unit, or the length of its value."""
-        sample = [as_times(each[:SAMPLE_SIZE]) for each in (values, *map(self.role, ("start", "end")))]
-        if all(sample):
-            both = as_times([*self.role("start")[:SAMPLE_SIZE], *self.role("end")[:SAMPLE_SIZE]])
-            spans = [end - start for start, end in zip(both, both[len(sample[0]) :], strict=False)]
-            numbers = [float(each) for each in values[:SAMPLE_SIZE] if re.fullmatch(r"[\d.e-]+", str(each))]
-            if len(numbers) == len(spans):
-                for scale in (1000.0**power for power in range(-3, 4)):
-                    errors = [abs(number - span * scale) for number, span in zip(numbers, spans, strict=True)]
-                    if max(errors) < 1e-6 or (max(errors) <= 1 and len({*numbers}) >= MIN_EVIDENCE):
-                        return True
-        pairs = zip(values, self.arguments, self.results, strict=True)
-        return all(spelling(size) == str(len(str(argument or result or ""))) for size, argument, result in pairs)
-
-    def _as_outcome(self, name: str) -> Iterator[Option]:
-        """A value may stand for a failure if no read with that value returned anything."""
-        role = next((role for role in ("status", "success") if role not in self.mapping.fields), None)
-        texts = self.texts(name)
-        counts = Counter(compress(zip(self.kinds, texts, strict=True), self._succeeded))
-        distinct = {text for _, text in counts}
-        is_stated = self._has_status or "success" in self.mapping.fields
-        if role is None or not 1 < len(distinct) <= MAX_OUTCOMES or (is_stated and not _holds_outcomes(distinct)):
-            return
-        on_updates = {text for f, text in counts if f not in RETURNING}
-        good = {*compress(texts, self.informative)} or {max(counts, key=counts.__getitem__)[1]}
-        good |= {text for text in distinct if likely_meaning(text) == "ok" and text not in FLAGS}
-        good -= {text for text in distinct if likely_meaning(text) in ("fail", "info")}
-        suspects = sorted(distinct - good)
-        if good.isdisjoint(on_updates) and not _holds_outcomes(on_updates - {""} if len(on_updates) > 1 else set()):
-            suspects = [text for text in suspects if likely_meaning(text) in ("fail", "info", "absent")]
-        suspects = [  # a value that all operations of a kind have describes that kind
-            text
-            for text in suspects
-            if likely_meaning(text) or any(n < self.counts[f] or n == 1 for (f, t), n in counts.items() if t == text)
-        ]
-        options = [*self._outcome_options(role, name, suspects, on_updates)]
-        if self._has_few_results and not is_stated and not self._describes_kind(name):
-            if distinct <= FLAGS.keys():
-                successes = {text for text in on_updates if FLAGS[text] == "true"}
-            else:  # names of servers and requests have digits, and codes that we know have a likely meaning
-                successes = (
-                    on_updates if all(text.isalpha() and not likely_meaning(text) for text in distinct) else set()
-                )
-            for text in sorted(successes):
-                options += self._outcome_options(role, name, sorted(distinct - {text}), on_updates)
-        yield from {option.entries: option for option in options}.values()
-
-    def _outcome_options(self, role: str, name: str, suspects: Sequence[str], on_updates: set[str]) -> Iterator[Option]:
-        texts, spelled = self.texts(name), _AS_FLAG if role == "success" else {}
-
-        def entries(meanings: dict[str, str]) -> tuple[str, ...]:
-            every = dict.fromkeys(sorted({*texts}), "ok") | dict.fromkeys(suspects, "info") | meanings
-            values = (f"{role}.{spelled.get(each, each)}={text.replace(',', '*')}" for text, each in every.items())
-            return (f"{role}={name}", *values)
-
-        returned = {*compress(self.results, self.informative)}
-        seen = Counter(compress(texts, (each is not None and each in returned for each in self.arguments)))
-        likely = {text: each for text in suspects if (each := likely_meaning(text)) in ("fail", "absent")}
-        if likely:
-            yield Option(entries(likely), "it is the outcome")
-        for text in suspects:
-            if text in on_updates and likely_meaning(text) in (None, "ok") and seen[text] < MIN_EVIDENCE:
-                yield Option(
-                    entries(likely | {text: "fail"}), f"{text or 'its absence'} marks operations without effect"
-                )
-        if suspects:
-            yield Option(entries({}), "those values mark unknown outcomes", lenient=True)
-
-    def _describes_kind(self, name: str) -> bool:
-        """Returns True if a field follows from the operation. In a short file, its values must also name operations."""
-        pairs = {*zip(self.kinds, self.texts(name), strict=True)}
-        is_named = all(text == str(f)[:1] or text.lstrip("/").startswith((str(f), *REGISTER)) for f, text in pairs)
-        return len(pairs) == len(self.counts) and (is_named or not self._has_few_results)
-
-    def _as_key(self, name: str) -> list[Option]:
-        """A field may be part of the key if it splits a key's operations, unless reads keep crossing its groups."""
-        texts = self.texts(name)
-        groups = [*zip(self.keys, texts, strict=True)]
-        if self.invocations and all(each is None for each in compress(self.table.values(name), self.invocations)):
-            return []
-        if len({*groups}) == len({*self.keys}) or len({*texts}) == len(groups) or self._describes_kind(name):
-            return []
-        if {*texts} <= {"", "true", "false"}:  # a flag names no object
-            return []
-        starts = as_times(self.role("start")[:SAMPLE_SIZE]) or range(min(len(groups), SAMPLE_SIZE))
-        latest: dict[Any, Any] = {}  # key or group -> the row of its latest update
-        mixed = crossed = stayed = 0
-        has_reads = not all(self.is_update)
-        for row in sorted(range(len(starts)), key=starts.__getitem__):
-            group, key = groups[row], (self.keys[row],)
-            own, last = latest.get(group), latest.get(key)
-            if self.is_update[row]:
-                latest[group] = latest[key] = row
-            mixed += own != last and (self.informative[row] or not has_reads)
-            if own != last and self.informative[row] and self.is_register:
-                sees_own = own is not None and self.results[row] == self.arguments[own]
-                sees_other = self.results[row] == self.arguments[latest[key]]
-                crossed, stayed = crossed + (sees_other > sees_own), stayed + (sees_own > sees_other)
-        if crossed >= MIN_EVIDENCE and crossed > 2 * stayed:
-            return []
-        parts = (*self.mapping.key_fields, name)
-        # Well-mixed groups that pass as one object are one object. Of a register, reads must show the mixing.
-        lenient = (crossed if self.is_register else mixed) >= MIN_EVIDENCE
-        meaning = "it is part of the key" if len(parts) > 1 else "it is the key"
-        return [Option(tuple(f"key={each}" for each in parts), meaning, lenient, likeliest=stayed > 4 * crossed)]
-
-    def _as_process(self, name: str) -> Iterator[Option]:
-        """A row's client matters only if it ends one operation at the instant at which it starts the next."""
-        if self.mapping.has_rows and "process" not in self.mapping.fields:
-            times, texts = row_times(self.table, self.mapping), self.texts(name)
-            spans = sorted(zip(texts, times, (each or 0 for each in times[len(texts) :]), strict=False))
-            gaps = [b[1] - a[2] for a, b in pairwise(spans) if a[0] == b[0] and b[1] is not None]
-            if min(gaps, default=1) == 0:
-                yield Option((f"process={name}",), "it names the client")
-
-    def _as_clock(self, name: str) -> Iterator[Option]:
-        """A field may be the missing time of events if it gives them another order in which they still pair up."""
-        if self.mapping.has_rows or "time" in self.mapping.fields:
-            return
-        times = as_times(self.table.values(name))
-        if times != sorted(times) and 2 * len({*times}) > len(times) + 1:
-            order = sorted(range(len(times)), key=times.__getitem__)
-            processes = self.table.values(self.mapping.fields.get("process"))
-            if alternates(map(processes.__getitem__, order), map(self.invocations.__getitem__, order)):
-                yield Option((f"time={name}",), "it is the time")
 
 
 def _shape(text: str) -> str:

@@ -72,10 +72,15 @@ def _json_format(data: bytes, given: FieldMap) -> str:
         return "etcd-report" if is_etcd_request(first[argument]) else "porcupine-json"
     if not first.keys() >= {*REQUIRED}:
         return "jepsen-json"
-    native = is_json_lines(data) or any(
-        each.keys() & NATIVE_ONLY for _, each in islice(parse_objects(data), SAMPLE_SIZE)
-    )
-    return "raftstorm" if native else "jepsen-json"
+    sample = [each for _, each in islice(parse_objects(data), SAMPLE_SIZE)]
+    native = is_json_lines(data) or any(each.keys() & NATIVE_ONLY for each in sample)
+    return "raftstorm" if native and not any(map(_is_foreign, sample)) else "jepsen-json"
+
+
+def _is_foreign(event: dict[str, Any]) -> bool:
+    """Returns True for an event with the fields of history.jsonl that another program must have written."""
+    f = str(event.get("f"))
+    return f != f.lower() and f.lower() in ("read", "write", "get", "put", "set", "cas")
 
 
 def _edn_format(text: str) -> str:

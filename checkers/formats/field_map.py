@@ -4,6 +4,7 @@
     key=table,key=id       the key has several parts
     type.ok=Finish         the value `Finish` means ok; any field's value may be null, as in `value.null=MISSING`
     get:error.absent=no *  the same for one operation, and for all values that match a pattern
+    cas:fail=won=no        a cas had no effect if the field `won` is `no`; `info` makes it indeterminate
     ignore=shard           the field `shard` does not affect the verdict
     unit=ms                one of the SETTINGS
 
@@ -19,7 +20,7 @@ from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from raftstorm.checkers.errors import BadOption, suggest
 from raftstorm.checkers.formats.table import Table, short_repr
@@ -88,6 +89,15 @@ _LIKELY_MEANINGS: Final = {
 }
 
 
+class Mark(NamedTuple):
+    """A value of any field that gives operations named f an outcome."""
+
+    f: str
+    outcome: str
+    name: str
+    text: str
+
+
 @dataclass
 class FieldMap:
     fields: dict[str, str] = field(default_factory=dict)
@@ -95,6 +105,7 @@ class FieldMap:
     values: dict[str, dict[str, str]] = field(default_factory=dict)
     """Role, or operation:role -> spelling -> meaning."""
     ignored: list[str] = field(default_factory=list)
+    marks: list[Mark] = field(default_factory=list)
     more_keys: list[str] = field(default_factory=list)
     """The further fields of a key with several parts."""
     settings: dict[str, str] = field(default_factory=dict)
@@ -117,26 +128,65 @@ class FieldMap:
         return parsed
 
     def add(self, ours: str, theirs: str) -> None:
-        scope, _, meaning = ours.rpartition(".") if "." in ours.rpartition(":")[2] else (ours, "", "")
-        role = scope.rpartition(":")[2] if meaning else scope
-        meanings = [*dict.fromkeys((OUTCOMES if role in OUTCOME_CARRIERS else VOCABULARY.get(role, {})).values())]
-        meanings += [*["absent"] * (role in ("status", "success", *OUTCOME_CARRIERS)), "null"]
+        f, _, last = ours.rpartition(":")
         if ours == "ignore":
-            self.ignored += [theirs] * (theirs not in self.ignored)
+            _append_once(self.ignored, theirs)
         elif ours in SETTINGS:
             if theirs not in SETTINGS[ours]:
                 raise BadOption(f"--map {ours} must be one of {', '.join(SETTINGS[ours])}, not {theirs!r}.")
             self.settings[ours] = theirs
-        elif role not in ROLES or (role == "f" and scope != role):
-            raise BadOption(f"--map has no entry named {scope!r}: {suggest(role, (*ROLES, 'ignore', *SETTINGS))}")
-        elif not meaning:
-            if self.fields.setdefault(role, theirs) != theirs and role != "key":
-                raise BadOption(f"--map gives {role} two fields, {self.fields[role]!r} and {theirs!r}.")
-            self.more_keys += [theirs] * (role == "key" and theirs not in self.key_fields)
-        elif role != "f" and meaning not in meanings:
+        elif f and last in ("fail", "info"):
+            name, equals, text = theirs.partition("=")
+            if not equals:
+                raise BadOption(f"--map {ours} takes a field and its value, as in {ours}=rejected=true.")
+            _append_once(self.marks, Mark(f, last, name, spelling(text)))
+        elif "." in last:
+            scope, _, meaning = ours.rpartition(".")
+            self._add_value(scope, meaning, theirs)
+        else:
+            self._add_field(ours, theirs)
+
+    def _add_field(self, role: str, name: str) -> None:
+        if role not in ROLES:
+            raise _no_such_entry(role, role)
+        if self.fields.setdefault(role, name) != name:
+            if role != "key":
+                raise BadOption(f"--map gives {role} two fields, {self.fields[role]!r} and {name!r}.")
+            _append_once(self.more_keys, name)
+
+    def _add_value(self, scope: str, meaning: str, theirs: str) -> None:
+        role = scope.rpartition(":")[2]
+        if role not in ROLES or (role == "f" and scope != role):
+            raise _no_such_entry(scope, role)
+        meanings = [*dict.fromkeys((OUTCOMES if role in OUTCOME_CARRIERS else VOCABULARY.get(role, {})).values())]
+        meanings += ["absent", "null"] if role in ("status", "success", *OUTCOME_CARRIERS) else ["null"]
+        if role != "f" and meaning not in meanings:
             raise BadOption(f"--map: {role} has no value {meaning!r}: {suggest(meaning, meanings)}")
-        elif self.values.setdefault(scope, {}).setdefault(spelling(theirs), meaning) != meaning:
+        if self.values.setdefault(scope, {}).setdefault(spelling(theirs), meaning) != meaning:
             raise BadOption(f"--map gives the {role} {theirs!r} two meanings.")
+
+    def marked(self, table: Table) -> list[str | None]:
+        """Returns the outcome that the marks give to each record. Of several, fail prevails."""
+        outcomes: list[str | None] = [None] * len(table.lines)
+        kinds = self.column(table, "f")
+        for mark in sorted(self.marks, key=lambda mark: mark.outcome == "fail"):
+            values = self._with_invocations(table, table.hashable(mark.name))
+            matching = {each for each in {*values} if _matches(mark.text, spelling(each))}
+            for row, (f, value) in enumerate(zip(kinds, values, strict=True)):
+                if f == mark.f and value in matching:
+                    outcomes[row] = mark.outcome
+        return outcomes
+
+    def _with_invocations(self, table: Table, values: list[Any]) -> list[Any]:
+        """Gives each completion without a value that of its invocation."""
+        invoked: dict[Any, Any] = {}
+        processes = table.hashable(self.fields.get("process"))
+        for row, type_ in enumerate(self.column(table, "type")):
+            if type_ == "invoke":
+                invoked[processes[row]] = values[row]
+            elif values[row] is None:
+                values[row] = invoked.get(processes[row])
+        return values
 
     def entries(self) -> dict[str, list[str]]:
         """Returns the mapping as --json shows it. `parse` accepts it."""
@@ -147,6 +197,8 @@ class FieldMap:
             for scope in self._scopes(role):
                 for text, meaning in self.values[scope].items():
                     entries.setdefault(f"{scope}.{meaning}", []).append(text)
+        for mark in self.marks:
+            entries.setdefault(f"{mark.f}:{mark.outcome}", []).append(f"{mark.name}={mark.text}")
         entries |= {name: [value] for name, value in self.settings.items()}
         return entries | ({"ignore": [*self.ignored]} if self.ignored else {})
 
@@ -160,7 +212,7 @@ class FieldMap:
     @property
     def names(self) -> list[str]:
         """The fields that are used or ignored."""
-        return [*self.fields.values(), *self.more_keys, *self.ignored]
+        return [*self.fields.values(), *self.more_keys, *self.ignored, *(mark.name for mark in self.marks)]
 
     @property
     def has_rows(self) -> bool:
@@ -217,11 +269,7 @@ class FieldMap:
 
         Raises HistoryError for a value that has no meaning."""
         if role not in self.fields or (role != "f" and role not in VOCABULARY):
-            column = table.joined(self.key_fields) if role == "key" else table.values(self.fields.get(role))
-            kept = (None, "fail", "info") if role == "error" else (None, "ok")
-            if declared := self.declared(table, role):
-                return [value if meaning in kept else None for value, meaning in zip(column, declared, strict=True)]
-            return column
+            return self._free_column(table, role)
         column = table.hashable(self.fields[role])
         declared = self.declared(table, role) if self._scopes(role) not in ([], [role]) else []
         undeclared = (value for value, each in zip(column, declared, strict=True) if not each) if declared else column
@@ -241,6 +289,14 @@ class FieldMap:
             return [None if each == "null" else each or meanings[v] for v, each in zip(column, declared, strict=True)]
         return [*map(meanings.__getitem__, column)]
 
+    def _free_column(self, table: Table, role: str) -> list[Any]:
+        """Returns a role's values, without those that stand for an outcome or for null."""
+        column = table.joined(self.key_fields) if role == "key" else table.values(self.fields.get(role))
+        kept = (None, "fail", "info") if role == "error" else (None, "ok")
+        if declared := self.declared(table, role):
+            return [value if meaning in kept else None for value, meaning in zip(column, declared, strict=True)]
+        return column
+
     def operation_name(self, text: str) -> str:
         name = text.strip().removeprefix(":")
         if self.exact_operations:
@@ -253,6 +309,15 @@ class FieldMap:
         name = self.fields.get(role, "")
         match = re.search(r"([num]s|[\W_]s|(?<=[a-z])S)\W*$", name.replace("µ", "u").replace("Ms", "ms"))
         return UNITS_NS[_letters(match[1])] if match else UNITS_NS.get(self.settings.get("unit", ""))
+
+
+def _append_once(items: list[Any], item: Any) -> None:
+    if item not in items:
+        items.append(item)
+
+
+def _no_such_entry(name: str, role: str) -> BadOption:
+    return BadOption(f"--map has no entry named {name!r}: {suggest(role, (*ROLES, 'ignore', *SETTINGS))}")
 
 
 def spelling(value: Any) -> str:
@@ -316,19 +381,27 @@ def infer_map(table: Table, given: FieldMap) -> FieldMap:
         READ_MODES
     ):
         fields.pop("read", None)  # other tools use this name for other things
-    if rows and "f" not in fields and "type" in fields.keys() - given.fields.keys():
-        fields["f"] = fields.pop("type")
-    if rows and fields.keys().isdisjoint(("type", "status")):
-        for name in given.unused(name for name in table.columns if _letters(name) == "result"):
-            others = {role: each for role, each in fields.items() if each != name}
-            if others.keys() & {"value", "output"} and spellings(table, name) <= OUTCOMES.keys():
-                mapping.fields = fields = others | {"status": name}
+    _settle_ambiguous_names(table, given, fields, rows=rows)
     for role in {scope.rpartition(":")[2] for scope in given.values} - fields.keys():
         raise BadOption(f"--map translates values of {role}, but no field has that role: add {role}=FIELD.")
     if fields.keys() >= {"start", "end", "duration"}:
         raise BadOption("--map duration does not apply to a file with both start and end times.")
     _match_outcomes(table, mapping)
     return mapping
+
+
+def _settle_ambiguous_names(table: Table, given: FieldMap, fields: dict[str, str], *, rows: bool) -> None:
+    """Gives roles to `type`, `kind` and `result`, whose meaning depends on the other fields."""
+    if rows and "f" not in fields and "type" in fields.keys() - given.fields.keys():
+        fields["f"] = fields.pop("type")
+    for name in given.unused(table.columns):
+        if _letters(name) == "kind" and not spellings(table, name).isdisjoint(("read", "get", "write", "put", "set")):
+            fields.setdefault("f", name)
+        if _letters(name) == "result" and rows and fields.keys().isdisjoint(("type", "status")):
+            others = {role: each for role, each in fields.items() if each != name}
+            if others.keys() & {"value", "output"} and spellings(table, name) <= OUTCOMES.keys():
+                fields.clear()
+                fields |= others | {"status": name}
 
 
 def _match_outcomes(table: Table, mapping: FieldMap) -> None:

@@ -9,6 +9,7 @@ import io
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from itertools import compress, islice
 from typing import Any, Final, TextIO, TypeAlias
 
@@ -60,7 +61,9 @@ def unwrapped(data: bytes) -> tuple[bytes, str]:
     if len(best) > 1:
         raise HistoryError(1, f"both {best[0]!r} and {best[1]!r} may hold the operations; {WAY_OUT}")
     others = ", ".join(short_repr(name) for name in [*members][:10] if name != best[0].partition(".")[0])
-    remark = f"The operations are in {short_repr(best[0])}" + f"; {others} was not used" * bool(others)
+    remark = f"The operations are in {short_repr(best[0])}"
+    if others:
+        remark += f"; {others} was not used"
     return b"\n" * data.count(b"\n", 0, data.find(lists[best[0]][:4096])) + lists[best[0]], f"{remark}."
 
 
@@ -146,37 +149,45 @@ def split_objects(table: Table, given: FieldMap, *, automatic: bool, values: boo
     for _ in range(MAX_NESTING):
         fields, before = given.completed(table.columns).fields, [*table.columns]
         objects = [name for name in before if not table.untyped and dict in map(type, table.columns[name])]
-        inputs, outputs = (
-            table.values(fields.get(role)) if fields.get(role) in objects else [] for role in ("input", "output")
-        )
+        inputs, outputs = (_objects_of(table, fields.get(role), objects) for role in ("input", "output"))
         is_document = any(isinstance(each, dict) and len(each) > 1 and each in inputs[:100] for each in outputs[:100])
+        is_envelope = partial(
+            _is_envelope, table, fields=fields, values=values and not is_document, has_inputs=bool(inputs)
+        )
         for name in objects:
-            role = next((role for role in fields if fields[role] == name), None)
             if any(each.startswith(f"{name}.") and each not in before for each in given.names):
                 table.split(name, keep=name in given.names)
-            elif (
-                automatic
-                and name not in given.names
-                and all(isinstance(each, dict | None) for each in table.values(name))
-            ):
-                members = {member for each in table.values(name) for member in each or ()}
-                is_envelope = any(role_of(f"{name}.{each}") for each in members) or (role == "output" and not inputs)
-                if (
-                    len(members) < MAX_FIELDS // 4
-                    and (role is None or (values and role in ("input", "output") and is_envelope and not is_document))
-                    and (
-                        role != "output"
-                        or _has_only_scalars(table, fields)
-                        or any(role_of(f"{name}.{each}") for each in members)
-                    )
-                ):
-                    table.split(name)
+            elif automatic and name not in given.names and is_envelope(name):
+                table.split(name)
         if [*table.columns] == before:
             break
-    parts = {name: name.split(".") for name in table.columns if "." in name and automatic and values}
-    return [
-        name for name, each in parts.items() if {role_of(each[0]), role_of(each[-1])} & {"input", "output", "value"}
-    ]
+    return [*filter(_may_hold_values, table.columns)] if automatic and values else []
+
+
+def _objects_of(table: Table, name: str | None, objects: list[str]) -> list[Any]:
+    return table.values(name) if name in objects else []
+
+
+def _may_hold_values(name: str) -> bool:
+    first, *members = name.split(".")
+    return bool(members and {role_of(first), role_of(members[-1])} & {"input", "output", "value"})
+
+
+def _is_envelope(table: Table, name: str, fields: Mapping[str, str], *, values: bool, has_inputs: bool) -> bool:
+    """Returns True if a field's objects only group other fields. With `values`, a request or a response may."""
+    if not all(isinstance(each, dict | None) for each in table.values(name)):
+        return False
+    members = {member for each in table.values(name) for member in each or ()}
+    if len(members) >= MAX_FIELDS // 4:
+        return False
+    role = next((role for role in fields if fields[role] == name), None)
+    if role is None:
+        return True
+    if not values or role not in ("input", "output"):
+        return False
+    if any(role_of(f"{name}.{each}") for each in members):
+        return True
+    return role == "output" and not has_inputs and _has_only_scalars(table, fields)
 
 
 def _has_only_scalars(table: Table, fields: Mapping[str, str]) -> bool:

@@ -9,10 +9,18 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
-from itertools import compress, islice, permutations, product
-from typing import Any, Final
+from itertools import compress, islice, product
+from typing import Any, Final, NamedTuple
 
-from raftstorm.checkers.formats.field_map import VOCABULARY, FieldMap, likely_meaning, role_of, spelling, spellings
+from raftstorm.checkers.formats.field_map import (
+    FLAGS,
+    VOCABULARY,
+    FieldMap,
+    likely_meaning,
+    role_of,
+    spelling,
+    spellings,
+)
 from raftstorm.checkers.formats.records import RETURNING
 from raftstorm.checkers.formats.table import Table, short_repr
 from raftstorm.checkers.formats.timestamps import clock_kind, to_nanoseconds
@@ -117,6 +125,8 @@ class Columns:
         """Returns the fields in which most reads that have a value have one that was written."""
         found = []
         for name in names:
+            if len({*self.texts(name)}) == 1 or {*self.texts(name)} <= {"", "true", "false"}:
+                continue  # a constant or a flag may equal a written 1
             values = [each for each, u in zip(self.field(name), self.is_update, strict=True) if each and not u]
             texts = {*map(spelling, islice(self.written, 100 * SAMPLE_SIZE))} if self.table.untyped else self.written
             seen = sum((spelling(each) if self.table.untyped else each) in texts for each in values[:SAMPLE_SIZE])
@@ -165,7 +175,7 @@ def _samples(table: Table, name: str) -> str:
 def likely_entries(table: Table, mapping: FieldMap) -> list[str]:
     """Returns entries that may complete a mapping. They need a trial before they are suggested."""
     guess, entries = mapping.completed(()), []
-    for find in (_likely_words, _likely_times, _likely_numbers, _likely_process, likely_values):
+    for find in (_likely_words, _likely_missing_ends, _likely_times, _likely_numbers, _likely_process, likely_values):
         for entry in find(table, guess):
             guess.add(*entry.split("=", 1))
             entries.append(entry)
@@ -190,38 +200,51 @@ def likely_types(table: Table, guess: FieldMap) -> Iterator[str]:
     )
 
 
-def _likely_times(table: Table, guess: FieldMap) -> Iterator[str]:
-    """The start and the end are the only two fields that interleave, with one never before the other."""
+def _likely_missing_ends(table: Table, guess: FieldMap) -> Iterator[str]:
+    """An end of 0 or -1, or a duration of -1, stands for none."""
     fields = guess.fields
-    if "type" in fields and not guess.has_rows:
-        return
     if "start" in fields and "end" in fields:
         marked = {*zip(*(map(spelling, table.values(fields[role])) for role in ("start", "end")), strict=True)}
         found = {end for _, end in marked} - {*guess.values.get("end", ())}
         yield from (f"end.null={text}" for text in ("0", "-1") if text in found and (text, text) not in marked)
     if "duration" in fields and "-1" in spellings(table, fields["duration"]) - {*guess.values.get("duration", ())}:
         yield "duration.null=-1"
-    if len(fields.keys() & {"start", "end", "duration"}) > 1:
+
+
+def _likely_times(table: Table, guess: FieldMap) -> Iterator[str]:
+    """The start and the end are the only two fields that interleave, with one never before the other."""
+    fields = guess.fields
+    if ("type" in fields and not guess.has_rows) or len(fields.keys() & {"start", "end", "duration"}) > 1:
         return
     samples = {name: table.values(name)[:SAMPLE_SIZE] for name in table.columns}
     free = [name for name in guess.unused(samples) if as_times([each for each in samples[name] if each is not None])]
-    spans = {}
-    for start, end in product(*([fields[role]] if role in fields else free for role in ("start", "end"))):
-        rows = [pair for pair in zip(samples[start], samples[end], strict=True) if None not in pair]
-        times = as_times([each for pair in rows for each in pair])
-        starts, ends = times[::2], times[1::2]
-        if start != end and times and all(map(int.__le__, starts, ends)) and max(starts) >= min(ends):
-            if 2 * min(len({*starts}), len({*ends})) <= len(rows):
-                continue
-            spans[start, end] = (sum(ends) - sum(starts)) / (max(ends) - min(starts) or 1)
+    pairs = product(*([fields[role]] if role in fields else free for role in ("start", "end")))
+    spans = {(a, b): span for a, b in pairs if a != b and (span := _concurrency(samples[a], samples[b])) is not None}
     if len(spans) == 1 or (spans and len(table.lines) > MAX_LISTED):
         names = min(spans, key=spans.__getitem__)
         yield from (f"{role}={name}" for role, name in zip(("start", "end"), names, strict=True) if role not in fields)
     elif "start" in fields:
-        is_small = all(clock_kind(each) == "integer" and len(str(each)) < 10 for each in samples[fields["start"]])
-        with_unit = [name for name in free if FieldMap({"duration": name}).unit_ns("duration")]
-        if len(durations := with_unit or free * is_small) == 1:  # without a unit, it must be that of the start
-            yield f"duration={durations[0]}"
+        yield from _likely_duration(samples[fields["start"]], free)
+
+
+def _concurrency(first: Sequence[Any], second: Sequence[Any]) -> float | None:
+    """Returns how many operations are open on average, or None if the fields cannot be their starts and ends."""
+    rows = [pair for pair in zip(first, second, strict=True) if None not in pair]
+    times = as_times([each for pair in rows for each in pair])
+    starts, ends = times[::2], times[1::2]
+    if not times or not all(map(int.__le__, starts, ends)) or max(starts) < min(ends):
+        return None
+    if 2 * min(len({*starts}), len({*ends})) <= len(rows):
+        return None
+    return (sum(ends) - sum(starts)) / (max(ends) - min(starts) or 1)
+
+
+def _likely_duration(starts: Sequence[Any], names: Sequence[str]) -> Iterator[str]:
+    durations = [name for name in names if FieldMap({"duration": name}).unit_ns("duration")]
+    if not durations and all(clock_kind(each) == "integer" and len(str(each)) < 10 for each in starts):
+        durations = [*names]  # without a unit, it must be that of the start
+    if len(durations) == 1:
+        yield f"duration={durations[0]}"
 
 
 def _likely_numbers(table: Table, guess: FieldMap) -> Iterator[str]:
@@ -242,7 +265,7 @@ def _likely_process(table: Table, guess: FieldMap) -> Iterator[str]:
 
 
 def likely_values(table: Table, guess: FieldMap, candidates: Iterable[str] = ()) -> Iterator[str]:
-    """Reads return what updates wrote. A key does so too, but it repeats more often."""
+    """Reads return what updates wrote. A key does so too, so a field is suggested only if it cannot be one."""
     if "f" not in guess.fields or not (guess.has_rows or "type" in guess.fields):
         return
     columns, free = Columns(table, guess), guess.unused(candidates or table.columns)
@@ -251,22 +274,63 @@ def likely_values(table: Table, guess: FieldMap, candidates: Iterable[str] = ())
         yield from (f"output={name}" for name in names if len(names) == 1 and "output" not in guess.fields)
         return
     fields = {name: columns.field(name)[:SAMPLE_SIZE] for name in (*free, *filter(None, [guess.fields.get("output")]))}
-    written = {name: {*compress(values, columns.is_update)} - {None, "", 0} for name, values in fields.items()}
-    read = {
-        name: {*compress(values, (not u for u in columns.is_update))} - {None, "", 0} for name, values in fields.items()
-    }
-    pairs = [(name, name) for name in free] + [(a, b) for a, b in permutations(fields, 2) if not read[a]]
-    pairs = [(a, b) for a, b in pairs if written[a] and 2 * len(read[b] & written[a]) >= len(read[b]) > 0]
-    most = [(a, b) for a, b in pairs if len(written[a]) == max(len(written[name]) for name, _ in pairs)]
-    arguments = [
-        name for name in free if written[name] and not read[name] and role_of(name.rpartition(".")[2]) == "value"
-    ]
-    if not pairs and len(arguments) == 1:
-        yield f"input={arguments[0]}"
-    if len(most) == 1:
-        for argument, result in most:
-            yield f"value={argument}" if argument == result else f"input={argument}"
-            yield from [f"output={result}"] * (argument != result and result in free)
+    uses = {name: _Use.of(values, columns.is_update) for name, values in fields.items()}
+    uses = {name: use for name, use in uses.items() if not use.is_flag}
+    arguments = [name for name in uses if uses[name].written and not uses[name].read]
+    pairs = [(a, b) for a in arguments for b in uses if uses[b].returns(uses[a])]
+    shared = {name: use for name, use in uses.items() if name in free and use.returns(use) and len(use.written) > 1}
+    if pairs:
+        yield from _separate_values(pairs, uses, free)
+    elif shared:
+        if max(len(each.written) for each in shared.values()) >= max(
+            (len(uses[a].written) for a in arguments), default=0
+        ):
+            yield from _shared_value(shared, has_key="key" in guess.fields)
+    else:
+        named = [name for name in arguments if name in free and role_of(name.rpartition(".")[2]) == "value"]
+        if len(named) == 1:
+            yield f"input={named[0]}"
+
+
+class _Use(NamedTuple):
+    """The distinct values that a field has on updates and on reads."""
+
+    written: set[Any]
+    read: set[Any]
+    is_on_every_read: bool
+
+    @classmethod
+    def of(cls, values: Sequence[Any], is_update: Sequence[bool]) -> _Use:
+        read = {*compress(values, (not each for each in is_update))}
+        return cls({*compress(values, is_update)} - {None, "", 0}, read - {None, "", 0}, None not in read)
+
+    @property
+    def is_flag(self) -> bool:
+        return {*map(spelling, self.written | self.read)} <= FLAGS.keys()
+
+    def returns(self, argument: _Use) -> bool:
+        return 2 * len(self.read & argument.written) >= len(self.read) > 0
+
+
+def _separate_values(pairs: Sequence[tuple[str, str]], uses: dict[str, _Use], free: Sequence[str]) -> Iterator[str]:
+    """A field that only updates have is no key. Of several, the argument has the most distinct values."""
+    most = max(len(uses[argument].written) for argument, _ in pairs)
+    best = [(argument, result) for argument, result in pairs if len(uses[argument].written) == most]
+    if len(best) == 1:
+        argument, result = best[0]
+        yield f"input={argument}"
+        if result in free:
+            yield f"output={result}"
+
+
+def _shared_value(uses: dict[str, _Use], *, has_key: bool) -> Iterator[str]:
+    """Of several fields that reads and updates share, the most varied is the value only if it cannot be the key."""
+    name, *others = sorted(uses, key=lambda each: len(uses[each].written), reverse=True)
+    if others:
+        size, rival = len(uses[name].written), len(uses[others[0]].written)
+        if size == rival or (uses[name].is_on_every_read and not (has_key and size > 2 * rival)):
+            return
+    yield f"value={name}"
 
 
 def operation_shapes(table: Table, mapping: FieldMap) -> dict[str, str]:

@@ -7,7 +7,7 @@ them from records. Anything else, such as named processes or keys inside values,
 from __future__ import annotations
 
 import io
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from itertools import islice
 from typing import Any, Final, Unpack
 
@@ -15,7 +15,6 @@ import msgspec
 
 from raftstorm.checkers.catalog.nil_reads import apply_nil_meaning
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.formats.choices import may_matter
 from raftstorm.checkers.formats.edn import MAX_DEPTH
 from raftstorm.checkers.formats.field_map import READ_MODES, FieldMap, role_of
 from raftstorm.checkers.formats.file_decoding import reject_long_lines
@@ -26,6 +25,8 @@ from raftstorm.checkers.formats.map_hints import unused_fields_remark
 from raftstorm.checkers.formats.micro_operations import TRANSACTION, expand_reads, is_transaction
 from raftstorm.checkers.formats.records import FINAL_READ, OWN_FIELDS, RETURNING
 from raftstorm.checkers.formats.table import MAX_FIELDS
+from raftstorm.checkers.formats.timestamps import epoch_unit
+from raftstorm.checkers.formats.unused_fields import may_matter
 from raftstorm.checkers.history import History, HistoryError, as_lazy_events, complete_lines, decode
 from raftstorm.checkers.operations.timestamp_order import note_backward_times
 
@@ -52,17 +53,13 @@ def decode_standard_lines(data: bytes, given: FieldMap, **options: Unpack[ReadOp
         start = decode(b"".join(islice(io.BytesIO(data), SAMPLE_SIZE)))
         sample = [event for event in start.events if event.process != NEMESIS]
         keyed = any(event.key is not None for event in sample)
-        if (
-            all(event.value is None for event in sample)
-            or any(event.f == TRANSACTION and event.key is not None for event in sample)
-            or (not keyed and any(map(_may_need_unpacking, sample)))
-        ):
+        if not _is_standard(sample, keyed):
             return None
         history = decode(data)
         functions = history.functions
     except HistoryError:
         return None
-    unknown, mapping = _unknown_fields(data, history), given.completed((*REQUIRED, *["key"] * keyed))
+    unknown, mapping = _unknown_fields(data, history), given.completed((*REQUIRED, "key") if keyed else REQUIRED)
     results = [event.value for event in sample if event.f in RETURNING and event.type is EventType.OK]
     if (
         (unknown and all(result is None for result in results))  # the values may be in an unknown field
@@ -76,6 +73,15 @@ def decode_standard_lines(data: bytes, given: FieldMap, **options: Unpack[ReadOp
             reject_deep(history.line_of(event.index), [event.value])
     history = note_backward_times(history).with_remark(unused_fields_remark({*unknown} - OWN_FIELDS))
     return apply_nil_meaning(history.annotated(mapping=mapping.entries()), options.get("ignore_nil_reads"))
+
+
+def _is_standard(sample: Sequence[Event], keyed: bool) -> bool:
+    """Returns False if the first events show that values or keys need to be found or unpacked."""
+    if all(event.value is None for event in sample) or any(event.fault is not None for event in sample):
+        return False
+    if epoch_unit(sample[0].time) or any(event.f == TRANSACTION and event.key is not None for event in sample):
+        return False
+    return keyed or not any(map(_may_need_unpacking, sample))
 
 
 def _unknown_fields(data: bytes, history: History) -> Collection[str]:

@@ -8,13 +8,14 @@ from contextlib import suppress
 from copy import deepcopy
 from dataclasses import replace
 from functools import partial
+from types import NoneType
 from typing import Final, Unpack
 
 import msgspec
 
 from raftstorm.checkers.errors import BadOption
-from raftstorm.checkers.events import EventType
-from raftstorm.checkers.formats.choices import Choices, may_matter
+from raftstorm.checkers.events import MAX_TIME_NS, EventType
+from raftstorm.checkers.formats.choices import Choices
 from raftstorm.checkers.formats.csv_rows import decode_csv, parse_cells
 from raftstorm.checkers.formats.detect import reject_long_edn
 from raftstorm.checkers.formats.edn import read_elements
@@ -42,10 +43,11 @@ from raftstorm.checkers.formats.micro_operations import elle_records, has_only_c
 from raftstorm.checkers.formats.operation_rows import row_records
 from raftstorm.checkers.formats.porcupine_json import decode_porcupine, etcd_operations, name_numbered_operations
 from raftstorm.checkers.formats.raftstorm import decode_standard_lines, without_cut_line
-from raftstorm.checkers.formats.records import OWN_FIELDS, Record, event_records
+from raftstorm.checkers.formats.records import NATIVE_FIELDS, OWN_FIELDS, Record, event_records
 from raftstorm.checkers.formats.table import Table, short_repr
-from raftstorm.checkers.formats.timestamps import clock_kind
-from raftstorm.checkers.history import READS, History, HistoryError, Readings, Rival
+from raftstorm.checkers.formats.timestamps import UNITS_NS, clock_kind, epoch_unit
+from raftstorm.checkers.formats.unused_fields import UnusedFields, may_matter
+from raftstorm.checkers.history import READS, Choice, History, HistoryError, Readings, Rival
 from raftstorm.checkers.operations.timestamp_order import apply_order
 from raftstorm.checkers.readings import WAY_OUT
 
@@ -147,7 +149,7 @@ class _Interpretation:
                 raise HistoryError(error.line, f"{error.reason}; try {option}") from None
             if _NEEDS_MAP.search(error.reason):
                 raise HistoryError(error.line, f"{error.reason}; {describe_fields(self._clients)}; {WAY_OUT}") from None
-            raise HistoryError(error.line, error.reason + f"; {WAY_OUT}" * self._home_made) from None
+            raise HistoryError(error.line, f"{error.reason}; {WAY_OUT}" if self._home_made else error.reason) from None
 
     def _suggestion(self) -> str:
         """Returns a --map option that was tried and reads the file plausibly, or an empty string."""
@@ -160,46 +162,69 @@ class _Interpretation:
         return ""
 
     def _first_reading(self) -> History:
-        mapping, format = deepcopy(self._mapping), self._format
+        mapping = deepcopy(self._mapping)
         declared = replace(deepcopy(mapping), fields=self._given.fields)
         absent = [f"{role}.{mapping.values[role][text]}={text}" for role, text in absent_values(self._clients, mapping)]
-        choices = name_numbered_operations(self._table, mapping) if format == "porcupine-json" else []
+        choices = name_numbered_operations(self._table, mapping) if self._format == "porcupine-json" else []
         clients = self._prepare(mapping)
-        unused = [name for name in mapping.unused(clients.columns) if name not in OWN_FIELDS]
-        unused = [name for name in unused if any(value is not None for value in clients.values(name))]
-        if format == CONVERTED and unused:
+        present = [name for name in mapping.unused(clients.columns) if {*map(type, clients.values(name))} - {NoneType}]
+        unused = [name for name in present if name not in OWN_FIELDS]
+        if self._format == CONVERTED and unused:
             raise HistoryError(clients.lines[0], f"an operation has the unknown field {short_repr(unused[0])}")
-        data, keys = None, self._home_made or "key" not in mapping.fields
-        doubtful = [name for name in unused if self._home_made or may_matter(clients.values(name), keyed=not keys)]
-        if format != CONVERTED and (self._home_made or doubtful or mapping.fields.keys() & {"status", "success"}):
-            data = Choices(clients, mapping, declared, builtin=self._builtin, home_made=self._home_made)
-            choices += [*data.of_roles(), *data.of_unused(doubtful, keys=keys)]
-            if self._home_made and self._options.get("ignore_nil_reads") is None and data.defines_nil():
-                self._options = self._options | {"ignore_nil_reads": False}
+        data, more = self._find_choices(clients, mapping, declared, present)
+        history = self._read_likeliest([*choices, *more], data)
+        if self._builtin and self._format != CONVERTED:
+            history = self._validate(history, mapping, data, unused)
+        if absent:
+            history = history.with_remark(f"These --map entries match no value: {', '.join(absent)}.")
+        used = FieldMap.parse({**history.mapping, "ignore": []}).names
+        return history.with_remark(unused_fields_remark(name for name in unused if name not in used))
+
+    def _find_choices(
+        self, clients: Table, mapping: FieldMap, declared: FieldMap, unused: Sequence[str]
+    ) -> tuple[Choices | None, list[Choice]]:
+        """Every unused field of a home-made file is in doubt. In a known format, only those that may matter are."""
+        keys = self._home_made or "key" not in mapping.fields
+        if not self._home_made:
+            unused = [name for name in unused if name not in OWN_FIELDS - NATIVE_FIELDS.keys()]
+            unused = [name for name in unused if may_matter(clients.values(name), keyed=not keys or name in OWN_FIELDS)]
+        if self._format == CONVERTED or not (
+            self._home_made or unused or mapping.fields.keys() & {"status", "success"}
+        ):
+            return None, []
+        data = UnusedFields(clients, mapping, declared, builtin=self._builtin, home_made=self._home_made)
+        return data, [*data.of_roles(), *data.of_unused(unused, keys=keys)]
+
+    def _read_likeliest(self, choices: Sequence[Choice], data: Choices | None) -> History:
+        if data and self._home_made and self._options.get("ignore_nil_reads") is None and data.defines_nil():
+            self._options = self._options | {"ignore_nil_reads": False}
         self._found += [entry for each in choices if len(each.options) == 1 for entry in each.options[0].entries]
         choices = [each for each in choices if len(each.options) > 1]
         history = self._read([entry for each in choices for entry in each.options[0].entries])
-        if self._home_made and self._builtin and unused and "expected" not in mapping.fields:
-            for op in history.operations if data and "cas" in data.counts else ():
+        if data is None:
+            return history
+        zero = data.zero() if self._home_made else None
+        return history.annotated(readings=Readings(choices, self._read, self._given.option, zero))
+
+    def _validate(self, history: History, mapping: FieldMap, data: Choices | None, unused: Sequence[str]) -> History:
+        """Rejects or doubts a history whose values seem to be in other fields."""
+        if data is None or not self._home_made:
+            reject_unusable_values(history, mapping, unused)
+            return history
+        if unused and "expected" not in mapping.fields and "cas" in data.counts:
+            for op in history.operations:
                 if op.f == "cas" and not isinstance(op.invoke.value, list | tuple):
                     raise HistoryError(history.line_of(op.invoked), "the cas has no 'expected' field")
-        if self._builtin and format != CONVERTED:
-            reject_unusable_values(history, mapping, unused)
-        if data is not None:
-            zero = data.zero() if self._home_made else None
-            history = history.annotated(readings=Readings(choices, self._read, self._given.option, zero))
-            if self._builtin and self._home_made and not any(data.informative):
-                history = self._doubt_results(history, data, data.holders(unused))
-        used = FieldMap.parse({**history.mapping, "ignore": []}).names
-        history = history.with_remark(f"These --map entries match no value: {', '.join(absent)}." if absent else "")
-        return history.with_remark(unused_fields_remark(name for name in unused if name not in used))
+        reject_unusable_values(history, mapping, unused)
+        return history if any(data.informative) else self._doubt_results(history, data, data.holders(unused))
 
     def _prepare(self, mapping: FieldMap) -> Table:
         """Does what all readings have in common, and returns the records of clients."""
         table, fields, format = self._table.copy(), mapping.fields, self._format
         rows = mapping.has_rows or (format in (*ROW_FORMATS, CONVERTED) and "type" not in fields)
         missing = [role for role in (("f", "start", "end") if rows else ("type",)) if role not in fields]
-        missing += ["key"] * (format == "porcupine-kv" and "key" not in (*fields, *table.columns))
+        if format == "porcupine-kv" and "key" not in (*fields, *table.columns):
+            missing.append("key")
         if missing and not ("duration" in fields and missing in (["start"], ["end"])):
             raise HistoryError(table.lines[0], f"the {'row' if rows else 'event'} has no {missing[0]!r} field")
         if rows and self._options.get("order") == "lines":
@@ -261,8 +286,11 @@ def _build(format: str, table: Table, mapping: FieldMap, given: FieldMap, option
                 raise HistoryError(1, "Elle transactions cannot be [key value] pairs: omit --keyed")
             records, options = elle_records(records), options | {"keyed": False}
         history = build_history(records, **options).with_remark(clock)
-        history = history.with_remark("The indexes have gaps or duplicates: events may be missing." * gaps)
-    return history.with_remark("Only key-value requests were checked, not watches." * (format == "etcd-report"))
+        if gaps:
+            history = history.with_remark("The indexes have gaps or duplicates: events may be missing.")
+    if format == "etcd-report":
+        return history.with_remark("Only key-value requests were checked, not watches.")
+    return history
 
 
 def _settle_clock(format: str, records: Sequence[Record], table: Table, mapping: FieldMap) -> str:
@@ -273,7 +301,14 @@ def _settle_clock(format: str, records: Sequence[Record], table: Table, mapping:
     if kind == "time of day":
         return "The times have no date, and are read as less than a day that may include midnight."
     is_jepsen = name == "time" and ("index" in mapping.fields or format not in ("csv", "jepsen-json"))
-    if kind in (None, "date") or is_jepsen or mapping.unit_ns(role):
+    if kind in (None, "date") or mapping.unit_ns(role):
+        return ""
+    if kind == "integer" and (unit := epoch_unit(next(filter(clock_kind, table.values(name))))):
+        earliest = min(record.time for record in records if record.time is not None)
+        for record in records:
+            record.time = record.time and min((record.time - earliest) * UNITS_NS[unit], MAX_TIME_NS)
+        return f"The times have no unit and are read as {unit} since 1970; --map unit=UNIT sets one."
+    if is_jepsen:
         return ""
     remark = "The times have no unit and are shown as {}; --map unit=UNIT sets one."
     if any(record.time and record.time >= EVENT_NS for record in records):

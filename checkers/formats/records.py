@@ -62,7 +62,9 @@ def to_records(table: Table, mapping: FieldMap) -> list[Record]:
     times, pair_keys = convert_times(table, mapping, "time"), table.values("independent/key")
     columns = (processes, types, names, values, keys, errors, indexes, times, column("output"), pair_keys)
     records = [*map(Record, table.lines, *columns)]
-    extras = {name: table.columns[name] for name in mapping.unused(table.columns.keys() & NATIVE_FIELDS)}
+    extras = {
+        name: table.columns[name] for name in table.columns.keys() & NATIVE_FIELDS.keys() - {*mapping.fields.values()}
+    }
     extras |= {role: [each or UNSET for each in column(role)] for role in mapping.fields.keys() & {"read", "final"}}
     extras["actual"] = table.columns.get(mapping.fields.get("actual", ""), [])  # here null is a value
     for name, found in extras.items():
@@ -156,42 +158,64 @@ def find_arguments(records: Sequence[Record], table: Table, mapping: FieldMap) -
 
 
 def apply_outcomes(records: Sequence[Record], table: Table, mapping: FieldMap) -> None:
-    """Combines all fields that describe an outcome into each completion's type. Raises HistoryError on a conflict.
-
-    An error makes an operation indeterminate unless a field says outright that it is ok."""
-    fields, only_marks = mapping.fields, marks_completions(mapping)
+    """Combines all fields that describe an outcome into each completion's type. Raises HistoryError on a conflict."""
     declared = [each for role in OUTCOME_CARRIERS if (each := mapping.declared(table, role))]
-    has_outcomes = fields.keys() & {"status", "success", "unknown"} or only_marks or declared
-    if not has_outcomes and all(record.type for record in records):
-        return
+    has_outcomes = mapping.fields.keys() & {"status", "success", "unknown"} or marks_completions(mapping) or declared
+    if has_outcomes or not all(record.type for record in records):
+        _combine_outcomes(records, table, mapping, declared)
+    if mapping.marks:
+        for record, outcome in zip(records, mapping.marked(table), strict=True):
+            if outcome and record.type == "ok":
+                record.type = outcome
+
+
+def _combine_outcomes(
+    records: Sequence[Record], table: Table, mapping: FieldMap, declared: Sequence[Sequence[str | None]]
+) -> None:
+    """An error makes an operation indeterminate unless a field says outright that it is ok."""
+    only_marks, has_rows = marks_completions(mapping), mapping.has_rows
     statuses, flags, unknowns = (mapping.column(table, role) for role in ("status", "success", "unknown"))
-    required = "ok" in statuses or ("type" in fields and not only_marks)
+    required = "ok" in statuses or ("type" in mapping.fields and not only_marks)
     for meanings in declared:
         statuses = [old if new in (None, "ok", "null") else new for old, new in zip(statuses, meanings, strict=True)]
     for record, status, flag, unknown in zip(records, statuses, flags, unknowns, strict=True):
         if record.type == "invoke" or record.process == NEMESIS:
             continue
-        if status == "absent" or flag == "absent":
-            record.type = "ok" if record.f in RETURNING else "fail"
-            if record.type == "ok":
-                record.value = record.output = record.error = None
+        if "absent" in (status, flag):
+            _apply_absence(record)
             continue
-        if status and "status" in fields and record.type not in (None, "ok", status):
-            raise HistoryError(record.line, f"the type is {record.type}, but {fields['status']!r} is {status}")
-        stated = status or (None if only_marks and record.type == "ok" else record.type)
-        completed = (record.time is not None or not mapping.has_rows) and (flag == "true" or not record.error)
+        stated = _stated_outcome(record, status, mapping, only_marks)
+        completed = (record.time is not None or not has_rows) and (flag == "true" or not record.error)
         if required and completed and not stated:
             raise HistoryError(record.line, "the outcome is empty, although other operations have one")
         record.type = "info" if unknown == "true" or flag == "unknown" else stated or ("ok" if completed else "info")
-        if flag != "false" or record.type != "ok":
-            continue
-        if not (stated or record.f in CONDITIONAL):
-            record.type = "fail"
-        elif record.output in (None, False) and record.f not in QUERIES:
-            record.output = False
-        else:
-            why = f"the outcome is ok but {fields['success']!r} is false: record a failed {record.f} as fail"
-            raise HistoryError(record.line, why)
+        if flag == "false":
+            _apply_false_flag(record, mapping, is_stated=bool(stated))
+
+
+def _stated_outcome(record: Record, status: str | None, mapping: FieldMap, only_marks: bool) -> str | None:
+    if status and "status" in mapping.fields and record.type not in (None, "ok", status):
+        raise HistoryError(record.line, f"the type is {record.type}, but {mapping.fields['status']!r} is {status}")
+    return status or (None if only_marks and record.type == "ok" else record.type)
+
+
+def _apply_absence(record: Record) -> None:
+    """A read of a missing key succeeded, and an update of one failed."""
+    record.type = "ok" if record.f in RETURNING else "fail"
+    if record.type == "ok":
+        record.value = record.output = record.error = None
+
+
+def _apply_false_flag(record: Record, mapping: FieldMap, *, is_stated: bool) -> None:
+    if record.type != "ok":
+        return
+    if not (is_stated or record.f in CONDITIONAL):
+        record.type = "fail"
+    elif record.output in (None, False) and record.f not in QUERIES:
+        record.output = False
+    else:
+        why = f"the outcome is ok but {mapping.fields['success']!r} is false: record a failed {record.f} as fail"
+        raise HistoryError(record.line, why)
 
 
 def marks_completions(mapping: FieldMap) -> bool:

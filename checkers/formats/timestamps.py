@@ -77,6 +77,12 @@ def clock_kind(value: Any) -> str | None:
     return None if match is None else "date" if match[1] else "time of day"
 
 
+def epoch_unit(value: Any) -> str | None:
+    """Returns ms or us if a time in that unit is a date from 2017 to 2039. Smaller numbers may be nanoseconds."""
+    number = _number(value) or 0
+    return next((unit for unit in ("ms", "us") if 15 * 10**17 <= number * UNITS_NS[unit] < 22 * 10**17), None)
+
+
 def _default_unit(numbers: Sequence[Decimal | None]) -> int:
     return 10**9 if any(number and number != int(number) for number in numbers) else 1
 

@@ -58,6 +58,8 @@ class ConvergentCounter:
                     continue
                 if marked:
                     _report_wrong_sum(findings, read, sums)
+                elif any(map(is_final, operations)):
+                    unknown = "no final read succeeded, and the last reads before them had not converged"
                 else:
                     unknown = "the last reads had not converged, but none is marked as final (:final? true)"
         return findings.result(self.name, COUNTER_GUARANTEE, operations=checked, unknown=unknown)
@@ -118,6 +120,8 @@ class ConvergentSet:
             result.anomalies += filter(None, (_missing_element(operations, read) for read in reads))
             if not reads and not _last_reads(operations):
                 result.verdict, result.reason = Verdict.UNKNOWN, "no read succeeded after the last add"
+        if not any(op.f == "add" and op.outcome is not EventType.FAIL for op in recording.history.operations):
+            result.verdict, result.reason = Verdict.UNKNOWN, "nothing was added, so nothing was tested"
         if result.anomalies:
             result.verdict, result.reason = Verdict.INVALID, None
         return result

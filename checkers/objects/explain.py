@@ -118,7 +118,7 @@ class _Case(Case[Action]):
             text = (
                 f"{fmt.past_tense(op)}, but no operation {'had' if adds else 'ever'} added {_format_element(element)}"
             )
-            return "element-from-nowhere", text + " by then" * bool(adds) + self._initial_hint(op), ()
+            return "element-from-nowhere", (f"{text} by then" if adds else text) + self._initial_hint(op), ()
         return None
 
     def _initial_hint(self, op: Operation) -> str:

@@ -137,11 +137,11 @@ def with_column(name, cells, seen=1):
         (with_column("code", "200,409,200"), "", "<valid>"),
         (with_column("code", "200,409,200"), "status=code,status.ok=200,status.fail=409", "<valid>"),
         (with_column("code", "200,409,200"), "ignore=code", "<invalid>"),
-        (with_column("ergebnis", "gut,schlecht,gut"), "", "status=ergebnis,status.ok=gut,status.fail=schlecht"),
+        (with_column("ergebnis", "gut,schlecht,gut"), "", "write:fail=ergebnis=schlecht"),
         (with_column("wall_clock", "7,8,9"), "", "<invalid>"),
         (with_column("latency_ms", "1,2,3"), "", "<invalid>"),
         (with_column("run", "a,a,a"), "", "<invalid>"),
-        (with_column("node", "a,b,c", seen="MISSING"), "value.null=MISSING", "line 4 reads nil"),
+        (with_column("node", "a,a,a", seen="MISSING"), "value.null=MISSING", "line 4 reads nil"),
         ("client,op,key,start,end\n0,write,x,0,1\n0,read,x,2,3", "", "line 2: no write has a value"),
         ("client,op,value,start,end\n0,write,,0,1\n0,read,,2,3", "", "line 2: no write has a value"),
         ("client,op,input,start,end\n0,write,1,0,1\n0,read,,2,3", "", "line 3: no read has a value"),
@@ -254,7 +254,11 @@ def test_the_unit_of_event_times(entries, first_end_ns, remark):
 @pytest.mark.parametrize("indexed", [False, True])
 @pytest.mark.parametrize(
     ("fields", "expected"),
-    [({"status": "timeout"}, "<valid>"), ({"x": "timeout"}, "status=x,"), ({"note": "retried"}, "<invalid>")],
+    [
+        ({"status": "timeout"}, "<valid>"),
+        ({"x": "timeout"}, "write:info=x=timeout"),
+        ({"fault": "timeout"}, "write:info=fault=timeout"),
+    ],
 )
 def test_an_outcome_in_another_field_of_one_event(indexed, fields, expected):
     history = [event | ({"index": at} if indexed else {}) for at, event in enumerate(events(STALE))]
