@@ -179,6 +179,8 @@ def check(
             write_error = error
     # A history file has few checkers, and their table names the algorithm that decided.
     echo(summary(verdict, report_path, verbose=verbose or not verdict.get("run")), err=as_json)
+    if draft := verdict.get("format_file"):
+        echo(f"\nInstead of --map, you can complete this file and pass it as --format FILE.py:\n\n{draft}", err=as_json)
     if explain and verdict["anomalies"]:
         from raftstorm.results.views.anomaly_text import explain as explained
 

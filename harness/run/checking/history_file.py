@@ -16,10 +16,11 @@ from raftstorm.checkers.catalog.model_catalog import infer_model
 from raftstorm.checkers.catalog.response_validation import validate_transactions
 from raftstorm.checkers.coverage.gaps import assess_file
 from raftstorm.checkers.formats import AUTO, UnknownFormat
+from raftstorm.checkers.formats.format_template import format_template
 from raftstorm.checkers.history import History, HistoryError
 from raftstorm.checkers.library import BadOption, Model, UnknownModel
 from raftstorm.checkers.operations.timestamp_order import verdict_of
-from raftstorm.checkers.readings import check_every_reading, describe_checked
+from raftstorm.checkers.readings import check_every_reading, describe_checked, open_question
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.checking.history_source import load_format, load_model
@@ -99,6 +100,8 @@ def check_file(
         anomaly["lines"] = [history.line_of(index) for index in anomaly["operations"]]
     if not history.timed:
         verdict["latencies"] = []
+    if verdict_of(results) is Verdict.UNKNOWN and isinstance(data, bytes) and open_question(history):
+        verdict["format_file"] = format_template(data, history.mapping) or None
     return with_causes(verdict, Evidence.of(history)) | {
         "source": encodable(source),
         "format": encodable(options.format) if options.format.endswith(".py") else format_,

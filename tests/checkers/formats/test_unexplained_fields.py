@@ -6,6 +6,7 @@ import random
 import re
 import shlex
 from collections import Counter
+from pathlib import Path
 
 import pytest
 
@@ -13,6 +14,7 @@ from raftstorm.checkers.library import check_bytes, load
 from tests.checkers.formats.recorders import corrupt, simulate, standard
 from tests.checkers.formats.test_mapping import STALE, outcome
 from tests.checkers.formats.writers import events, json_lines
+from tests.command import command
 
 OWN_NAMES = ["cas", "node", "session", "fault", "evidence", "effects", "log_index", "min_index"]
 OTHER_NAMES = ["a", "b", "data", "object", "kind", "won", "late", "who", "what", "t0", "t1", "flag"]
@@ -92,6 +94,23 @@ def test_two_flags_are_combined():
     assert outcome(text, map="write:fail=no=true,write:info=maybe=true").strip() == "<valid>"
     assert outcome(text, map="write:fail=no=true,ignore=maybe").strip() == "<invalid>"
     assert "takes a field and its value" in outcome(text, map="write:fail=no")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        rows(write(1), write(2, no="x"), {"op": "read", "value": 1}),
+        "op;value;no;start_ms;end_ms\nwrite;1;;1;2\nwrite;2;x;3;4\nread;1;;5;6\n",
+    ],
+)
+def test_an_unknown_verdict_comes_with_a_draft_of_a_format_file(text, in_tmp_path, capsys):
+    Path("log").write_text(text)
+    assert command("check", "log") == 2
+    draft = capsys.readouterr().out.partition("--format FILE.py:")[2]
+    Path("mine.py").write_text(draft)
+    assert command("check", "log", "--format", "mine.py") == 3
+    Path("mine.py").write_text(draft.replace("...", '"fail" if row.get("no") else "ok"'))
+    assert command("check", "log", "--format", "mine.py") == 0
 
 
 def test_true_in_the_error_field_is_an_error():
