@@ -100,6 +100,18 @@ class SessionClient:
         self._search.join(self, nodes[0])
 
     async def invoke(self, invocation: Invocation) -> Completion:
+        if invocation.timeout_s is None:
+            return await self._invoke(invocation)
+        node = self._nodes[0]
+        try:
+            async with self._world.timeout(invocation.timeout_s):
+                completion = await self._invoke(msgspec.structs.replace(invocation, node=node.name))
+        except TimeoutError:
+            self._sessions.pop(node.name).close()  # the response may still arrive
+            return self._completion(EventType.FAIL, node, None, f"timeout: after {invocation.timeout_s:.3f} s")
+        return msgspec.structs.replace(completion, back_off_s=min(BACK_OFF_S, invocation.timeout_s / 4))
+
+    async def _invoke(self, invocation: Invocation) -> Completion:
         read_only = is_read_only(invocation.f, invocation.value, invocation.read)
         kind = read_only, invocation.read
         node = self._node_for(invocation, kind)

@@ -45,6 +45,7 @@ class FollowerReadsWorkload:
             SHARES,
             keys=options.keys,
             ops_per_key=options.ops_per_key,
+            count_failures=not options.keys_outlive_outages,
             processes=processes,
         )
 

@@ -112,6 +112,7 @@ class LeaseWorkload(KeyedWorkload):
             lambda key: sources[int(key.removeprefix(self.prefix)) % 2],
             processes_per_key=per_key,
             ops_per_key=options.ops_per_key,
+            count_failures=not options.keys_outlive_outages,
         )
 
     def checkers(self, options: WorkloadOptions) -> Sequence[Checker]:

@@ -77,6 +77,7 @@ class KeyedWorkload(_Checks):
             lambda key: self.operations(options, min(processes, per_key)),
             processes_per_key=per_key,
             ops_per_key=options.ops_per_key,
+            count_failures=not options.keys_outlive_outages,
             keys_at_once=options.keys,
         )
 

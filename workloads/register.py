@@ -9,22 +9,27 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.history import Operation
+from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import ClientFactory
 from raftstorm.harness.plugins.generator import Generator
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Registers, System
 from raftstorm.harness.plugins.workload import WorkloadOptions
+from raftstorm.workloads import cold_registers
 from raftstorm.workloads.client import client_factory
-from raftstorm.workloads.guarantees import LINEARIZABLE, checkers_for_mode
+from raftstorm.workloads.guarantees import LINEARIZABLE, checkers_for_mode, is_strong
 from raftstorm.workloads.register_generator import Shares, final_reads, is_key, registers
 
 PREFIX: Final = "r"
 SHARES: Final = Shares(write=0.35, cas=0.15)
+COLD_SHARE: Final = 0.15
+"""The share of operations on the registers that get deletes and large values, if the run has either."""
 MINIMUM: Final = {"read": 10, "write": 10, "cas": 3}
 """A run with fewer successful operations than this is inconclusive."""
 
@@ -36,25 +41,36 @@ class RegisterWorkload:
     prefix: str = PREFIX
     opt_in: bool = False
 
+    @property
+    def _cold_prefix(self) -> str:
+        return f"{self.prefix}c"
+
     def client(self, system: System, nodes: Sequence[Node], options: WorkloadOptions) -> ClientFactory:
-        return client_factory(system, nodes, timeout_s=options.call_timeout_s)
+        return client_factory(system, nodes, partial(cold_registers.call, self._cold_prefix), timeout_s=options.call_timeout_s)
 
     def generator(self, options: WorkloadOptions, processes: int) -> Generator:
-        return registers(
+        busy = registers(
             self.prefix,
             _mode(options),
             Shares(SHARES.write + SHARES.cas) if "cas" in options.omitted_operations else SHARES,
             keys=options.keys,
             ops_per_key=options.ops_per_key,
+            count_failures=not options.keys_outlive_outages,
             processes=processes,
         )
+        # Under weaker guarantees, the checkers could not tell a deleted register from one that is not yet written.
+        deletes = options.deletes and is_strong(_mode(options))
+        if not deletes and not options.max_value_bytes:
+            return busy
+        cold = cold_registers.ColdRegisters(self._cold_prefix, _mode(options), deletes, options.max_value_bytes)
+        return gen.mix([busy, cold], weights=[1 - COLD_SHARE, COLD_SHARE])
 
     def final_generator(self, options: WorkloadOptions, processes: int, keys: Sequence[str]) -> Generator | None:
         """Generates the final reads, in which each process reads the newest keys through its own node."""
         return final_reads(self.prefix, _mode(options), keys, in_use=options.keys)
 
     def owns(self, operation: Operation) -> bool:
-        return is_key(self.prefix, operation.key)
+        return is_key(self.prefix, operation.key) or is_key(self._cold_prefix, operation.key)
 
     def checkers(self, options: WorkloadOptions) -> Sequence[Checker]:
         minimum = {f: count for f, count in MINIMUM.items() if f not in options.omitted_operations}

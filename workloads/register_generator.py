@@ -47,7 +47,7 @@ class RegisterGenerator(msgspec.Struct, frozen=True):
     def next(self, context: Context) -> Step:
         if not context.free:
             return PENDING
-        roll, writers = context.rng.fraction(), context.narrow(_writers(context.all))
+        roll, writers = context.rng.fraction(), context.narrow(writer_threads(context.all))
         if roll < self.shares.write and writers.free:
             return self._put(writers, "write", self.next_value)
         if roll < self.shares.write + self.shares.cas and self.recent and writers.free:
@@ -76,7 +76,7 @@ class RegisterGenerator(msgspec.Struct, frozen=True):
 
 
 @lru_cache(maxsize=64)
-def _writers(threads: int) -> int:
+def writer_threads(threads: int) -> int:
     """Selects the first half of a thread mask as writers.
 
     A write to an isolated leader blocks its process. Dedicated readers are needed to catch that leader serving stale
@@ -96,7 +96,9 @@ def _observed_value(event: Event) -> int | None:
     return value if isinstance(value, int) else None
 
 
-def registers(prefix: str, mode: str, shares: Shares, *, keys: int, ops_per_key: int, processes: int) -> Generator:
+def registers(
+    prefix: str, mode: str, shares: Shares, *, keys: int, ops_per_key: int, processes: int, count_failures: bool = True
+) -> Generator:
     """Generates operations on `keys` registers at a time, named prefix0, prefix1 and so on."""
     per_key = max(PROCESSES_PER_KEY, -(-processes // keys))
     return gen.independent(
@@ -105,6 +107,7 @@ def registers(prefix: str, mode: str, shares: Shares, *, keys: int, ops_per_key:
         processes_per_key=per_key,
         ops_per_key=ops_per_key,
         keys_at_once=keys,
+        count_failures=count_failures,
     )
 
 

@@ -29,6 +29,8 @@ class Invocation(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """The node to send it to. By default, the client chooses."""
     final: bool = False
     """Marks a read that tests convergence."""
+    timeout_s: float | None = None
+    """Marks a read that goes to the process's own node, gives up after this time, and hardly backs off."""
 
 
 class Completion(msgspec.Struct, frozen=True, kw_only=True, gc=False):

@@ -339,6 +339,10 @@ class Traits:
     """True if sessions have `change_keys`, with which the watch workload deletes keys and runs transactions."""
     renews_leases: bool = False
     """True if sessions have `renew_for`, with which the leases workload keeps some leases for several TTLs."""
+    deletes_keys: bool = False
+    """True if sessions have `delete(key)`, after which a register reads as None."""
+    max_value_bytes: int = 0
+    """If it is set, registers can also hold ASCII strings of up to this size."""
     server_environment: Mapping[str, str] = field(default_factory=dict)
     """Variables for the compose file and for the environment of its nodes. A client's parameters add theirs."""
     log_events: Mapping[str, str] = field(default_factory=dict)

@@ -53,6 +53,12 @@ class WorkloadOptions:
     """The mode of final reads, if they cannot be linearizable. The harness then repeats them until all nodes agree."""
     renews_leases: bool = False
     """True if sessions have `renew_for`."""
+    keys_outlive_outages: bool = False
+    """True if failed operations do not count towards `ops_per_key`."""
+    deletes: bool = False
+    """True if registers are also deleted."""
+    max_value_bytes: int = 0
+    """The size of the largest value to write to a register. With 0, all values are small."""
 
 
 class Workload(Protocol):

@@ -163,6 +163,7 @@ def with_time(invocation: Invocation, time: int) -> Invocation:
         read=invocation.read,
         time=time,
         process=invocation.process,
+        timeout_s=invocation.timeout_s,
     )
 
 

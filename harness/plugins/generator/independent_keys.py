@@ -14,7 +14,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from raftstorm.checkers.events import Event
+from raftstorm.checkers.events import Event, EventType
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator.base import PENDING, Context, Generator, Step, bits, random_rotation, soonest
 from raftstorm.harness.plugins.generator.from_values import Source, lift
@@ -30,13 +30,17 @@ def independent(
     processes_per_key: int,
     ops_per_key: int | None = None,
     keys_at_once: int | None = None,
+    count_failures: bool = True,
 ) -> Generator:
-    """Runs `generator_of_key(key)` for each key, several at a time. The key is added to invocations that have none."""
+    """Runs `generator_of_key(key)` for each key, several at a time. The key is added to invocations that have none.
+
+    Without `count_failures`, an operation that fails does not count towards `ops_per_key`, so keys outlive an outage.
+    """
     assert processes_per_key >= 1
     assert ops_per_key is None or ops_per_key >= 1
     assert keys_at_once is None or keys_at_once >= 1
     factory = keys if callable(keys) else _factory(tuple(keys))
-    settings = KeySettings(factory, generator_of_key, processes_per_key, ops_per_key, keys_at_once)
+    settings = KeySettings(factory, generator_of_key, processes_per_key, ops_per_key, keys_at_once, count_failures)
     return Independent(settings, None, 0)
 
 
@@ -50,6 +54,7 @@ class KeySettings(msgspec.Struct, frozen=True):
     processes_per_key: int
     ops_per_key: int | None
     keys_at_once: int | None
+    count_failures: bool = True
 
 
 class Slot(msgspec.Struct, frozen=True):
@@ -98,10 +103,12 @@ class Independent(msgspec.Struct, frozen=True):
         for index, slot in enumerate(self.slots or ()):
             if slot.key == event.key:
                 generator = slot.generator.update(context.narrow(slot.threads), event)
-                if generator is slot.generator:
+                remaining = slot.remaining
+                if event.type is EventType.FAIL and remaining is not None and not self.settings.count_failures:
+                    remaining += 1
+                elif generator is slot.generator:
                     return self
-                changed = Slot(slot.threads, slot.key, generator, slot.remaining)
-                return self._with(index, changed)
+                return self._with(index, Slot(slot.threads, slot.key, generator, remaining))
         return self
 
     def _start(self, context: Context) -> Independent:

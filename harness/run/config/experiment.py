@@ -19,6 +19,7 @@ from raftstorm.harness.plugins.system import System, Traits
 from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.harness.run.checking.time_budgets import TIME_LIMIT_S
 from raftstorm.harness.run.config.clock_drift import DRIFT_RANGE_PERCENT
+from raftstorm.harness.run.config.load_shapes import DELETES, LARGE_VALUES, LOAD_SHAPES, REREADS
 from raftstorm.harness.run.config.option import DURATION, Heading, Limits, Option, declared_options, seconds
 from raftstorm.harness.run.config.plugin_selection import NONE, USUAL, select_system
 from raftstorm.harness.world.random_streams import Fork, parse_fork
@@ -134,6 +135,10 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     ops_per_key: Annotated[int, Option(
         LOAD, "Number of operations on a key before the workload moves to a new key.", metavar="N", limits=Limits(1),
     )] = 300
+    load_shape: Annotated[tuple[str, ...], Option(
+        LOAD, "Vary the load, comma-separated: rereads, deletes, large-values, bursts.",
+        metavar="NAMES", shown_default="none", choices=("load shape", LOAD_SHAPES),
+    )] = ()
     lease_ttl: Annotated[float, Option(
         LOAD, "Time to live in the leases workload.", metavar=DURATION, limits=seconds(0.1),
     )] = 1.0
@@ -258,7 +263,12 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     @property
     def processes(self) -> int:
         """The number of client processes per workload."""
-        return parse_concurrency(self.concurrency or DEFAULT_CONCURRENCY, self.nodes)
+        return parse_concurrency(self.concurrency or DEFAULT_CONCURRENCY, self.nodes) + self.rereaders
+
+    @property
+    def rereaders(self) -> int:
+        """How many of the `processes` only reread keys."""
+        return self.nodes if REREADS in self.load_shape else 0
 
     @property
     def node_config(self) -> dict[str, Any]:
@@ -289,6 +299,9 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
             lease_ttl_s=self.lease_ttl,
             extra_checkers=self.checker,
             abandon_leases=self.simulator_version > 1,
+            keys_outlive_outages=REREADS in self.load_shape,
+            deletes=DELETES in self.load_shape,
+            max_value_bytes=declared.max_value_bytes if LARGE_VALUES in self.load_shape else 0,
         )
 
 

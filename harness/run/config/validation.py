@@ -18,6 +18,7 @@ from raftstorm.harness.plugins.backend import Backend, Limitation
 from raftstorm.harness.plugins.fault import any_declares
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.run.config.experiment import DEFAULT_CONCURRENCY, OPTIONS, Experiment, parse_concurrency
+from raftstorm.harness.run.config.load_shapes import check_load_shapes
 from raftstorm.harness.run.config.server_binary import check_accepts_binary
 from raftstorm.results.analysis.expected_patterns import simulation_pattern_error
 
@@ -40,6 +41,7 @@ def check(experiment: Experiment, backend: type[Backend], system: System) -> Non
         raise BadInput("--drift-bound only applies to drifting clocks: add --drift.")
     _check_backend(experiment, backend, system)
     _check_choices(experiment)
+    check_load_shapes(experiment.load_shape, system)
     if experiment.node_command is not None:
         _check_node_command(experiment)
 

@@ -22,6 +22,7 @@ from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.driver.convergence import Convergence
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.recorder import Recorder
+from raftstorm.harness.run.driver.rereads import read_of
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.world import World
 
@@ -79,20 +80,14 @@ class ReadBack:
 
         A workload that never reads a key that it writes, such as that of locks, has no read to copy."""
         examples = ((key, read) for key, read in self._last_reads.items() if key in self._written)
-        latest = {self._mix.owner(_read_of(key, read)): read for key, read in examples}
+        latest = {self._mix.owner(read_of(key, read)): read for key, read in examples}
         reads: dict[int, list[Invocation]] = {}
         for number, example in latest.items():
             for key in keys:
-                read = _read_of(key, self._last_reads.get(key, example))
+                read = read_of(key, self._last_reads.get(key, example))
                 if number is not None and self._mix.owner(read) == number:
                     reads.setdefault(number, []).append(read)
         return reads
-
-
-def _read_of(key: Key, example: Event) -> Invocation:
-    if example.f == "txn":
-        return Invocation(f="txn", value=[["r", key, None]], read=example.read)
-    return Invocation(f=example.f, key=key, value=example.value, read=example.read)
 
 
 class Round(msgspec.Struct, frozen=True):

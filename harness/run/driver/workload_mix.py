@@ -20,6 +20,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.plugins.workload import Workload, WorkloadOptions, owner
 from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.driver.rereads import Rereads, Traffic
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world import World
 
@@ -64,11 +65,16 @@ class WorkloadMix:
         if self._scripted:
             ends_ns = begins_ns + round(self._experiment.time_limit * NS)
             return gen.play(self._scripted, concurrency=self.concurrency, begins_ns=begins_ns, ends_ns=ends_ns)
-        combined = self._reserve(
-            [workload.generator(self._options, self._per_workload) for workload in self._workloads]
-        )
+        combined = self._reserve([self._main_operations(workload) for workload in self._workloads])
         paced = gen.load(self._experiment.rate or None, gen.clients(combined))
         return gen.time_limit(self._experiment.time_limit, paced)
+
+    def _main_operations(self, workload: Workload) -> Generator:
+        processes = self._per_workload - self._experiment.rereaders
+        generator = workload.generator(self._options, processes)
+        if not self._experiment.rereaders:
+            return generator
+        return Rereads(gen.lift(generator), processes, self._options.call_timeout_s, Traffic())
 
     def final(self, seconds: float, keys: Sequence[str]) -> Generator:
         """Returns the generator for the final reads of `keys`, which are ordered oldest first."""

@@ -43,6 +43,10 @@ class Keys(SessionBase):
         response = await self._requester.call(PUT, _pair(key, value))
         return Response(value=value, log_index=wire.revision(response))
 
+    async def delete(self, key: str) -> Response:
+        await self._requester.call(DELETE, {"key": wire.key(key)})
+        return Response()
+
     async def cas(self, key: str, expected: Any, new: Any) -> Response:
         response = await self._requester.call(
             TXN,

@@ -46,6 +46,8 @@ class EtcdSystem(TunableSystem):
     peer_ports: Sequence[int] = (2380,)
     watches_changes = True
     renews_leases = True
+    deletes_keys = True
+    max_value_bytes = 256 * 1024
     unsupported: Mapping[str, str] = {
         "disks": "etcd panics when a disk fails, which cannot be told apart from a crash caused by a bug",
     }
