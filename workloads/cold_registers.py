@@ -56,7 +56,9 @@ class ColdRegisters(msgspec.Struct, frozen=True):
         number = self._key_to_write(context)
         live = (*(other for other in self.live if other != number), number)
         after = msgspec.structs.replace(self, live=live, used=max(self.used, number + 1), writes=self.writes + 1)
-        return fill(Invocation(f="write", key=key_name(self.prefix, number), value=self._value(context)), writers), after
+        return fill(
+            Invocation(f="write", key=key_name(self.prefix, number), value=self._value(context)), writers
+        ), after
 
     def update(self, context: Context, event: Event) -> Generator:
         return self

@@ -46,7 +46,9 @@ class RegisterWorkload:
         return f"{self.prefix}c"
 
     def client(self, system: System, nodes: Sequence[Node], options: WorkloadOptions) -> ClientFactory:
-        return client_factory(system, nodes, partial(cold_registers.call, self._cold_prefix), timeout_s=options.call_timeout_s)
+        return client_factory(
+            system, nodes, partial(cold_registers.call, self._cold_prefix), timeout_s=options.call_timeout_s
+        )
 
     def generator(self, options: WorkloadOptions, processes: int) -> Generator:
         busy = registers(

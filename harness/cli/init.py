@@ -54,6 +54,11 @@ class MySystem(Client):
     # def cas(self, key, expected, new):
     #     """Atomically replace `expected` with `new` and return True, or change nothing and return False."""
     #
+    # def delete(self, key):
+    #     """Remove the key, if it exists, so that read() returns None. Searches then delete keys too."""
+    #
+    # max_value_bytes = 200_000  # searches then also write strings up to this size: use json.dumps and json.loads
+    #
     # def status(self):
     #     """Return this node's role, "leader" or "follower", so that faults can target the leader."""
     #

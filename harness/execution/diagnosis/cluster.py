@@ -18,6 +18,7 @@ from raftstorm.harness.execution.diagnosis import Check
 from raftstorm.harness.execution.diagnosis.operations import check_operations
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.execution.log_collection import collect_logs, logs_notice
+from raftstorm.harness.execution.startup import complete_startup, startup_timeout_s, wait_whole
 from raftstorm.harness.nemesis.leadership import Leadership
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import Kill
@@ -28,9 +29,9 @@ from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, FaultKind, Injection, NoTarget, has_single_target
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
-from raftstorm.harness.plugins.system import PROBE_KEY, READY, UNAVAILABLE, LocatesKeys, System, traits
+from raftstorm.harness.plugins.system import PROBE_KEY, READY, UNAVAILABLE, LocatesKeys, System
 from raftstorm.harness.run.config.plan import Plan, find_limitations
-from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, describe_nodes, describe_status
+from raftstorm.harness.run.driver.coordinator import describe_status
 from raftstorm.harness.run.driver.status_monitor import FAST_INTERVAL_S, Monitor
 from raftstorm.harness.run.progress import Display, Progress
 from raftstorm.harness.shell.server import log_tail
@@ -39,7 +40,6 @@ from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import RunFolder
 
 FAULT_S: Final = 0.5
-POLL_S: Final = 0.1
 
 ITEM: Final = "failover"
 TIMEOUT_S: Final = 60.0
@@ -78,8 +78,9 @@ async def _check_cluster(plan: Plan, cluster: Cluster, report: Callable[[Check],
     diagnosis = _Diagnosis(plan, world, system, nodes, cluster.capabilities(world, system), monitor)
     monitor.start()
     try:
-        healthy = await ExitWatcher(world, system, cluster.nodes, monitor).guard_startup(diagnosis.wait_healthy)
-        async for check in diagnosis.run(healthy):
+        watcher = ExitWatcher(world, system, cluster.nodes, monitor)
+        diagnosis.unhealthy = await complete_startup(world, system, cluster, monitor, watcher) or ""
+        async for check in diagnosis.run(healthy=not diagnosis.unhealthy):
             report(check)
             passed &= check.ok is not False
     finally:
@@ -147,16 +148,8 @@ class _Diagnosis:
                 yield Check(f"{name} fault", None, "not tried, because the image was not here yet: run doctor again")
 
     async def wait_healthy(self) -> bool:
-        started = self.world.now()
-        deadline = started + max(traits(self.system).startup_timeout_s, LEADER_DEADLINE_S) * 1e9
-        while self.world.now() < deadline:
-            self.monitor.raise_error()
-            reason = self.monitor.why_not_caught_up(started)
-            if reason is None and self.monitor.is_ready():
-                return True
-            self.unhealthy = reason or f"a leader is missing: {describe_nodes(self.monitor)}"
-            await self.world.sleep(POLL_S)
-        return False
+        self.unhealthy = await wait_whole(self.world, self.monitor, startup_timeout_s(self.system)) or ""
+        return not self.unhealthy
 
     async def _wait_recovered(self) -> bool:
         """Waits with the watchdog on, because a fault may have made a server exit by design."""

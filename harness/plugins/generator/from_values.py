@@ -57,6 +57,7 @@ def fill(invocation: Invocation, context: Context) -> Invocation:
         process=context.processes[context.some_free_thread()],
         node=invocation.node,
         final=invocation.final,
+        timeout_s=invocation.timeout_s,
     )
 
 

@@ -44,6 +44,8 @@ class Client:
     """The guarantees that reads offer. With more than one, read methods need a `mode` parameter."""
     convergence_timeout_s: float = 30.0
     """How long nodes may take to agree after healing, if `read_modes` has no linearizable mode."""
+    max_value_bytes: int = 0
+    """If it is set, `write` may also get ASCII strings of up to this size, which `read` must return unchanged."""
     isolation: str | None = None
     """The isolation level that transactions promise, such as "read-committed". The default is strict-serializable."""
     system_version: str | None = None

@@ -49,6 +49,13 @@ def implemented(client: type[Any]) -> list[str]:
     return [name for name in OPERATIONS if callable(getattr(client, name, None)) and name not in own]
 
 
+def deletes_keys(client: type[Any]) -> bool:
+    """Returns whether a client has `delete(key)`. Another method of that name is its own helper or operation."""
+    if not callable(getattr(client, "delete", None)) or "delete" in declared_operations(client):
+        return False
+    return [*signature(client.delete).parameters][1:] == ["key"]
+
+
 def accepted_keywords(client: type[Any], name: str) -> set[str]:
     """Returns the keyword arguments of an operation, such as `mode`, that the client's method declares."""
     declared = signature(getattr(client, name)).parameters

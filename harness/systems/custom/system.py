@@ -19,7 +19,7 @@ from raftstorm.harness.plugins.declarations import (
 )
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import supported_workloads
-from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Status, Traits
+from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Response, Status, Traits
 from raftstorm.harness.shell.server import node_pid
 from raftstorm.harness.systems.base_system import BaseSystem
 from raftstorm.harness.systems.custom import operations
@@ -64,6 +64,9 @@ class ClientSystem(BaseSystem):
         if hasattr(client, "group_of"):
             self.group_of = self._group_of
         self.session_class = session_class(client)
+        self.deletes_keys = operations.deletes_keys(client)
+        if self.deletes_keys:
+            self.session_class = type(self.session_class.__name__, (self.session_class,), {"delete": _delete})
         own = [plugin.name for kind, plugin in self._contributions if kind == "workload"]
         self.workloads = getattr(self, "workloads", ()) or [*supported_workloads(self, every_type=True), *own]
         self._errors = ClientErrors(client)
@@ -144,6 +147,11 @@ class ClientSystem(BaseSystem):
         if world is not self._world:
             self._world, self._pollers = world, {}
             self._errors = ClientErrors(self._errors.client, nodes=self._errors.nodes)
+
+
+async def _delete(session: ClientSession, key: str) -> Response:
+    await session.call("delete", key)
+    return Response()
 
 
 # Calls the hooks of a user's client, and repeats them until they succeed.

@@ -1,0 +1,44 @@
+"""The start-up sequence of `run` and `doctor`: wait for the whole cluster, then make its first boot durable.
+
+A fault that begins while members are still joining tests a smaller cluster than the one that the user described.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from raftstorm.harness.execution.exit_watcher import ExitWatcher
+from raftstorm.harness.plugins.backend import Cluster
+from raftstorm.harness.plugins.system import System, traits
+from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, describe_nodes
+from raftstorm.harness.run.driver.status_monitor import Monitor
+from raftstorm.harness.world import World
+
+POLL_S: Final = 0.05
+
+
+def startup_timeout_s(system: System) -> float:
+    return max(traits(system).startup_timeout_s, LEADER_DEADLINE_S)
+
+
+async def complete_startup(
+    world: World, system: System, cluster: Cluster, monitor: Monitor, watcher: ExitWatcher
+) -> str | None:
+    """Returns None, or why the cluster was still not whole at the timeout. Raises if a server exits meanwhile."""
+    problem = await watcher.guard_startup(partial(wait_whole, world, monitor, startup_timeout_s(system)))
+    await cluster.finish_startup()
+    return problem
+
+
+async def wait_whole(world: World, monitor: Monitor, timeout_s: float) -> str | None:
+    """Waits until every node responds and has caught up, and each group serves. Returns what is missing, or None."""
+    began = world.now()
+    while True:
+        monitor.raise_error()
+        problem = monitor.why_not_caught_up(began)
+        if problem is None and monitor.is_ready():
+            return None
+        if world.now() > began + timeout_s * 1e9:
+            return problem or f"a leader is missing: {describe_nodes(monitor)}"
+        await world.sleep(POLL_S)

@@ -1,0 +1,73 @@
+"""`--load-shape` rereads keys during outages, deletes registers and writes large values."""
+
+import asyncio
+import json
+
+import pytest
+
+import raftstorm
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.plugins.client import Invocation
+from raftstorm.harness.plugins.generator import Context, Rng
+from raftstorm.harness.plugins.system import Response
+from raftstorm.workloads import cold_registers
+
+OPTIONS = {"cluster": "sim", "nodes": 3, "workload": "register", "seed": 1, "time_limit": 6, "rate": 100}
+
+
+@pytest.mark.heavy
+def test_written_keys_are_reread_on_every_node_during_an_outage(tmp_path):
+    schedule = tmp_path / "schedule.toml"
+    schedule.write_text('[[fault]]\nat = 2\nfor = 2\nkind = "pause"\nvariant = "all"\n')
+    run = raftstorm.run(**OPTIONS, load_shape="rereads", schedule=str(schedule), results=str(tmp_path))
+    events = [json.loads(line) for line in (run.path / "history.jsonl").read_text().splitlines()]
+    written = {event["key"] for event in events if event["type"] == "ok" and event["f"] == "write"}
+    abandoned = [event for event in events if event.get("error", "").startswith("timeout: after")]
+    assert {event["node"] for event in abandoned} == {"n1", "n2", "n3"}
+    assert len(abandoned) > 20
+    assert {(event["f"], event["type"]) for event in abandoned} == {("read", "fail")}
+    assert {event["key"] for event in abandoned} <= written
+    assert json.loads((run.path / "verdict.json").read_text())["verdict"] != "invalid"
+
+
+def test_a_shape_that_the_client_lacks_is_refused(tmp_path):
+    with pytest.raises(BadInput, match=r"needs a client with a delete\(key\) method"):
+        raftstorm.run(**OPTIONS, load_shape="deletes", results=str(tmp_path))
+
+
+class Store(dict):
+    async def read(self, key, **_):
+        return Response(value=self.get(key))
+
+    async def write(self, key, value):
+        self[key] = value
+        return Response(value=value)
+
+    async def delete(self, key):
+        self.pop(key, None)
+
+
+def test_cold_registers_are_deleted_and_hold_large_values():
+    async def exercise():
+        generator, store, model, reads = cold_registers.ColdRegisters("rc", "linearizable", True, 9000), Store(), {}, []
+        for number in range(500):
+            invocation, generator = generator.next(Context(0, 3, 3, (0, 1), 2, Rng(1, number)))
+            response = await cold_registers.call("rc", store, invocation, 0)
+            if invocation.f == "write":
+                model[invocation.key] = invocation.value
+            else:
+                assert response.value == model[invocation.key]
+                reads.append(response.value)
+        assert None in reads
+        assert 1024 <= max(filter(None, reads)) <= 9000
+        assert len(store) <= cold_registers.LIVE_KEYS
+
+    asyncio.run(exercise())
+
+
+def test_a_damaged_large_value_is_not_recorded_as_intact():
+    text = cold_registers.large_text("rc1", 2000)
+    read = Invocation(f="read", key="rc1", read="linearizable")
+    for stored, intact in ((text, True), (text[:-1], False), (text[:-1] + "z", False)):
+        response = asyncio.run(cold_registers.call("rc", Store(rc1=stored), read, 0))
+        assert (response.value == 2000) is intact
