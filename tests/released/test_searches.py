@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import json
+import shutil
 from pathlib import Path
 
 import pytest
 
+from raftstorm.results.nightly.reader import read_result
 from tests.command import command
+from tests.released.conftest import releases_with
 
 HUNT = ("bugs", "hunt", "forget-vote", "--runs-per-bug", "2", "--minutes-per-bug", "1", "--jobs", "1")
 
@@ -55,3 +58,23 @@ def test_a_newer_format_is_refused(stored: Path, capsys: pytest.CaptureFixture[s
 def test_a_new_search_records_its_format(stored: Path) -> None:
     assert command("explore", "--runs", "1", "--jobs", "1", "--time-limit", "2", "--name", "new") in (0, 2)
     assert json.loads(Path("results/explore/new/explore.json").read_text())["format"] == 2
+
+
+@pytest.mark.slow
+@pytest.mark.processes
+@pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is not installed")
+@releases_with("real-search")
+def test_a_search_of_real_nodes_resumes(stored: Path) -> None:
+    trials = stored / "real-search" / "trials.jsonl"
+    before = trials.read_text()
+    assert command("explore", "--resume", "real-search", "--runs", "1") != 3
+    after = trials.read_text()
+    assert after.startswith(before)
+    assert after.count("\n") == before.count("\n") + 1
+
+
+@releases_with("bisected")
+def test_a_night_still_shows_its_bisection(stored: Path) -> None:
+    night = max((stored / "bisected").glob("2*/night.json"))
+    [failure] = json.loads(night.read_text())["found"]
+    assert read_result(night.parent).bisections[-1].bad == failure["bisection"]["bad"]

@@ -48,6 +48,9 @@ _HOLDER_CAPABILITIES: Final = ("KILL", "CHOWN", "FOWNER", "FSETID", "DAC_OVERRID
 _REMOVE_DATA: Final = '[ ! -d "$0" ] || { find "$0" -mindepth 1 -delete && sync "$0"; }'
 _HOST_NAMES: Final = ("localhost", "127.0.0.1", "host.docker.internal")
 
+_LONG_RUNNING: Final[dict[str, set[str]]] = {}
+"""For each compose file, the services that an earlier run of this process waited for in vain. They are not jobs."""
+
 
 class ComposeCluster(DockerCluster):
     """A cluster that runs a compose project.
@@ -152,7 +155,9 @@ class ComposeCluster(DockerCluster):
     async def _start_services(self, nodes: Mapping[str, Node]) -> None:
         """Starts the services, and meanwhile checks the guesses: a wrong one may be why a node never becomes ready."""
         project, timeout_s = self._project, max(READY_TIMEOUT_S, self._traits.startup_timeout_s)
-        jobs = {name: LONG_TIMEOUT_S for name in project.supporting if may_be_job(name, project.services, nodes)}
+        long_running = _LONG_RUNNING.setdefault(str(project.path), set())
+        unknown = [name for name in project.supporting if name not in long_running]
+        jobs = {name: LONG_TIMEOUT_S for name in unknown if may_be_job(name, project.services, nodes)}
         jobs |= {name: timeout_s for name in project.supporting if name in find_jobs(project.services)}
         doubtful = doubtful_nodes(project, self._topology) if self._probe else set()
         doubtful = {name for name in doubtful if not project.services[name].restart_policy.on_success}
@@ -167,6 +172,7 @@ class ComposeCluster(DockerCluster):
                     tasks.create_task(observer.check(startup))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
+        long_running |= startup.still_running
 
     async def _with_supporting_ports(self, node: Node) -> Node:
         """Notes which of the ports in the file a supporting node really uses, so that a restart can wait for them."""

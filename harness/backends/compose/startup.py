@@ -39,6 +39,8 @@ class Startup:
         notify: Callable[[str], object],
     ) -> None:
         self.done = False
+        self.still_running: set[str] = set()
+        """The `jobs` that did not finish in time."""
         self._jobs = jobs
         self._doubtful = doubtful
         self._notify = notify
@@ -80,6 +82,7 @@ class Startup:
         while (code := await container.exit_code()) is None and not await container.is_idle():
             if time.monotonic() - began > timeout_s:
                 self._notify(f"{name} still runs after {timeout_s:g} s, so it is no job; --services=-{name} omits it")
+                self.still_running.add(name)
                 return
             if not announced and time.monotonic() - began > _MAX_POLL_INTERVAL_S:
                 announced = True
