@@ -88,7 +88,8 @@ async def call(prefix: str, session: Any, invocation: Invocation, min_index: int
         await session.delete(key)
         return Response()  # deleting a missing key need not get a log index of its own
     if invocation.f == "write" and isinstance(value, int) and value >= LARGE:
-        return msgspec.structs.replace(await session.write(key, large_text(key, value)), value=None)
+        written: Response = await session.write(key, large_text(key, value))
+        return msgspec.structs.replace(written, value=None)
     return await registers(session, invocation, min_index)
 
 
