@@ -1,10 +1,13 @@
 """Builds the system under test, at the current commit or at an earlier one in a temporary checkout.
 
-The user's working tree is never changed, except by the cell's own build command.
+A checkout resembles the working tree: it has its permissions, submodules and untracked files, and lies among the
+results, because an engine in another container may share the job's directory but not its TMPDIR. The user's own files
+are never changed, except by the cell's build command.
 """
 
 from __future__ import annotations
 
+import fcntl
 import os
 import shlex
 import shutil
@@ -12,24 +15,30 @@ import signal
 import subprocess
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
+from itertools import chain
 from pathlib import Path
-from tempfile import TemporaryDirectory, TemporaryFile
+from tempfile import TemporaryFile, mkdtemp
 from typing import Final
 
 import msgspec
 
+from raftstorm.harness.nightly.git_history import git, has_commit
 from raftstorm.harness.errors import BadInput, CannotRun, RaftstormError
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.provenance import executable_of, is_tracked, repository_root, runs_from_source
-from raftstorm.results.nightly.versions import SHORT, is_commit_id
+from raftstorm.results.nightly.versions import SHORT
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 
-GIT_TIMEOUT_S: Final = 300.0
 POLL_INTERVAL_S: Final = 0.05
+CHECKOUTS: Final = ".checkouts"
+MAX_UNTRACKED_BYTES: Final = 50_000_000
+"""A larger untracked file or directory is taken for build output, and is not copied."""
+NOT_COPIED: Final = ("pyvenv.cfg", "CACHEDIR.TAG", ".git")
+"""These files mark a virtual environment, a cache and another repository."""
 
 
 def build(run: PlannedRun, progress: BatchProgress) -> PlannedRun:
@@ -74,19 +83,46 @@ def store_build_log(run: PlannedRun) -> None:
 
 @contextmanager
 def temporary_checkout(run: PlannedRun, commit: str) -> Iterator[Path]:
-    """Clones the repository of a run's source at `commit`. Raises BadInput if the run cannot test it."""
-    executable = executable_of(run.experiment)
+    """Checks out the repository of a run's source at `commit`. Raises BadInput if the run cannot test it."""
+    executable, source = executable_of(run.experiment), run.source or Path()
     if executable and not run.tested.build and not is_tracked(executable):
         raise BadInput(f"git does not track {executable}, so the cell needs a 'build' command")
-    with TemporaryDirectory(prefix="raftstorm-checkout-", ignore_cleanup_errors=True) as folder:
-        checkout = export_commit(run.source or Path(), commit, Path(folder))
+    results = run.result_folder.parent.resolve()
+    with _locked_directory(results / CHECKOUTS) as folder:
+        checkout = export_commit(source, commit, folder / "tree", left_out=results)
         if checkout is None:
-            raise BadInput(f"git cannot check out {commit[:SHORT]}")
+            raise BadInput(f"the repository does not have the commit {commit[:SHORT]}")
+        moved = relocate(run, checkout).experiment
+        if run.tested.build and (stale := executable_of(moved)) and not is_tracked(stale):
+            stale.unlink()  # a build might take today's executable for its own
         try:
             yield checkout
         finally:
             if run.experiment.compose:
-                _remove_images(relocate(run, checkout).experiment)
+                _remove_images(moved)
+
+
+@contextmanager
+def _locked_directory(parent: Path) -> Iterator[Path]:
+    make_folder(parent)
+    folder = Path(mkdtemp(dir=parent))
+    lock = os.open(folder, os.O_RDONLY)
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield folder
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
+        os.close(lock)
+
+
+def remove_abandoned_checkouts(results: Path) -> None:
+    """Removes the checkouts of killed sessions, which may hold copies of secrets."""
+    for folder in (results / CHECKOUTS).glob("*"):
+        with suppress(OSError), ExitStack() as stack:
+            lock = os.open(folder, os.O_RDONLY)
+            stack.callback(os.close, lock)
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            shutil.rmtree(folder, ignore_errors=True)
 
 
 def _remove_images(experiment: Experiment) -> None:
@@ -130,44 +166,74 @@ def _relocate_compose(file: Path, root: Path, checkout: Path) -> str:
         copy = checkout / ".git" / "compose.json"
         copy.write_text(text.replace(f'"{root}"', f'"{checkout}"').replace(f"{root}/", f"{checkout}/"), "utf-8")
         return str(copy)
-    copy = checkout / file.resolve().relative_to(root)
-    for variables in (*file.parent.glob("*.env"), *file.parent.glob(".env.*")):  # git usually ignores them
-        if variables.is_file() and copy.exists() and not (copy.parent / variables.name).exists():
-            shutil.copy(variables, copy.parent)
-    return str(copy)
+    return str(checkout / file.resolve().relative_to(root))
 
 
-def export_commit(source: Path, commit: str, target: Path) -> Path | None:
-    """Clones the repository that holds `source`, since builds often ask git for the version. Returns None on error."""
-    if not is_commit_id(commit) or (root := repository_root(source)) is None:
+def export_commit(source: Path, commit: str, target: Path, left_out: Path | None = None) -> Path | None:
+    """Clones the repository that holds `source`, since builds often ask git for the version.
+
+    Returns None if it lacks the commit. Raises BadInput."""
+    root = repository_root(source)
+    if root is None or not has_commit(root, commit):
         return None
-    try:
-        _git(root, "clone", "--quiet", "--shared", "--no-checkout", ".", str(target))
-        _git(target, "checkout", "--quiet", "--detach", commit)
-    except (OSError, subprocess.SubprocessError):
-        return None
+    if "promisor=true" in git(root, "config", "--list"):  # only a partial clone itself can fetch its missing files
+        git(root, "diff", "--shortstat", git(root, "hash-object", "-t", "tree", os.devnull).strip(), commit, "--")
+    git(root, "clone", "--quiet", "--shared", "--no-checkout", ".", str(target.absolute()))
+    git(target, "checkout", "--quiet", "--detach", commit)
+    shutil.copymode(root, target)
+    _copy_untracked(root, target, left_out)
+    for path, pinned in _submodules(target):
+        if (root / path / ".git").exists():  # otherwise it is empty in the working tree too
+            if not has_commit(root / path, pinned):
+                git(root / path, "fetch", "--quiet", "origin", pinned)
+            export_commit(root / path, pinned, target / path, left_out)
     return target
 
 
-def changing_commits(source: Path, good: str, bad: str) -> dict[str, str]:
-    """Maps the first-parent commits in good..bad that change `source` to their subjects, oldest first.
-
-    The result is empty if git lacks either commit, or if `good` is not an ancestor of `bad`.
-    """
-    if not (is_commit_id(good) and is_commit_id(bad)):
-        return {}
-    try:
-        _git(source, "merge-base", "--is-ancestor", good, bad)
-        output = _git(
-            source, "rev-list", "--first-parent", "--reverse", "--pretty=oneline", f"{good}..{bad}", "--", "."
-        )
-    except (OSError, subprocess.SubprocessError):
-        return {}
-    return dict(line.decode("utf-8", "replace").partition(" ")[::2] for line in output.split(b"\n") if line)
+def _submodules(checkout: Path) -> Iterator[tuple[str, str]]:
+    """Yields the path and the commit of each submodule."""
+    for line in git(checkout, "ls-files", "--stage", "-z").split("\0"):
+        if line.startswith("160000 "):
+            yield line.partition("\t")[2], line.split()[1]
 
 
-def _git(folder: Path, *arguments: str) -> bytes:
-    command = ["git", "-C", str(folder), *arguments]
-    return subprocess.run(
-        command, stdin=subprocess.DEVNULL, capture_output=True, timeout=GIT_TIMEOUT_S, check=True
-    ).stdout
+def untracked_paths(root: Path) -> list[str]:
+    """Lists the files and directories that git does not hold, whether or not it ignores them."""
+    return [name for name in git(root, "ls-files", "--others", "--directory", "-z").split("\0") if name]
+
+
+def _copy_untracked(root: Path, target: Path, left_out: Path | None) -> None:
+    """Copies files such as .env, secrets and certificates."""
+    for name in untracked_paths(root):
+        if left_out is None or not left_out.is_relative_to(root / name):
+            with suppress(OSError):  # if the system needs it, the failing commit fails differently in its checkout
+                for path in _small_tree(root / name):
+                    _copy(path, target / path.relative_to(root))
+
+
+def _small_tree(top: Path) -> list[Path]:
+    """Lists a path and everything below it, parents first, or nothing if it is not worth copying."""
+    if top.name == "__pycache__" or any((top / marker).exists() for marker in NOT_COPIED if top.is_dir()):
+        return []
+    below = top.rglob("*") if top.is_dir() and not top.is_symlink() else ()
+    paths, size_bytes = [], 0
+    for path in chain([top], below):
+        size_bytes += path.lstat().st_size
+        if size_bytes > MAX_UNTRACKED_BYTES:
+            return []
+        paths.append(path)
+    return paths
+
+
+def _copy(source: Path, target: Path) -> None:
+    """Copies a file, link or empty directory with its mode and owner, unless the commit has its own."""
+    if os.path.lexists(target):
+        return
+    target.parent.mkdir(parents=True, exist_ok=True)
+    if source.is_symlink() or source.is_file():
+        shutil.copy2(source, target, follow_symlinks=False)  # its age tells `make` to build it again
+    elif source.is_dir():
+        target.mkdir()
+        shutil.copymode(source, target)
+    with suppress(OSError):  # only root may
+        os.lchown(target, source.lstat().st_uid, source.lstat().st_gid)

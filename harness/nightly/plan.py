@@ -14,6 +14,7 @@ from typing import Any, Final, Self
 
 import msgspec
 
+from raftstorm.harness.nightly.git_history import ownership_problem
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import MAX_SEED
 from raftstorm.harness.nightly.matrix import Cell, Search
@@ -64,6 +65,11 @@ class PlannedRun:
     @property
     def folder(self) -> Path:
         return Path(self.experiment.results) / str(self.experiment.name)
+
+    @property
+    def result_folder(self) -> Path:
+        """The directory of the nightly run."""
+        return Path(self.experiment.results).parent
 
     @property
     def relative_folder(self) -> str:
@@ -132,6 +138,8 @@ def plan_runs(cells: Sequence[Cell], nightly_seed: int, shard: Shard, folder: Pa
 def _identify(cell: Cell) -> tuple[Revision, Path | None]:
     """Returns what a cell tests, and the directory of its sources."""
     tested = identify_system(cell.experiment, inputs=cell.inputs)
+    if tested.commit is None and (problem := ownership_problem(Path(cell.experiment.compose or "").parent)):
+        tested = msgspec.structs.replace(tested, git_problem=problem)
     if cell.build is None:
         return tested, source_directory(cell.experiment, inputs=cell.inputs)
     built = msgspec.structs.replace(tested, build=cell.build.command, digest=None)

@@ -13,7 +13,7 @@ from raftstorm.harness.execution.batch.progress import BatchProgress, show_progr
 from raftstorm.harness.nightly.bisection import MAX_SEEDS, bisect_failures
 from raftstorm.harness.nightly.config import NUMBERS, Settings
 from raftstorm.harness.nightly.confirm_performance_regression import run_pairs
-from raftstorm.harness.nightly.git_checkout import build
+from raftstorm.harness.nightly.git_checkout import build, remove_abandoned_checkouts
 from raftstorm.harness.nightly.plan import PlannedRun, seed_of
 from raftstorm.harness.nightly.runners import open_runners
 from raftstorm.harness.nightly.scheduler import Scheduler
@@ -45,6 +45,7 @@ def run_session(
     cluster: DaskCluster | None,
 ) -> bool:
     """Works until the plan is complete or the budget is spent. Returns True if the user interrupted the session."""
+    remove_abandoned_checkouts(store.folder.parent)
     total = sum(not run.canary for run in planned)
     reserve_s = INVESTIGATION_SHARE * (budget_s or 0.0)
     with (

@@ -111,7 +111,7 @@ def _schedule_options(options: dict[str, Any]) -> dict[str, Any]:
 
 def replay_of(run: PlannedRun, schedule: ShortSchedule) -> PlannedRun:
     """Makes a run of a cell replay a short schedule, which is written to the result directory."""
-    file = run.folder.parent.parent / SCHEDULES / f"{sha256(schedule.text.encode()).hexdigest()[:10]}.toml"
+    file = run.result_folder / SCHEDULES / f"{sha256(schedule.text.encode()).hexdigest()[:10]}.toml"
     if schedule.text:
         make_folder(file.parent)
         write_atomically(file, schedule.text.encode())

@@ -24,7 +24,7 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.stored_code import SIGNATURES, sign
 from raftstorm.results.nightly.journal_entry import Revision
-from raftstorm.results.nightly.versions import is_commit_id
+from raftstorm.results.nightly.versions import is_commit_id, web_address
 from raftstorm.results.storage.recorded_cluster import RecordedBackend
 
 GIT_TIMEOUT_S: Final = 5.0
@@ -101,18 +101,18 @@ def executable_of(experiment: Experiment) -> Path | None:
 
 
 def source_directory(experiment: Experiment, system: System | None = None, inputs: Sequence[Path] = ()) -> Path | None:
-    """Returns the directory whose commits change the system under test, if there is one."""
+    """Returns the directory whose commits may change the system under test, if there is one.
+
+    Only the directory of Python sources is complete. Any other system may use any file of its repository."""
     if runs_from_source(experiment, system):
         declared = traits(system or plugins.load("system", experiment.system))
         return Path(experiment.node_source or declared.source_directory or "")
     if executable := executable_of(experiment):
-        return executable.parent if is_tracked(executable) else repository_root(executable)
+        return repository_root(executable)
     file = system_loader.split(experiment.system)[0]
     if not inputs and file.endswith(".py"):  # it starts the servers itself
         inputs = [Path(file).parent]
-    if not inputs or (root := repository_root(inputs[0])) is None:
-        return None
-    return Path(os.path.commonpath([path for path in map(Path.resolve, inputs) if path.is_relative_to(root)]))
+    return repository_root(inputs[0]) if inputs else None
 
 
 def repository_root(path: Path) -> Path | None:
@@ -141,6 +141,7 @@ def with_git_state(tested: Revision, folder: Path, *, untracked: bool = True) ->
         tested,
         commit=commit if is_commit_id(commit) else None,
         sources=_git(folder, "rev-parse", "--verify", "HEAD:./").strip() or None,
+        repository=web_address(_git(folder, "config", "--get", "remote.origin.url").strip()),
         branch=None if branch == _DETACHED else branch,
         clean=all(line.startswith("#") for line in status) if status else None,
     )

@@ -38,7 +38,7 @@ class Revision(msgspec.Struct, frozen=True, kw_only=True):
     """The version that the user states, or else the one that the server reports."""
     commit: str | None = None
     sources: str | None = None
-    """The git tree id of the source directory. Commits that only touch other directories do not change it."""
+    """The git tree id of the repository, or of the directory of a node's Python sources."""
     branch: str | None = None
     clean: bool | None = None
     """False if the source directory had uncommitted changes."""
@@ -51,6 +51,10 @@ class Revision(msgspec.Struct, frozen=True, kw_only=True):
     """The shell command with which the cell built the system from the commit."""
     name: str | None = None
     """What to call the system, if `system` is the location of a file."""
+    repository: str | None = None
+    """The web address of the repository, derived from its remote."""
+    git_problem: str | None = None
+    """Why the commit is unknown although there is a repository."""
 
 
 class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
@@ -95,6 +99,10 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     command: str = ""
     shrunk_size: str | None = msgspec.field(default=None, name="story")
     """The size after shrinking, such as "1 fault, 4 operations, 3 nodes, 1.2 s"."""
+    shrink_error: str | None = None
+    """Why an attempt to shrink the run gave no result."""
+    search_page: str | None = None
+    """The page of the search that this run was, relative to the nightly directory."""
     seconds: float = 0.0
     ended: str = ""
     """The end time, as ISO 8601 in UTC."""
@@ -154,8 +162,8 @@ class Bisection(msgspec.Struct, frozen=True, kw_only=True):
     good: str
     bad: str
     candidates: int
-    """The number of commits in good..bad that change the source. With 1, `bad` is the first bad commit. With 0, the
-    failure also occurs at `good`."""
+    """The number of commits in good..bad. Once `confirmed`, 1 means that `bad` is the first bad commit, and 0
+    that the failure also occurs at `good`."""
     subject: str
     """The first line of the commit message of `bad`."""
     seeds: int
@@ -168,6 +176,11 @@ class Bisection(msgspec.Struct, frozen=True, kw_only=True):
     """Why the range cannot be narrowed further, if the reason is not a lack of time."""
     confirmed: bool = True
     """False until `good` has been tested. The previous night may have missed the failure by chance."""
+    reproduced: bool = False
+    """True once `bad` has shown the failure in a checkout."""
+    files: tuple[str, ...] = ()
+    """The first of the `file_count` files that the first bad commit changes."""
+    file_count: int = 0
 
     @property
     def is_finished(self) -> bool:

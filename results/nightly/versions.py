@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 from collections.abc import Iterable
 from pathlib import Path
@@ -13,6 +14,11 @@ SHORT: Final = 7
 UNAMBIGUOUS: Final = 12
 """The length of a commit id in a command, which must also work in a large repository."""
 GIT_TIMEOUT_S: Final = 5.0
+_REMOTE: Final = re.compile(
+    r"(?:(?P<scheme>https?|ssh|git)://(?:[^/]*@)?(?P<host>[\w.-]+)(?P<port>:\d+)?/|[\w.-]+@(?P<ssh_host>[\w.-]+):/?)"
+    r"(?P<path>[\w.~/-]+?)(?:\.git)?/?",
+    re.ASCII,
+)
 
 Version = tuple[str, ...]
 
@@ -63,6 +69,26 @@ def commits_between(old: str | None, new: str | None, repositories: Iterable[Pat
         except (OSError, ValueError, subprocess.SubprocessError):
             continue
     return None
+
+
+def web_address(remote: str) -> str | None:
+    """Returns the page of a repository on its forge, without the user name or token in its remote."""
+    match = _REMOTE.fullmatch(remote)
+    if match is None:
+        return None
+    if match["scheme"] in ("http", "https"):
+        return f"{match['scheme']}://{match['host']}{match['port'] or ''}/{match['path']}"
+    return f"https://{match['host'] or match['ssh_host']}/{match['path']}"
+
+
+def commit_link(repository: str | None, commit: str | None) -> str | None:
+    """Returns the page of a commit. Both values may come from a stored file, so they are validated again."""
+    address = web_address(repository or "")
+    if address is None or not is_commit_id(commit):
+        return None
+    host = address.split("/")[2]
+    page = "-/commit" if "gitlab" in host else "commits" if host == "bitbucket.org" else "commit"
+    return f"{address}/{page}/{commit}"
 
 
 def checkout_command(commit: str) -> str:
