@@ -15,7 +15,7 @@ from raftstorm.checkers.formatting.durations import parse_duration
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.selection import load_backend
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
-from raftstorm.harness.cli.batch_options import connect_workers, workers_option
+from raftstorm.harness.cli.batch_options import connect_workers, require_positive, workers_option
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.errors import BadInput, CannotRun
@@ -23,6 +23,7 @@ from raftstorm.harness.nightly.config import NightlyConfig, check_budget, read_c
 from raftstorm.harness.nightly.notify import notify
 from raftstorm.harness.nightly.plan import PlannedRun, Shard, parse_shard, plan_runs
 from raftstorm.harness.nightly.retention import remove_expired, remove_unfinished
+from raftstorm.harness.nightly.search_record import remove_older_records
 from raftstorm.harness.nightly.session import run_session
 from raftstorm.harness.nightly.shards import find_shards, merge_shards
 from raftstorm.harness.nightly.store import CONFIG_FILE, ROOT, NightlyStore, create_store, result_folders, resume_store
@@ -30,7 +31,7 @@ from raftstorm.harness.toml_file import read_toml
 from raftstorm.results.nightly.comparison import nightly_verdict
 from raftstorm.results.nightly.journal_entry import format_counts
 from raftstorm.results.nightly.outputs import write_outputs
-from raftstorm.results.nightly.reader import NightlyResult, read_result
+from raftstorm.results.nightly.reader import NightlyResult, read_result, read_results
 from raftstorm.results.storage.errors import StoreError
 
 if TYPE_CHECKING:
@@ -62,6 +63,9 @@ if TYPE_CHECKING:
     type=int,
     help="Seed from which this night's run seeds are derived; use the same value for all shards.  [default: random]",
 )
+@click.option(
+    "--jobs", type=int, help="The most clusters or simulations to run at once.  [default: what this machine can bear]"
+)
 @workers_option
 @click.option(
     "--results", type=click.Path(path_type=Path), default=ROOT, show_default=True, help="Directory for nightly results."
@@ -76,6 +80,7 @@ def nightly(
     cells: tuple[str, ...],
     budget: str | None,
     seed: int | None,
+    jobs: int | None,
     workers: str | None,
     results: Path,
     as_json: bool,
@@ -89,8 +94,11 @@ def nightly(
     canary was not found), 3 could not run, 130 interrupted before anything failed.
     """
     part = parse_shard(shard)
+    require_positive(jobs=jobs)
+    if jobs and workers:
+        raise BadInput("--jobs cannot be combined with --workers, whose threads are the limit.")
     if merge is not None:
-        if resume or cells or budget or workers or seed is not None or part != Shard():
+        if resume or cells or budget or jobs or workers or seed is not None or part != Shard():
             raise BadInput("--merge runs nothing, so it can only be combined with --results and --json.")
         _report(*_merge(results, night, merge), interrupted=False, as_json=as_json)
     if part.of > 1 and seed is None and not resume:
@@ -109,7 +117,7 @@ def nightly(
     settings = config.settings
     planned = plan_runs(config.cells, store.manifest.seed, store.manifest.shard, store.runs)
     try:
-        interrupted = run_session(store, planned, budget_s or settings.budget_s, settings, cluster)
+        interrupted = run_session(store, planned, budget_s or settings.budget_s, settings, cluster, jobs)
     except CannotRun:
         echo(f"{format_counts(store.entries)}; continue with --resume", err=True)
         raise
@@ -161,7 +169,7 @@ def _start(
     seed: int | None,
     cluster: DaskCluster | None,
 ) -> tuple[NightlyStore, NightlyConfig]:
-    config = read_config(path, prefixes=cells)
+    config = read_config(path, prefixes=cells, earlier=_earlier_cells(results, path))
     try:
         check_budget(config.cells, budget_s)
     except BadInput as error:
@@ -173,12 +181,18 @@ def _start(
 
 def _resume(results: Path, path: str, shard: Shard, cluster: DaskCluster | None) -> tuple[NightlyStore, NightlyConfig]:
     store = click.get_current_context().with_resource(resume_store(results, path, shard))
-    config = read_config(str(store.folder / CONFIG_FILE), Path(store.manifest.folder), store.manifest.cells)
+    earlier = _earlier_cells(store.folder.parent, store.manifest.file)
+    config = read_config(str(store.folder / CONFIG_FILE), Path(store.manifest.folder), store.manifest.cells, earlier)
     _check_workers(config, cluster)
     with suppress(BadInput):
         if read_toml("The nightly configuration", path).text != config.text:
             echo(f"{path} has changed; resuming with the original configuration", err=True)
     return store, config
+
+
+def _earlier_cells(results: Path, path: str) -> list[str]:
+    nights = reversed(read_results(result_folders(results, path)))
+    return [*dict.fromkeys(run.cell for night in nights for run in night.runs)]
 
 
 def _check_workers(config: NightlyConfig, cluster: DaskCluster | None) -> None:
@@ -198,6 +212,7 @@ def _finish(store: NightlyStore, config: NightlyConfig, result: NightlyResult, p
     """Cleans up and writes the outputs. Returns the summary, even if the outputs cannot be written."""
     folders = result_folders(store.folder.parent, store.manifest.file)
     remove_unfinished(store.folder, store.entries)
+    remove_older_records(store.folder)
     remove_expired(folders, config.settings.keep)
     sources = {run.source for run in planned if run.source}
     try:

@@ -25,13 +25,13 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.harness.nightly.git_history import changed_files, commits_to_test, parents, subject_of
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.nightly.git_checkout import build, relocate, temporary_checkout, untracked_paths
-from raftstorm.harness.nightly.journal_entries import source_error_entry
+from raftstorm.harness.nightly.git_history import changed_files, commits_to_test, parents, subject_of
+from raftstorm.harness.nightly.journal_entries import START_FAILURES, source_error_entry
 from raftstorm.harness.nightly.matrix import min_duration_s
 from raftstorm.harness.nightly.plan import PlannedRun, seed_of
 from raftstorm.harness.nightly.runners import Runners
@@ -168,13 +168,13 @@ class _Search:
     def _other_change(self) -> str:
         """Explains why a commit that once passed now fails, if the system has a part that git does not hold."""
         old, new = self.failure.before, self.failure.since
-        remedy = "if it is built from this repository, give the cell a 'build' command"
+        remedy = "built from this repository, give the cell a 'build' command"
         if old is not None and not new.build and (old.digest, old.version) != (new.digest, new.version):
-            return f"the image or version has changed too; {remedy}"
+            return f"the image or version has changed too; if it is {remedy}"
         if self.untracked:
             more = f" and {len(self.untracked) - 3} more" if self.untracked[3:] else ""
-            files = f"every commit got today's untracked files ({', '.join(self.untracked[:3])}{more})"
-            return files if new.build else f"{files}; if one is built from this repository, give the cell a 'build' command"
+            copies = f"every commit got today's untracked files ({', '.join(self.untracked[:3])}{more})"
+            return copies if new.build else f"{copies}; if one is {remedy}"
         return ""
 
     def _save(self, **changes: Any) -> None:
@@ -253,13 +253,15 @@ def _shows(entry: JournalEntry, group: FailureGroup) -> bool | None:
         return entry.shows(group) if entry.could_show(group) else None
     if not entry.build_failed:  # it only had to start, so it needs no verdict
         return None if entry.outcome is Outcome.HARNESS else False
-    return True if entry.shows(group) and _is_similar(entry.failures[0].text, group.text) else None
+    return True if entry.shows(group) and _is_similar(entry.failures[0].text, group) else None
 
 
-def _is_similar(message: str, original: str) -> bool:
+def _is_similar(message: str, original: FailureGroup) -> bool:
     """All failures to start have one signature, so their messages tell them apart. No two logs are quite the same."""
     words = set(_WORD.findall(message))
-    return len(words.intersection(_WORD.findall(original))) >= len(words) / 2
+    # The output of a full build differs more from that of an incremental one.
+    share = 0.5 if original.primary.kind == START_FAILURES["build"] else 0.75
+    return len(words.intersection(_WORD.findall(original.text))) >= share * len(words)
 
 
 def narrow_range(

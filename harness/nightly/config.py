@@ -25,6 +25,7 @@ from raftstorm.harness.nightly.matrix import (
     PARAM,
     Cell,
     expand_cells,
+    keep_earlier_name,
     locate_build,
     min_duration_s,
     search_cell,
@@ -126,10 +127,13 @@ class NightlyConfig:
     """The unmet requirement of each table that is not among `cells`."""
 
 
-def read_config(path: str, folder: Path | None = None, prefixes: Sequence[str] = ()) -> NightlyConfig:
+def read_config(
+    path: str, folder: Path | None = None, prefixes: Sequence[str] = (), earlier: Sequence[str] = ()
+) -> NightlyConfig:
     """Reads a configuration whose paths are relative to `folder`, by default its own directory. Raises BadInput.
 
     With `prefixes`, only the cells whose names begin with one of them are kept, and only their tables are loaded.
+    `earlier` has the names of the cells of earlier nights, latest first.
     """
     file = read_toml("The nightly configuration", path)
     folder = Path(path).parent if folder is None else folder
@@ -148,6 +152,7 @@ def read_config(path: str, folder: Path | None = None, prefixes: Sequence[str] =
             skipped[name] = reason
         else:
             cells += _with_location(file, "[[cell]]", number, partial(_expand, name, options, own, folder, settings))
+    cells = [keep_earlier_name(cell, earlier) for cell in cells]
     if prefixes:
         selected = {name for prefix in prefixes for name in _select(file, prefix, cells, names, skipped)}
         cells = [cell for cell in cells if cell.canary or cell.name in selected]

@@ -24,9 +24,9 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.harness.nightly.git_history import git, has_commit
 from raftstorm.harness.errors import BadInput, CannotRun, RaftstormError
 from raftstorm.harness.execution.batch.progress import BatchProgress
+from raftstorm.harness.nightly.git_history import git, has_commit
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.provenance import executable_of, is_tracked, repository_root, runs_from_source

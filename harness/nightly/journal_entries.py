@@ -10,6 +10,8 @@ import msgspec
 
 from raftstorm.checkers.servers import assertions
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.execution.batch.machine_load import CpuUse
+from raftstorm.harness.exploring import trial
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.run.config.experiment import run_command
 from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure, failure_groups, flatten_groups
@@ -30,6 +32,10 @@ class RunResult(NamedTuple):
     entry: JournalEntry
     lag_ms: float = 0.0
     """The 99th percentile of how late an idle process woke up during the run."""
+    cpu: CpuUse | None = None
+    outcomes: tuple[trial.Outcome, ...] = ()
+    """The new runs of a search."""
+    search_page: bytes = b""
 
 
 def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float = 0.0, error: str = "") -> JournalEntry:

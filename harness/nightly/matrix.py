@@ -7,7 +7,7 @@ table's name and the choices that vary, as in reads/register+bank/partition+kill
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import product
 from pathlib import Path
@@ -18,7 +18,7 @@ import msgspec
 from raftstorm.harness.backends.selection import is_simulator
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import prepare_plan
-from raftstorm.harness.exploring.trial import DEFAULTS
+from raftstorm.harness.exploring.trial import DEFAULTS, Outcome
 from raftstorm.harness.plugins.declarations import setting_text
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.experiment import OPTIONS, Experiment
@@ -47,6 +47,9 @@ class Search(NamedTuple):
 
     seconds: float
     given: frozenset[str]
+    record: tuple[Outcome, ...] | None = None
+    """What earlier nights have learned. With None, the search neither uses nor extends the cell's record."""
+    jobs: int | None = None
 
 
 @dataclass(frozen=True)
@@ -64,6 +67,8 @@ class Cell:
     """The files from which the backend builds and configures the servers."""
     build: Build | None = None
     search: Search | None = None
+    choices: frozenset[str] = frozenset()
+    """The parts that the name would have if all of them varied."""
 
 
 def min_duration_s(experiment: Experiment) -> float:
@@ -82,7 +87,18 @@ def expand_cells(
         varied = ["+".join(value) for option, value in selected.items() if len(choices[option]) > 1]
         varied += [setting for setting, axis in zip(settings, axes, strict=True) if len(axis) > 1]
         options = {"runs": runs, **table, **selected, PARAM: list(settings)}
-        yield _create_cell("/".join([name, *varied]), options, folder, canary)
+        cell = _create_cell("/".join([name, *varied]), options, folder, canary)
+        yield replace(cell, choices=frozenset([*map("+".join, combination), *settings]))
+
+
+def keep_earlier_name(cell: Cell, earlier: Sequence[str]) -> Cell:
+    """Keeps a cell's name, and so its history, when a list shrinks to one item. The latest names come first."""
+    table, *varied = cell.name.split("/")
+    for name in earlier:
+        other_table, *parts = name.split("/")
+        if name == cell.name or (other_table == table and {*varied} < {*parts} <= cell.choices):
+            return replace(cell, name=name)
+    return cell
 
 
 def search_cell(name: str, table: Mapping[str, Any], folder: Path, seconds: float) -> Cell:

@@ -14,12 +14,12 @@ from typing import Any, Final, Self
 
 import msgspec
 
-from raftstorm.harness.nightly.git_history import ownership_problem
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import MAX_SEED
+from raftstorm.harness.nightly.git_history import ownership_problem
 from raftstorm.harness.nightly.matrix import Cell, Search
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.provenance import identify_system, source_directory, with_git_state
+from raftstorm.harness.run.provenance import executable_of, identify_system, source_directory, with_git_state
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.random_streams import stream
 from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule
@@ -138,7 +138,9 @@ def plan_runs(cells: Sequence[Cell], nightly_seed: int, shard: Shard, folder: Pa
 def _identify(cell: Cell) -> tuple[Revision, Path | None]:
     """Returns what a cell tests, and the directory of its sources."""
     tested = identify_system(cell.experiment, inputs=cell.inputs)
-    if tested.commit is None and (problem := ownership_problem(Path(cell.experiment.compose or "").parent)):
+    experiment = cell.experiment
+    own_file = experiment.compose or experiment.node_source or executable_of(experiment)
+    if tested.commit is None and own_file and (problem := ownership_problem(Path(own_file).parent)):
         tested = msgspec.structs.replace(tested, git_problem=problem)
     if cell.build is None:
         return tested, source_directory(cell.experiment, inputs=cell.inputs)

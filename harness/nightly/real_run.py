@@ -18,7 +18,11 @@ from typing import IO, Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.harness.execution.batch.machine_load import CpuMeter
 from raftstorm.harness.execution.batch.runner import IS_CANCELLED
+from raftstorm.harness.exploring import trial
+from raftstorm.harness.exploring.explorer import SearchTotals
+from raftstorm.harness.exploring.search_store import SearchSettings, create_search, open_search
 from raftstorm.harness.nightly.journal_entries import (
     MAX_REASON_LENGTH,
     START_FAILURES,
@@ -28,13 +32,14 @@ from raftstorm.harness.nightly.journal_entries import (
     error_entry,
     verdict_entry,
 )
+from raftstorm.harness.nightly.matrix import Search
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.plugins.system_loader import is_location
 from raftstorm.harness.run.config.experiment import OPTIONS, option_flags, to_flags
 from raftstorm.python_child import python_argv
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.replay_command import replay_command
+from raftstorm.results.storage.replay_command import explicit_options, replay_command
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import mapping, plain
 
@@ -66,35 +71,66 @@ def execute_real_run(run: PlannedRun) -> RunResult:
     started_s = time.monotonic()
     timeout_s = TIMEOUT_MARGIN_S + 2 * run.experiment.time_limit + (run.search.seconds if run.search else 0.0)
     is_cancelled = IS_CANCELLED.get()
-    child = run_child(_arguments(run), lambda: is_cancelled() or time.monotonic() - started_s > timeout_s)
+    meter = CpuMeter()
+    arguments = _prepare_search(run, run.search) if run.search else _arguments(run)
+    child = run_child(arguments, lambda: is_cancelled() or time.monotonic() - started_s > timeout_s)
+    outcomes = _new_outcomes(run, run.search) if run.search else ()
+    page = _search_page(run) if run.search else b""
     if child.exit_code is None:
         entry = error_entry(run, f"timed out after {timeout_s:.0f} s")
     else:
-        entry = _read_search(run, child) if run.search else _read_entry(run, child)
+        entry = _read_search(run, child, outcomes) if run.search else _read_entry(run, child)
     if not (run.keep_valid if entry.outcome is Outcome.VALID else run.keep_failing):
         shutil.rmtree(run.folder, ignore_errors=True)
     stored = run.relative_folder if run.folder.exists() else None
-    return RunResult(
-        msgspec.structs.replace(entry, run=stored, seconds=round(time.monotonic() - started_s, 3)), child.lag_ms
-    )
+    entry = msgspec.structs.replace(entry, run=stored, seconds=round(time.monotonic() - started_s, 3))
+    return RunResult(entry, child.lag_ms, meter.read(), outcomes, page)
 
 
 def _arguments(run: PlannedRun) -> list[str]:
     if run.search is None:
         return ["run", *to_flags(run.experiment)]
-    options = msgspec.to_builtins(run.experiment) | {"name": _search_folder(run).name}
-    given = {*run.search.given, "cluster", "server", "seed", "results", "name"}
-    flags = (
-        option_flags(OPTIONS[name], value) for name, value in options.items() if name in given and value is not None
-    )
+    options = _given_options(run, run.search) | {"seed": run.seed}
+    flags = (option_flags(OPTIONS[name], value) for name, value in options.items())
     return ["explore", *chain.from_iterable(flags), "--minutes", f"{run.search.seconds / 60:.3f}"]
+
+
+def _given_options(run: PlannedRun, search: Search) -> dict[str, Any]:
+    given = {*search.given, "cluster", "server"} - {"seed"}
+    options = msgspec.to_builtins(run.experiment)
+    return {name: value for name, value in options.items() if name in given and value is not None}
+
+
+def _prepare_search(run: PlannedRun, search: Search) -> list[str]:
+    """Creates a search that holds the cell's record, and returns the command that continues it."""
+    options = _given_options(run, search)
+    settings = SearchSettings(options=options, first_seed=run.seed, real=True, version=run.tested.raftstorm)
+    store = create_search(_search_folder(run), settings)
+    with store.journal as journal:
+        for outcome in search.record or ():
+            journal.append(outcome)
+    flags = {"resume": store.folder, "minutes": f"{search.seconds / 60:.3f}", **explicit_options(options)}
+    if search.jobs:
+        flags["jobs"] = search.jobs
+    return ["explore", *(f"--{name}={value}" for name, value in flags.items())]
+
+
+def _new_outcomes(run: PlannedRun, search: Search) -> tuple[trial.Outcome, ...]:
+    with open_search(_search_folder(run)).journal as journal:
+        return tuple(journal.read())[len(search.record or ()) :]
+
+
+def _search_page(run: PlannedRun) -> bytes:
+    with suppress(OSError):
+        return (_search_folder(run) / "report.html").read_bytes()
+    return b""
 
 
 def _search_folder(run: PlannedRun) -> Path:
     return run.folder.with_name(f"{run.folder.name}-search")
 
 
-def _read_search(run: PlannedRun, child: ChildResult) -> JournalEntry:
+def _read_search(run: PlannedRun, child: ChildResult, outcomes: Sequence[trial.Outcome]) -> JournalEntry:
     """A search that found something counts as the run that it found, which moves to the planned directory."""
     try:
         if child.exit_code not in VERDICT_EXIT_CODES:  # its only run may show why the servers do not start
@@ -106,8 +142,11 @@ def _read_search(run: PlannedRun, child: ChildResult) -> JournalEntry:
             folder = RunFolder(Path(found).rename(run.folder))
             entry = stored_entry(run, folder.verdict() or {}, child.lag_ms)
             return msgspec.structs.replace(entry, command=replay_command(run.folder))
-        reasons = [{"checker": "search", "reason": search["reason"]}]
-        verdict = {"verdict": search["verdict"], "checkers": reasons, "anomalies": []}
+        tonight = SearchTotals()  # the runs of earlier nights say nothing about this version
+        for outcome in outcomes:
+            tonight.add(outcome)
+        reasons = [{"checker": "search", "reason": tonight.inconclusive_reason}]
+        verdict = {"verdict": tonight.verdict.value, "checkers": reasons, "anomalies": []}
         entry = verdict_entry(_with_recorded_version(run, search), verdict)
         return msgspec.structs.replace(entry, command=shlex.join(["raftstorm", *_arguments(run)]))
     except (OSError, msgspec.MsgspecError, StoreError) as error:

@@ -7,29 +7,31 @@ import time
 import traceback
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
+from math import ceil
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.execution.batch.local_executors import ProcessExecutor, ThreadExecutor
+from raftstorm.harness.execution.batch.machine_load import affordable_jobs
 from raftstorm.harness.execution.batch.runner import BatchRunner, Executor, WorkerDied
 from raftstorm.harness.execution.in_memory_check import verdict_in_memory
 from raftstorm.harness.exploring.trial import store_simulation
 from raftstorm.harness.nightly.journal_entries import RunResult, build_failure_entry, error_entry, verdict_entry
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.real_run import execute_real_run
+from raftstorm.harness.nightly.search_record import save_record
 from raftstorm.harness.run.config.experiment import run_command
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.results.nightly.journal_entry import JournalEntry
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import write_atomically
 
 if TYPE_CHECKING:
     from raftstorm.harness.execution.batch.dask.executor import DaskCluster
 
-
-LOW_LAG_MS: Final = 10.0
-HIGH_LAG_MS: Final = 30.0
 
 TIMEOUT_S: Final = 600
 """SIGALRM kills the worker after this long, and the executor reports its death."""
@@ -38,38 +40,52 @@ TIMEOUT_S: Final = 600
 class Runners:
     """The batch runners of a nightly run.
 
-    Simulations use every CPU. Real runs start at one per machine, because an overloaded machine makes nodes look
-    slow."""
+    Simulations use every CPU. Real runs start at one per machine, and follow its measured load up to `jobs`."""
 
-    def __init__(self, simulated: Executor, real: Executor, tick: Callable[[], object]) -> None:
+    def __init__(self, simulated: Executor, real: Executor, tick: Callable[[], object], jobs: int | None) -> None:
         self._simulated = BatchRunner(simulated, simulate_run, _handle_error)
         self._real = BatchRunner(real, execute_real_run, _handle_error)
-        self._real.concurrency = real.machines
-        self._real_executor = real
+        self._real.concurrency = self._machines = real.machines
+        self._per_machine = real.capacity // real.machines
+        self._jobs = jobs
         self._tick = tick
+        self._running: list[PlannedRun] = []
 
     def run(self, runs: Iterable[PlannedRun], *, simulated: bool) -> Iterator[tuple[PlannedRun, JournalEntry]]:
-        for run, result in (self._simulated if simulated else self._real).run(runs, self._tick):
-            if not simulated:
-                self._adapt_concurrency(result.lag_ms)
+        batch = self._simulated.run(runs, self._tick) if simulated else self._run_real(runs)
+        for run, result in batch:
             yield run, with_local_paths(run, result.entry)
 
-    def _adapt_concurrency(self, lag_ms: float) -> None:
-        """Adds one real run per machine while the scheduling lag is low, and halve their number when it is high."""
-        executor = self._real_executor
-        if lag_ms > HIGH_LAG_MS:
-            self._real.concurrency = max(executor.machines, self._real.concurrency // 2)
-        elif lag_ms < LOW_LAG_MS:
-            self._real.concurrency = min(executor.capacity, self._real.concurrency + executor.machines)
+    def _run_real(self, runs: Iterable[PlannedRun]) -> Iterator[tuple[PlannedRun, RunResult]]:
+        for run, result in self._real.run(map(self._start, runs), self._tick):
+            if result.cpu is not None and not any(each.search for each in self._running):
+                running = ceil(len(self._running) / self._machines)
+                self._real.concurrency = self._machines * affordable_jobs(result.cpu, running, self._per_machine)
+            self._running.remove(run)
+            if run.search and run.search.record is not None:
+                save_record(run, result.outcomes)
+            if result.search_page:
+                page = f"{run.folder.name}.html"
+                write_atomically(run.result_folder / page, result.search_page)
+                result = result._replace(entry=msgspec.structs.replace(result.entry, search_page=page))
+            yield run, result
+
+    def _start(self, run: PlannedRun) -> PlannedRun:
+        if run.search:  # it fills its machine by itself, so nothing more starts beside it
+            self._real.concurrency = self._machines
+            jobs = self._jobs and max(1, self._jobs - len(self._running))
+            run = replace(run, search=run.search._replace(jobs=jobs))
+        self._running.append(run)
+        return run
 
 
 @contextmanager
-def open_runners(cluster: DaskCluster | None, tick: Callable[[], object]) -> Iterator[Runners]:
+def open_runners(cluster: DaskCluster | None, tick: Callable[[], object], jobs: int | None) -> Iterator[Runners]:
     with (
-        cluster.simulation_executor() if cluster else ProcessExecutor() as simulated,
-        cluster.real_executor() if cluster else ThreadExecutor() as real,
+        cluster.simulation_executor() if cluster else ProcessExecutor(jobs) as simulated,
+        cluster.real_executor() if cluster else ThreadExecutor(jobs) as real,
     ):
-        yield Runners(simulated, real, tick)
+        yield Runners(simulated, real, tick, jobs)
 
 
 def with_local_paths(run: PlannedRun, entry: JournalEntry) -> JournalEntry:

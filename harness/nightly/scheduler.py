@@ -23,6 +23,7 @@ from raftstorm.harness.nightly.journal_entries import source_error_entry
 from raftstorm.harness.nightly.matrix import min_duration_s
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.runners import Runners
+from raftstorm.harness.nightly.search_record import load_record
 from raftstorm.harness.nightly.store import NightlyStore
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
 
@@ -102,7 +103,7 @@ class Scheduler:
             queue.remove(run)
             if run.search is not None:
                 seconds = min(run.search.seconds, self._progress.time_left_s() - reserve_s)
-                run = replace(run, search=run.search._replace(seconds=seconds))
+                run = replace(run, search=run.search._replace(seconds=seconds, record=load_record(run)))
             stored = frozenset(self._stored_failures)
             yield (
                 run

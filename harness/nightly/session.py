@@ -17,7 +17,7 @@ from raftstorm.harness.nightly.git_checkout import build, remove_abandoned_check
 from raftstorm.harness.nightly.plan import PlannedRun, seed_of
 from raftstorm.harness.nightly.runners import open_runners
 from raftstorm.harness.nightly.scheduler import Scheduler
-from raftstorm.harness.nightly.shrinking import find_short_schedule, replay_of, shrink_failures
+from raftstorm.harness.nightly.shrinking import find_short_schedule, record_shrink_error, replay_of, shrink_failures
 from raftstorm.harness.nightly.store import NightlyStore, result_folders
 from raftstorm.results.nightly.comparison import absent_episodes, compare_results
 from raftstorm.results.nightly.fix_detection import Episode, clean_runs_needed
@@ -43,6 +43,7 @@ def run_session(
     budget_s: float | None,
     settings: Settings,
     cluster: DaskCluster | None,
+    jobs: int | None = None,
 ) -> bool:
     """Works until the plan is complete or the budget is spent. Returns True if the user interrupted the session."""
     remove_abandoned_checkouts(store.folder.parent)
@@ -50,7 +51,7 @@ def run_session(
     reserve_s = INVESTIGATION_SHARE * (budget_s or 0.0)
     with (
         show_progress("running", budget_s, used_s=store.used_s()) as progress,
-        open_runners(cluster, progress.refresh) as runners,
+        open_runners(cluster, progress.refresh, jobs) as runners,
     ):
         progress.line_every_s = LINE_EVERY_S
         progress.status = lambda: [f"{format_counts(store.entries)}; {total} planned"]
@@ -129,7 +130,11 @@ def _find_short_schedules(
         if entry := next((each for each in failing if each.run and group.matches(each.groups[0])), None):
             progress.begin(f"shrinking {group.title}")
             run = further_run(templates[entry.cell], store.entries, planned)
-            if shrunk := find_short_schedule(RunFolder(store.folder / str(entry.run)), group, run, progress):
+            shrunk = find_short_schedule(RunFolder(store.folder / str(entry.run)), group, run, progress)
+            if isinstance(shrunk, str):
+                progress.echo(f"{group.title} was not shrunk: {shrunk}")
+                record_shrink_error(store.folder, entry, shrunk)
+            else:
                 progress.echo(f"shrunk {group.title} to {shrunk.schedule}")
                 store.add(shrunk)
 

@@ -11,13 +11,14 @@ import msgspec
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.journal import Journal, read_settings
+from raftstorm.harness.nightly import search_record
 from raftstorm.harness.nightly.plan import Shard
-from raftstorm.harness.nightly.store import PLAN, RUNS, Manifest, NightlyStore, read_manifest
+from raftstorm.harness.nightly.store import CONFIG_FILE, PLAN, RUNS, Manifest, NightlyStore, read_manifest
 from raftstorm.results.nightly import artifacts, outputs
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, run_id
-from raftstorm.results.nightly.reader import BISECTIONS, PAIRS, NightlyResult, read_result
+from raftstorm.results.nightly.reader import BISECTIONS, JOURNAL, PAIRS, NightlyResult, read_result
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.store import LATEST
+from raftstorm.results.storage.store import LATEST, write_atomically
 
 
 class _Planned(msgspec.Struct):
@@ -30,22 +31,32 @@ class _Planned(msgspec.Struct):
 
 
 def find_shards(directory: Path, file: str) -> dict[Path, Manifest]:
-    """Returns the finished shards of the latest night of a configuration, anywhere in `directory`. Raises BadInput."""
-    folders = (path.parent for path in directory.glob("**/night.json") if path.parent.name != LATEST)
+    """Returns the shards of the latest night of a configuration, anywhere in `directory`. Raises BadInput."""
+    folders = (path.parent for path in directory.glob(f"**/{JOURNAL}") if _is_tonights(path.parent))
     manifests = {folder: read_manifest(folder) for folder in folders if (folder / PLAN).exists()}
     shards = [item for item in manifests.items() if Path(item[1].file).name == Path(file).name and not item[1].merged]
     if not shards:
-        raise BadInput(f"{directory} holds no finished shard of {file}.")
+        raise BadInput(f"{directory} holds no shard of {file}.")
     shards.sort(key=lambda item: item[1].began[:1])
     last = shards[-1][1]
     parts = {each.shard: folder for folder, each in shards if (each.seed, each.shard.of) == (last.seed, last.shard.of)}
     return {folder: manifests[folder] for folder in sorted(parts.values())}
 
 
+def _is_tonights(folder: Path) -> bool:
+    """A shard that was killed has no summary. The journals of earlier nights in a CI cache have no configuration."""
+    return folder.name != LATEST and any((folder / name).exists() for name in ("night.json", CONFIG_FILE))
+
+
+def _read_plan(folder: Path) -> _Planned:
+    summary = folder / "night.json"
+    return read_settings(summary, _Planned, outputs.FORMAT) if summary.exists() else _Planned()
+
+
 def merge_shards(store: NightlyStore, shards: Mapping[Path, Manifest]) -> NightlyResult:
     """Copies the shards into a new store, and returns its result. Raises StoreError and BadInput."""
     results = [read_result(folder) for folder in shards]
-    plans = [read_settings(folder / "night.json", _Planned, outputs.FORMAT) for folder in shards]
+    plans = [_read_plan(folder) for folder in shards]
     # Every shard runs the canary, and one that missed it proves nothing.
     weakest = min(range(len(plans)), key=lambda index: plans[index].canary is not False)
     for entry in results[weakest].canary:
@@ -67,8 +78,11 @@ def merge_shards(store: NightlyStore, shards: Mapping[Path, Manifest]) -> Nightl
         for step in sorted(steps, key=lambda step: (step.confirmed, -step.candidates)):  # the last one counts
             journal.append(step)
     cells = {cell: pattern for plan in plans for cell, pattern in plan.cells.items()}
-    found = [manifest.shard for manifest in shards.values()]
-    every = (Shard(part, found[0].of) for part in range(1, found[0].of + 1))
+    for file in (file for folder in shards for file in _search_files(folder)):
+        write_atomically(store.folder / file.name, file.read_bytes())
+    found = [manifest.shard for folder, manifest in shards.items() if (folder / "night.json").exists()]
+    total = next(iter(shards.values())).shard.of
+    every = (Shard(part, total) for part in range(1, total + 1))
     return replace(
         read_result(store.folder),
         planned_cells=tuple(cells),
@@ -77,6 +91,12 @@ def merge_shards(store: NightlyStore, shards: Mapping[Path, Manifest]) -> Nightl
         skipped={cell: reason for plan in plans for cell, reason in plan.skipped.items()},
         missing_shards=tuple(str(shard) for shard in every if shard not in found),
     )
+
+
+def _search_files(folder: Path) -> list[Path]:
+    """Lists the records and the pages of a shard's searches."""
+    files = [*folder.glob(search_record.PATTERN), *folder.glob("*.html")]
+    return [file for file in files if file.name != "index.html" and not file.is_symlink()]
 
 
 def _copy_run(folder: Path, run: str, store: NightlyStore) -> str | None:

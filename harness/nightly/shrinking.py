@@ -7,6 +7,7 @@ which the journal keeps for bisection and for later nights.
 from __future__ import annotations
 
 import shutil
+from contextlib import suppress
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
@@ -60,7 +61,8 @@ def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> Journ
     child = _run_shrink(RunFolder(folder / entry.run), target, minutes, progress)
     remaining = failure_groups(target.run(), target.verdict() or {}) if child.exit_code == 0 else []
     if not all(any(map(group.matches, remaining)) for group in entry.groups):
-        return entry
+        reason = _why_not_shrunk(child) if child.exit_code != 0 else "the shrunk run lacks one of its failures"
+        return msgspec.structs.replace(entry, shrink_error=reason)
     response = msgspec.json.decode(child.last_output, type=dict[str, Any])
     size = str(ScenarioSize(**response["after"]))
     return msgspec.structs.replace(entry, run=f"{FOLDER}/{target.name}", command=response["command"], shrunk_size=size)
@@ -79,15 +81,17 @@ def _run_shrink(source: RunFolder, target: RunFolder, minutes: float, progress: 
 
 def find_short_schedule(
     source: RunFolder, group: FailureGroup, run: PlannedRun, progress: BatchProgress
-) -> JournalEntry | None:
+) -> JournalEntry | str:
     """Shrinks a run on real nodes into the directory of `run`, and returns its entry if the result fails repeatably.
 
-    Half of the remaining time is left for bisection."""
+    Otherwise it returns the reason. Half of the remaining time is left for bisection."""
     target = RunFolder(run.folder)
     child = _run_shrink(source, target, min(MAX_MINUTES_PER_REAL_RUN, progress.time_left_s() / 2 / 60), progress)
     response = msgspec.json.decode(child.last_output, type=dict[str, Any]) if child.exit_code == 0 else None
-    if response is None or not response["rate"]["failed"]:
-        return None
+    if response is None:
+        return _why_not_shrunk(child)
+    if not response["rate"]["failed"]:
+        return f"the shrunk schedule failed in 0 of {plural(response['rate']['runs'], 'run')}"
     own, after = run.experiment.stored_options(), response["after"]
     options = msgspec.convert(target.run()["options"], Experiment).stored_options()
     schedule = ShortSchedule(
@@ -101,6 +105,18 @@ def find_short_schedule(
     )
     entry = stored_entry(replay_of(run, schedule), target.verdict() or {})
     return msgspec.structs.replace(entry, run=run.relative_folder)
+
+
+def _why_not_shrunk(child: ChildResult) -> str:
+    with suppress(msgspec.MsgspecError):
+        if reason := msgspec.json.decode(child.last_output, type=dict[str, Any]).get("reason"):
+            return str(reason)
+    return child.last_error.removeprefix("raftstorm: ") or "`raftstorm shrink` ended without a result"
+
+
+def record_shrink_error(folder: Path, entry: JournalEntry, reason: str) -> None:
+    with Journal[JournalEntry](folder / SHRUNK, JournalEntry) as journal:
+        journal.append(msgspec.structs.replace(entry, shrink_error=reason))
 
 
 def _schedule_options(options: dict[str, Any]) -> dict[str, Any]:

@@ -70,6 +70,7 @@ class CurrentFailure(msgspec.Struct, frozen=True, kw_only=True):
     tested: Revision = Revision()
     """The revision on which `command` shows the failure."""
     shrunk_size: str | None = msgspec.field(default=None, name="story")
+    shrink_error: str | None = None
 
     @property
     def group(self) -> FailureGroup:
@@ -177,6 +178,7 @@ def _current_failure(
         command=example.command,
         tested=example.tested,
         shrunk_size=example.shrunk_size,
+        shrink_error=None if example.shrunk_size else next(filter(None, (run.shrink_error for run in failing)), None),
     )
 
 

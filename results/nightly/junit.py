@@ -110,6 +110,7 @@ def _describe_failure(case: Element, failure: CurrentFailure, runs: Sequence[Jou
         f"Cause: {own.cause}" if own.cause not in ("", own.text) else "",
         f"Evidence: {text_summary.evidence(failure)}",
         f"Bisection: {text_summary.describe_bisection(failure.bisection)}" if failure.bisection else "",
+        *(f"{label}: {link or commit}" for label, (commit, link) in text_summary.commit_links(failure).items()),
         f"Seeds: {', '.join(str(run.seed) for run in runs if any(map(failure.group.is_same, run.groups)))}",
         f"Replay{text_summary.replay_location(failure)}: {failure.command}",
     ]

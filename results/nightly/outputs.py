@@ -118,6 +118,7 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
         blocks.append(f"**Not fully checked:** {_escape('; '.join(gaps))}.")
     if uncovered := result.uncovered_assertions(MAX_DETAILED):
         blocks.append(f"**Coverage:** {_escape(uncovered)}")
+    blocks += map(_escape, text_summary.git_problems(result))
     sections = (*text_summary.summary_rows(comparison), map(text_summary.reproduction_row, result.reproductions()))
     if rows := [row for section in sections for row in section]:
         table = [("Status", "What and where", "Result", "Origin"), ("---",) * 4, *rows]
@@ -170,10 +171,15 @@ def _failure_blocks(result: NightlyResult, comparison: Comparison, failure: Curr
         "Cause": failure.cause or "not determined",
         "Evidence": text_summary.evidence(failure),
         "Bisection": failure.bisection and text_summary.describe_bisection(failure.bisection),
+        "Changed files": failure.bisection and text_summary.changed_files(failure.bisection),
         "Shrunk to": failure.shrunk_size,
+        "Not shrunk": failure.shrink_error,
         "Artifact": failure.artifact and str(portable_path(result.folder / failure.artifact)),
     }
-    yield "\n".join(f"- **{label}:** {_escape(text)}" for label, text in facts.items() if text)
+    items = [f"- **{label}:** {_escape(text)}" for label, text in facts.items() if text]
+    for label, (commit, link) in text_summary.commit_links(failure).items():
+        items.append(f"- **{label}:** " + (f"[{commit}]({link})" if link else commit))
+    yield "\n".join(items)
     if location := text_summary.replay_location(failure):
         yield f"Replay{location}:"
     fence = "`" * max(3, 1 + max(map(len, re.findall("`+", failure.command)), default=0))

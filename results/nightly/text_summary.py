@@ -18,7 +18,14 @@ from raftstorm.results.nightly.journal_entry import BUILD, Bisection, format_cou
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression
 from raftstorm.results.nightly.reproductions import Reproduction
-from raftstorm.results.nightly.versions import SHORT, checkout_command, is_commit_id, version_label, version_range
+from raftstorm.results.nightly.versions import (
+    SHORT,
+    checkout_command,
+    commit_link,
+    is_commit_id,
+    version_label,
+    version_range,
+)
 from raftstorm.results.storage.untrusted_values import plain
 
 # These limits keep the summary within 24 lines, apart from the cells that expect a failure or are skipped.
@@ -53,12 +60,15 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
     if uncovered := result.uncovered_assertions(MAX_OTHER_ROWS):
         lines.append(f"Coverage: {plain(uncovered, 400)}")
     lines += _align(rows)
+    lines += git_problems(result)
     lines += filter(None, [unmatched_patterns(comparison)])
     lines += [f"SKIPPED  {cells}: {reason}" for cells, reason in skip_reasons(result)]
     for failure in [failure for failure in comparison.failures if not failure.expected][:MAX_DETAILED]:
         lines.append(f"{title(failure.failure, comparison)}: {plain(failure.cause or failure.text, 300)}")
         if failure.bisection is not None:
             lines.append(f"  {describe_bisection(failure.bisection)}")
+        if failure.shrink_error:
+            lines.append(f"  not shrunk: {plain(failure.shrink_error, 600)}")
         size = f" ({plain(failure.shrunk_size, MAX_WIDTH)})" if failure.shrunk_size else ""
         lines.append(f"  replay{size}{replay_location(failure)}: {failure.command}")
     if any(each.failure for each in result.reproductions()):
@@ -187,6 +197,8 @@ def origin(failure: CurrentFailure) -> str:
 def describe_bisection(bisection: Bisection) -> str:
     good, bad = bisection.good[:SHORT], bisection.bad[:SHORT]
     is_build = bisection.failure.checker == BUILD
+    if not bisection.confirmed and bisection.obstacle:
+        return f"{good}..{bad} cannot be bisected: {plain(bisection.obstacle, 600)}"
     if bisection.candidates == 0 and bisection.obstacle:
         return f"the failure now also occurs at {good}: {plain(bisection.obstacle, 400)}"
     if bisection.candidates == 0 and is_build:
@@ -200,6 +212,29 @@ def describe_bisection(bisection: Bisection) -> str:
     if bisection.risk is not None:
         effort = f" ({1 - RISK:.0%} confidence, {plural(bisection.seeds, 'run')} per good commit)"
     return f'first bad commit: {bad} "{plain(bisection.subject, 100)}"{"" if is_build else effort}'
+
+
+def changed_files(bisection: Bisection) -> str:
+    """Lists the files that the first bad commit changes, if it is known."""
+    more = bisection.file_count - len(bisection.files)
+    return plain(", ".join(bisection.files), 4000) + (f" and {more} more" if more > 0 else "")
+
+
+def commit_links(failure: CurrentFailure) -> dict[str, tuple[str, str | None]]:
+    """Returns the tested and the first bad commit by their labels, each with its page on the forge if that is known."""
+    bisection, commits = failure.bisection, {"Tested commit": failure.tested.commit}
+    if bisection is not None and bisection.is_finished and bisection.candidates:
+        commits["First bad commit"] = bisection.bad
+    return {
+        label: (commit[:SHORT], commit_link(failure.tested.repository, commit))
+        for label, commit in commits.items()
+        if commit and is_commit_id(commit)
+    }
+
+
+def git_problems(result: NightlyResult) -> list[str]:
+    problems = {run.tested.git_problem for run in result.runs if run.tested.git_problem}
+    return [f"Commits are neither recorded nor bisected: {plain(problem, 600)}." for problem in sorted(problems)]
 
 
 def format_day(timestamp: str) -> str:

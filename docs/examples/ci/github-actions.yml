@@ -14,9 +14,9 @@ env:
   JOURNALS: |
     results/nights/2*/*.jsonl
     results/nights/2*/plan.json
-  # Including night.toml keeps the paths relative to the repository.
+  # A file at the top keeps the paths relative to the repository.
   ARTIFACT: |
-    night.toml
+    nightly-commit.txt
     results/nights/2*/*.*
     results/nights/2*/failures
 
@@ -45,13 +45,18 @@ jobs:
           restore-keys: nights-
           path: ${{ env.JOURNALS }}
       - name: Run this shard
+        timeout-minutes: 330  # longer than the budget in night.toml, and short enough to leave time for the upload
         env:
           SHARD: ${{ matrix.shard }}/${{ strategy.job-total }}
+          # Add the secrets that the compose file or the client needs:
+          # DB_PASSWORD: ${{ secrets.DB_PASSWORD }}
         # Exit codes 1 and 2 are verdicts, which the next job reports for the whole night.
         run: |
           unset GITHUB_STEP_SUMMARY
-          raftstorm nightly night.toml --shard "$SHARD" --seed "$GITHUB_RUN_NUMBER" --budget 5h || [ $? -le 2 ]
+          git rev-parse HEAD > nightly-commit.txt
+          raftstorm nightly night.toml --shard "$SHARD" --seed "$GITHUB_RUN_NUMBER" || [ $? -le 2 ]
       - uses: actions/upload-artifact@v7
+        if: ${{ always() }}
         with:
           name: shard-${{ matrix.shard }}
           path: ${{ env.ARTIFACT }}
@@ -82,7 +87,9 @@ jobs:
         with:
           pattern: shard-*
           path: shards
-      - run: raftstorm nightly night.toml --merge shards
+      - run: |
+          git rev-parse HEAD > nightly-commit.txt
+          raftstorm nightly night.toml --merge shards
       - uses: actions/cache/save@v5
         if: ${{ !cancelled() }}
         with:
@@ -110,7 +117,7 @@ jobs:
             if [[ $file == */gone/* ]]; then
               if [ -n "$number" ]; then gh issue close "$number" --comment "$body"; fi
             elif [ -n "$number" ]; then
-              gh issue edit "$number" --body "$body"
+              gh issue comment "$number" --body "$body"
               gh issue reopen "$number"
             else
               gh issue create --title "$(sed -n '1s/^# //p' "$file")" --body "$body"

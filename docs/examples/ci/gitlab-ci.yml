@@ -7,14 +7,14 @@ nightly:
   rules:
     - if: $CI_PIPELINE_SOURCE == "schedule"
   resource_group: nightly  # each night builds on the previous one
-  timeout: 3h
-  variables:
+  timeout: 3h  # longer than the budget in night.toml
+  variables:  # secrets go into masked CI/CD variables, which the compose file and the client see
     GIT_DEPTH: 0  # bisection needs the earlier commits
     DOCKER_HOST: tcp://docker:2376
     DOCKER_TLS_CERTDIR: /certs
     DOCKER_TLS_VERIFY: "1"
     DOCKER_CERT_PATH: /certs/client
-  cache:
+  cache:  # without a distributed cache, each runner has its own: use `tags` to stay on one
     key: nights
     when: always
     paths:
@@ -24,7 +24,7 @@ nightly:
     - apt-get update && apt-get install -y --no-install-recommends docker-cli docker-buildx docker-compose glab
     - pip install "${RAFTSTORM_PACKAGE:?}"
     - if [ -f raftstorm-requirements.txt ]; then pip install -r raftstorm-requirements.txt; fi
-    - raftstorm nightly night.toml --budget 2h30m
+    - raftstorm nightly night.toml
   after_script:
     # Opens, updates or closes one issue per failure, if GITLAB_TOKEN holds an access token with the scope "api".
     - |
@@ -37,7 +37,7 @@ nightly:
         if [ "$(basename "$(dirname "$file")")" = gone ]; then
           if [ -n "$number" ]; then glab issue note "$number" --message "$body" && glab issue close "$number"; fi
         elif [ -n "$number" ]; then
-          glab issue update "$number" --description "$body" && glab issue reopen "$number"
+          glab issue note "$number" --message "$body" && glab issue reopen "$number"
         else
           glab issue create --yes --title "$(sed -n '1s/^# //p' "$file")" --description "$body"
         fi

@@ -39,6 +39,10 @@ def test_shards_merge_into_one_result(capsys: pytest.CaptureFixture[str]) -> Non
 
     assert command("nightly", "night.toml", "--shard", "2/2", "--seed", "7") == 1
     assert "warning" not in capsys.readouterr().err
+    summary = (LATEST / "night.json").resolve().rename("summary")  # as if the shard had been killed
+    assert command("nightly", "night.toml", "--merge", "results", "--results", "killed") == 1
+    assert "shard 2/2 is missing" in capsys.readouterr().out
+    summary.rename(LATEST / "night.json")
     assert command("nightly", "night.toml", "--merge", "results") == 1
     summary = capsys.readouterr().out
     assert summary.startswith("1 unexpected failure. 2 runs: 1 valid, 1 invalid.\nFOUND "), (
@@ -66,12 +70,12 @@ def test_the_gitlab_recipe_keeps_one_issue_per_failure(tmp_path: Path) -> None:
         subprocess.run(["sh", "-e", "-c", script], env=environment, check=True)
         [issue] = json.loads(Path("issues.json").read_text())
         assert issue["title"] == "`stale` $(read) [raftstorm-1]"
-        return issue["open"], issue["body"].splitlines()[0]
+        return issue["open"], [line for line in issue["body"].splitlines() if line.isupper()]
 
-    assert night("open", "NEW") == (True, "NEW")
-    assert night("open", "KNOWN") == (True, "KNOWN")
-    assert night("gone", "GONE") == (False, "KNOWN")
-    assert night("open", "BACK") == (True, "BACK")
+    assert night("open", "NEW") == (True, ["NEW"])
+    assert night("open", "KNOWN") == (True, ["NEW", "KNOWN"])
+    assert night("gone", "GONE") == (False, ["NEW", "KNOWN", "GONE"])
+    assert night("open", "BACK") == (True, ["NEW", "KNOWN", "GONE", "BACK"])
 
 
 @pytest.mark.skipif(shutil.which("actionlint") is None, reason="actionlint is not installed; conda-forge has it")

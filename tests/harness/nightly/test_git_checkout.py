@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.nightly.git_checkout import changing_commits, export_commit
+from raftstorm.harness.nightly.git_checkout import export_commit
+from raftstorm.harness.nightly.git_history import changing_commits
 from tests.harness.nightly.repository import commit, create_repository
 
 pytestmark = pytest.mark.usefixtures("in_tmp_path")
@@ -23,5 +24,9 @@ def test_export_and_commit_range(tmp_path: Path) -> None:
     assert (export_commit(tmp_path, first, tmp_path / "root") / "node" / "mine.py").read_text() == "first"
     assert export_commit(node, "0" * 40, tmp_path / "unknown commit") is None
     assert export_commit(tmp_path.parent, first, tmp_path / "no repository") is None
-    assert [*changing_commits(node, base, head).items()] == [(first, "First"), (second, "Second")]
+    assert [*changing_commits(node, base, head).items()] == [
+        (first, "First"),
+        (second, "Second"),
+        (head, "Change nothing"),
+    ]
     assert changing_commits(node, head, base) == changing_commits(node, "--all", head) == {}

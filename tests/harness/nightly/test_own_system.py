@@ -64,13 +64,14 @@ def test_a_failed_compose_build_is_a_failure_with_its_log(node_image: str) -> No
 
 
 def test_a_search_cell_stores_the_run_that_it_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(session, "find_short_schedule", lambda *_: None)  # test_five_nights.py covers it
+    monkeypatch.setattr(session, "find_short_schedule", lambda *_: "no time")  # test_five_nights.py covers it
     create_local(explore="5m", nemesis="pause")
     change("Break reads", "# READ", "return -1")
     assert command("nightly", "night.toml") == 1
     failure = only_failure()
     assert failure["command"].startswith("raftstorm replay ")
     assert (LATEST / failure["artifact"] / "report.html").exists()
+    assert "**Not shrunk:** no time" in (LATEST / "summary.md").read_text()
 
 
 def test_the_version_of_an_executable_is_its_digest_and_what_the_user_states() -> None:

@@ -73,7 +73,7 @@ def project(in_tmp_path, monkeypatch) -> Project:
     Path("night.toml").touch()
     git("init", "--quiet")
     project = Project()
-    monkeypatch.setattr(session, "open_runners", lambda cluster, tick: nullcontext(project))
+    monkeypatch.setattr(session, "open_runners", lambda *_: nullcontext(project))
     project.commit({})
     assert project.night(first_seed=1000) == []
     return project
@@ -90,7 +90,7 @@ def test_failures_of_one_commit_are_bisected_once_and_merged(project: Project) -
     probed = [
         number for number, previous in zip(project.probed, [0, *project.probed], strict=False) if number != previous
     ]
-    assert probed == [1, 5, 3, 4, 3], "the second failure is tested only on the bad commit and its parent"
+    assert probed == [9, 1, 5, 3, 4, 9, 4, 3], "the second failure needs only the tip, the bad commit and its parent"
     assert f"replay after `git checkout {commits[-1][:12]}`: raftstorm run " in project.summary
     for name in ("summary.md", "junit.xml", "index.html"):
         assert f"git checkout {commits[-1][:12]}" in (LATEST / name).read_text()
@@ -113,8 +113,8 @@ def test_a_bisection_that_runs_out_of_time_continues_on_later_nights(project: Pr
     commits = [project.commit({"logs-match": (1, 0)} if number >= 5 else {}) for number in range(8)]
     assert project.night() == ["NEW 4 of 4"]
     assert re.search(rf"8 candidate commits in \w+\.\.{commits[-1][:7]}; the next night continues", project.summary)
-    for _ in range(4):
-        assert "first bad commit" not in project.summary
+    while "first bad commit" not in project.summary:
+        assert project.nights < 9
         project.commit({"logs-match": (1, 0)})
         assert project.night() == ["KNOWN 4 of 4"]
     assert f"first bad commit: {commits[5][:7]}" in project.summary

@@ -19,9 +19,9 @@ ISSUE_TOOL = '''
 """The `issue` commands of gh and glab, on a JSON file. Unknown flags are errors."""
 import argparse, json, os, pathlib, sys
 FLAGS = {
-    "gh": {"list": "state search json jq", "create": "title body", "edit": "body", "reopen": "", "close": "comment"},
+    "gh": {"list": "state search json jq", "create": "title body", "comment": "body", "reopen": "", "close": "comment"},
     "glab": {
-        "list": "all! in search output-format", "create": "yes! title description", "update": "description",
+        "list": "all! in search output-format", "create": "yes! title description",
         "note": "message", "reopen": "", "close": "",
     },
 }
@@ -34,7 +34,7 @@ if verb not in ("list", "create"):
 given = vars(parser.parse_args(rest))
 assert noun == "issue" and os.environ["GH_TOKEN" if tool == "gh" else "GITLAB_TOKEN"]
 file = pathlib.Path(os.environ["ISSUES"])
-issues, body = json.loads(file.read_text()), given.get("body") or given.get("description")
+issues, body = json.loads(file.read_text()), given.get("body") or given.get("description") or given.get("message")
 if verb == "list":
     every = given.get("all") or given.get("state") == "all"
     words = given["search"].removesuffix(" in:title").strip('"')
@@ -43,7 +43,8 @@ elif verb == "create":
     issues.append({"title": given["title"], "body": body, "open": True})
 else:
     issue = issues[given["number"] - 1]
-    issue.update(body=body or issue["body"], open={"reopen": True, "close": False}.get(verb, issue["open"]))
+    issue["body"] += os.linesep + (body or "")
+    issue.update(open={"reopen": True, "close": False}.get(verb, issue["open"]))
 file.write_text(json.dumps(issues))
 '''
 
@@ -109,7 +110,7 @@ class GitHub:
             return {name: re.sub(r"\$\{\{ (\S+) }}", lookup, str(value)) for name, value in values.items()}
 
         for step in job["steps"]:
-            if code and step.get("if") != "${{ !cancelled() }}":
+            if code and "if" not in step:
                 continue
             if "uses" in step:
                 self._action(step["uses"].partition("@")[0], expand(step.get("with", {})), workspace)
