@@ -16,6 +16,8 @@ from raftstorm.harness.serve.run_list import rows
 from raftstorm.harness.serve.run_store import NotFound, RunStore, read_file
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, merge_groups, restore_groups
 from raftstorm.results.index import FailureStats, Filters
+from raftstorm.results.nightly import text_summary
+from raftstorm.results.nightly.comparison import CurrentFailure, compare_results
 from raftstorm.results.nightly.history import FailureHistory, cell_histories, failure_histories
 from raftstorm.results.nightly.reader import NightlyResult, read_result
 from raftstorm.results.storage.recorded_cluster import display_names
@@ -101,6 +103,8 @@ def failure_page(request: Request) -> Response:
         request,
         "failure.html.j2",
         seen=seen[0],
+        latest=_latest_occurrence(failure, nightly),
+        text=text_summary,
         system_names=_system_names(store, nightly),
         rows=rows(store, found, filters),
         words=[],
@@ -108,6 +112,15 @@ def failure_page(request: Request) -> Response:
         total=0,
         shown=0,
     )
+
+
+def _latest_occurrence(failure: Failure, nightly: Sequence[NightlyResult]) -> CurrentFailure | None:
+    """Returns a failure as the last night that had it reported it, with its commits."""
+    for index, result in reversed([*enumerate(nightly)]):
+        if any(seen.failure == failure for run in result.conclusive for seen in run.failures):
+            reported = compare_results(result, nightly[:index], ()).failures
+            return next((each for each in reported if failure in each.group.symptoms), None)
+    return None
 
 
 def _system_names(store: RunStore, nightly: Sequence[NightlyResult]) -> dict[str, str]:

@@ -7,6 +7,7 @@ import re
 import shutil
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
@@ -17,7 +18,7 @@ import msgspec
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.nightly import text_summary
-from raftstorm.results.nightly.artifacts import collect_artifacts, portable_path
+from raftstorm.results.nightly.artifacts import REPORT, collect_artifacts, portable_path, run_files
 from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, compare_results, groups_in
 from raftstorm.results.nightly.html_summary import render_html
 from raftstorm.results.nightly.journal_entry import BUILD, format_counts
@@ -28,7 +29,8 @@ from raftstorm.results.nightly.versions import commits_between
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.sanitize import encodable, for_terminal, to_json
-from raftstorm.results.storage.store import make_folder, write_atomically
+from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
+from raftstorm.results.views import report
 
 FORMAT: Final = 1
 STEP_SUMMARY: Final = "GITHUB_STEP_SUMMARY"
@@ -49,6 +51,8 @@ def write_outputs(
     folder = result.folder
     history = read_results(path for path in earlier if path.resolve() != folder.resolve())
     comparison = compare_results(result, history, expected)
+    for failure in comparison.failures:
+        _add_commits_to_reports(folder, failure)
     copies = collect_artifacts(result, comparison.failures)
     comparison = replace(
         comparison, failures=[_annotate(each, folder, copies, sources) for each in comparison.failures]
@@ -64,6 +68,22 @@ def write_outputs(
         write_atomically(folder / path, text)
     _append_to_job_summary(markdown)
     return for_terminal(render_text(result, comparison))
+
+
+def _add_commits_to_reports(folder: Path, failure: CurrentFailure) -> None:
+    """Renders the reports of a failure again, since they were written before its bisection."""
+    if failure.bisection is None or not failure.bisection.is_finished:
+        return
+    facts = {
+        "commits": text_summary.commit_links(failure),
+        "changed_files": text_summary.changed_files(failure.bisection),
+    }
+    for run in failure.runs[:MAX_DETAILED]:
+        if folder / run / REPORT in run_files(folder, run):
+            with suppress(StoreError):
+                stored = RunFolder(folder / run)
+                stored.save_run(stored.run() | facts)
+                report.render(stored.path)
 
 
 def _annotate(

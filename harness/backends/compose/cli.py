@@ -24,6 +24,9 @@ CONFIG_TIMEOUT_S: Final = 60.0
 _UNSET_VARIABLE: Final = re.compile(r'The [\\"]*(\w+)[\\"]* variable is not set')
 _DOTENV_NAME: Final = re.compile(r"^\s*(?:export\s+)?([A-Za-z_][A-Za-z0-9_]*)\s*[=:]", re.MULTILINE)
 _VARIABLE_KEY: Final = "x-environment"
+_BASES_KEY: Final = "x-base-builds"
+_COMPOSE_1_ERRORS: Final = ("Unsupported config option", "any of the regexes", "contains unsupported option")
+"""How Compose 1 rejects a key that it does not know."""
 _WARNING: Final = re.compile(r"^(WARN|time=.* level=warn)")
 
 
@@ -63,6 +66,7 @@ def resolve(path: str, variables: Mapping[str, str] = {}) -> tuple[dict[str, Any
         if definition.get("environment") in variables:
             definition["content"] = variables[definition["environment"]]
     _register_secrets(config, variables, f"{file} {_read_text(file)}")
+    _attach_base_builds(config.get("services") or {})
     active = set(variables.get("COMPOSE_PROFILES", "").replace(" ", "").split(","))
     config["services"] = {  # Compose 1 prints the services of all profiles
         name: service
@@ -70,6 +74,37 @@ def resolve(path: str, variables: Mapping[str, str] = {}) -> tuple[dict[str, Any
         if not service.get("profiles") or active & {"*", *service["profiles"]}
     }
     return config, sorted(set(_UNSET_VARIABLE.findall(stderr)))
+
+
+def _attach_base_builds(services: Mapping[str, Any]) -> None:
+    """Gives each build those that it names as `service:NAME`, since such a service is often never started."""
+    builds = {name: each["build"] for name, each in services.items() if isinstance(each.get("build"), dict)}
+    needed = {name: {base: {"build": dict(builds[base])} for base in _bases(name, builds)} for name in builds}
+    for name, bases in needed.items():
+        if bases:
+            builds[name][_BASES_KEY] = bases
+
+
+def _bases(name: str, builds: Mapping[str, Any]) -> list[str]:
+    """Lists the services whose images a build needs, directly or through another."""
+    found = [name]
+    for service in found:
+        contexts = builds[service].get("additional_contexts") or {}
+        named = [str(each).removeprefix("service:") for each in contexts.values() if str(each).startswith("service:")]
+        found += [base for base in named if base in builds and base not in found]
+    return found[1:]
+
+
+def with_base_builds(services: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
+    """Adds the services that the builds of `services` need."""
+    complete: dict[str, Any] = {}
+    for name, service in services.items():
+        section = dict(service["build"])
+        for number, (base, definition) in enumerate(section.pop(_BASES_KEY, {}).items()):
+            untagged = {key: value for key, value in definition["build"].items() if key != "tags"}
+            complete.setdefault(base, {**service, "build": untagged, "image": f"{service['image']}-{number}"})
+        complete[name] = {**service, "build": section}
+    return complete
 
 
 def _config(
@@ -91,7 +126,9 @@ def _config(
         raise BadInput(f"Compose did not resolve {path} within {CONFIG_TIMEOUT_S:g} s.") from error
     stderr = result.stderr.decode(errors="replace").strip()
     if result.returncode != 0:
-        raise BadInput(f"Compose rejected {path}: {_describe_error(stderr)}.")
+        is_compose_1 = any(phrase in stderr for phrase in _COMPOSE_1_ERRORS)
+        advice = ". This is Compose 1; if the file is valid, install a newer Compose" if is_compose_1 else ""
+        raise BadInput(f"Compose rejected {path}: {_describe_error(stderr)}{advice}.")
     return _replace(yaml.load(result.stdout, _Loader) or {}, "$$", "$"), stderr
 
 
@@ -177,7 +214,7 @@ def build(
     lines: list[str] = []
     with tempfile.TemporaryDirectory(prefix="raftstorm-compose-") as directory:
         file = Path(directory) / "compose.json"
-        content = {"services": dict(services), **({"secrets": dict(secrets)} if secrets else {})}
+        content = {"services": with_base_builds(services), **({"secrets": dict(secrets)} if secrets else {})}
         file.write_text(json.dumps(_replace(content, "$", "$$"), ensure_ascii=False), "utf-8")
         command = [*compose_command(), "-p", "raftstorm", "-f", str(file), "build", "--force-rm"]
         with subprocess.Popen(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
@@ -17,7 +18,7 @@ from raftstorm.harness.plugins.declarations import contributed_by, parameter
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Membership, Processes
 from raftstorm.harness.plugins.system import Definite, Indefinite, Program, ReplicaSummary, Status
-from raftstorm.harness.shell.server import kill_server, remove_data, start_server
+from raftstorm.harness.shell.server import kill_server, remove_data, run_beside_server, start_server
 from raftstorm.harness.systems.base_system import TunableSystem
 from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.systems.etcd.connection import VERSION
@@ -31,7 +32,8 @@ TOKEN: Final = "raftstorm"
 HEARTBEATS_PER_ELECTION: Final = 10
 CATCH_UP: Final = "snapshot-catchup-entries"
 CATCH_UP_KEYS: Final = ("SnapshotCatchUpEntries", "experimental-snapshot-catch-up-entries")
-"""Its names in the configuration files of earlier versions. etcd ignores keys that it does not know."""
+"""Its names in the configuration files of versions before 3.6, which ignore keys that they do not know."""
+CATCH_UP_SINCE: Final = (3, 6)
 
 REMOVED: Final = '"data-dir used by this member must be removed"'
 BEGINS: Final = '"starting an etcd server"'
@@ -59,7 +61,10 @@ class EtcdSystem(TunableSystem):
 
     @property
     def server_environment(self) -> Mapping[str, str]:
-        return {f"ETCD_{flag.upper().replace('-', '_')}": str(value) for flag, value in self._flags().items()}
+        flags = self._flags()
+        if CATCH_UP in flags:  # an image's version is not known yet, and both 3.5 and 3.6 accept this name
+            flags[f"experimental-{CATCH_UP}"] = flags.pop(CATCH_UP)
+        return {f"ETCD_{flag.upper().replace('-', '_')}": str(value) for flag, value in flags.items()}
 
     def _flags(self) -> dict[str, int]:
         flags = {name.replace("_", "-"): value for name, value in self.changed_parameters().items()}
@@ -67,11 +72,18 @@ class EtcdSystem(TunableSystem):
             flags["heartbeat-interval"] = self.election_timeout // HEARTBEATS_PER_ELECTION
         return flags
 
-    def _configuration(self, node: Node, nodes: Sequence[Node]) -> dict[str, Any]:
+    def _configuration(self, node: Node, nodes: Sequence[Node], version: tuple[int, ...] = ()) -> dict[str, Any]:
         flags = self._flags()
-        if CATCH_UP in flags:
-            flags |= dict.fromkeys(CATCH_UP_KEYS, flags[CATCH_UP])
+        if CATCH_UP in flags and version < CATCH_UP_SINCE:  # 3.6 refuses both names
+            flags |= dict.fromkeys(CATCH_UP_KEYS, flags.pop(CATCH_UP))
         return configuration(node, nodes) | flags
+
+    async def _installed_version(self, node: Node) -> tuple[int, ...]:
+        if CATCH_UP not in self._flags():  # nothing else depends on it
+            return ()
+        result = await run_beside_server(node, [self.program.command, "--version"], timeout_s=30.0)
+        match = re.search(r"(\d+)\.(\d+)", result.stdout)
+        return (int(match[1]), int(match[2])) if match else ()
 
     def contributions(self) -> Sequence[tuple[str, Any]]:
         return contributed_by(EtcdSession)
@@ -85,7 +97,8 @@ class EtcdSystem(TunableSystem):
     async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None:
         self.check(options)
         for node in nodes:
-            await node.control.write_file(config_path(node), msgspec.json.encode(self._configuration(node, nodes)))
+            config = self._configuration(node, nodes, await self._installed_version(node))
+            await node.control.write_file(config_path(node), msgspec.json.encode(config))
 
     async def start(self, node: Node) -> int:
         return await start_server(node, [self.program.command, "--config-file", config_path(node)])
@@ -107,7 +120,8 @@ class EtcdSystem(TunableSystem):
         await kill_server(node)
         if remaining := (await remove_data(node))["left"]:
             raise ControlError(f"Could not remove the data of {node.name}: {', '.join(remaining)} are still there.")
-        config = {**self._configuration(node, members), "initial-cluster-state": "existing"}
+        config = self._configuration(node, members, await self._installed_version(node))
+        config["initial-cluster-state"] = "existing"
         await node.control.write_file(config_path(node), msgspec.json.encode(config))
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:

@@ -43,6 +43,10 @@ def test_bug_in_one_of_eight_commits_is_found() -> None:
     assert f"{good[:7]}..{commits[-1][:7]} (8 commits)" in summary
     assert f'first bad commit: {commits[2][:7]} "Change 2"' in summary
     assert f"after `git checkout {commits[-1][:12]}`: raftstorm replay " in summary
+    assert (
+        f"First bad commit {commits[2][:7]}, which changes"
+        in (LATEST / failure["artifact"] / "report.html").read_text()
+    )
     assert (git("rev-parse", "HEAD"), git("status", "--short", "node")) == (commits[-1], "")
 
 

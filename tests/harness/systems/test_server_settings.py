@@ -8,6 +8,7 @@ import pytest
 from raftstorm.client import Client, parameter
 from raftstorm.harness.backends.compose import read_project
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.plugins.node import CommandResult
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.systems import etcd, nats
@@ -64,3 +65,14 @@ def test_a_parameter_reaches_the_command_and_the_environment_of_a_compose_node(t
     service = read_project(str(file), (), traits(system).server_environment).services["db"]
     assert list(service.command) == ["serve", "--every=5"]
     assert service.environment == {"A": "b", "THRESHOLD": "5"}
+
+
+@pytest.mark.parametrize(("version", "has_new_name"), [("3.5.16", False), ("3.6.14", True)])
+def test_etcd_gets_the_catch_up_setting_under_the_names_of_its_version(version, has_new_name, monkeypatch):
+    async def run(*_, **__):
+        return CommandResult(0, f"etcd Version: {version}\n", "")
+
+    monkeypatch.setattr("tests.harness.systems.etcd.test_system.FakeControl.run", run)
+    config = installed(etcd.SYSTEM, ["snapshot_catchup_entries=5"])
+    assert ("snapshot-catchup-entries" in config) is has_new_name
+    assert ("experimental-snapshot-catch-up-entries" in config) is not has_new_name
