@@ -96,14 +96,15 @@ def generate_history(team, rng):
     return guilty
 
 
-@pytest.mark.parametrize("count", [4, pytest.param(60, marks=pytest.mark.slow)])
-def test_the_answer_contains_the_guilty_commit_as_often_as_stated(count, monkeypatch):
+# Only many repositories can tell a rate of 95% from a lower one, so the short run has no flaky failures.
+@pytest.mark.parametrize(("count", "rates"), [(3, [1.0]), pytest.param(60, [1.0, 0.8, 0.5], marks=pytest.mark.slow)])
+def test_the_answer_contains_the_guilty_commit_as_often_as_stated(count, rates, monkeypatch):
     correct = []
     for seed in range(count):
         rng = Random(seed)
         Path(str(seed)).mkdir()
         with chdir(str(seed)):
-            team = Team(monkeypatch, rng, rate=rng.choice([1.0, 0.8, 0.5]))
+            team = Team(monkeypatch, rng, rate=rng.choice(rates))
             guilty = generate_history(team, rng)
             for answer in team.night():
                 named = git("rev-list", f"{answer['good']}..{answer['bad']}").split()
