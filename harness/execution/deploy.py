@@ -16,6 +16,7 @@ from raftstorm.checkers.fault_effects import Effect
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, StartFailed, WrongGuess
 from raftstorm.harness.execution import tcpdump
+from raftstorm.harness.execution.crash_points import recording_crash_points
 from raftstorm.harness.execution.guesses import ClientProbes, corrected_plan, settled_plan
 from raftstorm.harness.execution.log_collection import collect_logs
 from raftstorm.harness.plugins.backend import Cluster, ClusterSpec
@@ -74,6 +75,9 @@ async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterato
             deployment.plan, deployment.correction = corrected_plan(deployment.plan, correction.services), correction
             cluster = await stack.enter_async_context(_deploy(deployment, system))
         deployment.plan = settled_plan(deployment.plan)
+        if deployment.plan.faulty_disks:
+            sync_delay_s = deployment.plan.experiment.sync_delay or 0.0
+            await stack.enter_async_context(recording_crash_points(cluster.nodes, sync_delay_s, deployment.folder))
         yield cluster
 
 

@@ -71,7 +71,7 @@ class ExitWatcher:
         self._nemesis: list[Event] = []
         self._downtimes: list[Downtime] = []
         self._reported: list[ServerExit] = []
-        self._watchdog = Watchdog(world, system, self.is_held)
+        self._watchdog = Watchdog(world, system, self.is_held, self._follows_disk_fault)
 
     @property
     def exits(self) -> list[ServerExit]:
@@ -87,6 +87,14 @@ class ExitWatcher:
     def is_held(self, name: str) -> bool:
         """Returns whether an active fault has taken this server down or may do so, and will start it when it heals."""
         return any(name in period.targets and period.end is None for period in self._downtimes)
+
+    def _follows_disk_fault(self, exited: ServerExit) -> bool:
+        """Returns whether a server that ran on an impaired disk has exited, which it may do after the repair."""
+        return any(
+            Effect.IMPAIRS_DISK in period.effects and period.covers(exited) and exited.started <= period.healing
+            for period in self._downtimes
+            if period.healing is not None
+        )
 
     async def guard_startup(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Awaits `work`, and raises CannotRun as soon as a server crashes. Call it before any other method."""
@@ -219,9 +227,18 @@ class _Server:
 
 
 class Watchdog:
-    """Applies each node's restart policy. `is_held` tells whether a fault is responsible for a node."""
+    """Applies each node's restart policy. `is_held` tells whether a fault is responsible for a node.
 
-    def __init__(self, world: World, system: System, is_held: Callable[[str], bool]) -> None:
+    A server that `follows_disk_fault` was right to exit, so it is started whatever its policy."""
+
+    def __init__(
+        self,
+        world: World,
+        system: System,
+        is_held: Callable[[str], bool],
+        follows_disk_fault: Callable[[ServerExit], bool] = lambda exited: False,
+    ) -> None:
+        self._follows_disk_fault = follows_disk_fault
         self._world = world
         self._system = system
         self._is_held = is_held
@@ -246,6 +263,8 @@ class Watchdog:
         await cancel_all([task for task in self._tasks.values() if not task.done()])
 
     def _should_restart(self, node: Node, exited: ServerExit) -> bool:
+        if self._follows_disk_fault(exited):
+            return True
         if exited.expected and (self.healing or node.server is None):
             return True
         return node.server is not None and node.server.restart_policy.allows(exited.code, self._restarts[node.name])

@@ -1,4 +1,4 @@
-"""Disk faults: slow or full disks, I/O errors, and corrupted or truncated files.
+"""Disk faults: slow or full disks, I/O errors, single calls that stall or fail, and corrupted or truncated files.
 
 A server must exit when a write or sync fails, since it no longer knows what is durable. It must refuse to start if its
 files are unreadable or corrupt. Healing repairs the disk and restarts such a server. Only a minority is ever corrupted,
@@ -25,12 +25,20 @@ from raftstorm.harness.nemesis.fault_arguments import (
 )
 from raftstorm.harness.nemesis.targets import MINORITY_WEIGHTS, WEIGHTS, choose_nodes, spares_quorum, target_variants
 from raftstorm.harness.plugins.fault import ClusterView, NoTarget, Variant, require
-from raftstorm.harness.plugins.node.capabilities import Capabilities, Corruption, DiskFailure, Evidence, FileKind
+from raftstorm.harness.plugins.node.capabilities import (
+    Capabilities,
+    Corruption,
+    DiskCalls,
+    DiskFailure,
+    Evidence,
+    FileKind,
+)
+from raftstorm.harness.plugins.node.trigger_steps import CALL_ACTIONS
 
 SLOW: Final = "slow"
 FAILURES: Final = tuple(DiskFailure)
 CORRUPTIONS: Final = tuple(Corruption)
-SHAPES: Final = (SLOW, *FAILURES, *CORRUPTIONS)
+SHAPES: Final = (SLOW, *FAILURES, *CORRUPTIONS, *CALL_ACTIONS)
 
 
 @dataclass(frozen=True)
@@ -43,7 +51,7 @@ class FaultyDisks:
 
     @property
     def effects(self) -> Effects:
-        return FAULT.effects if self.shape in CORRUPTIONS else frozenset({Effect.IMPAIRS_DISK})
+        return _effects(self.shape)
 
     def describe(self) -> Mapping[str, Any]:
         slow = {"sync_s": self.sync_s} if self.shape == SLOW else {}
@@ -55,10 +63,18 @@ class FaultyDisks:
             return await disks.slow(self.targets, self.sync_s)
         if self.shape in CORRUPTIONS:
             return await disks.corrupt(self.targets, Corruption(self.shape), self.file_kind)
-        return await disks.fail(self.targets, DiskFailure(self.shape))
+        if self.shape in FAILURES:
+            return await disks.fail(self.targets, DiskFailure(self.shape))
+        if not isinstance(disks, DiskCalls):
+            return Evidence(effective=False, reason="only the faulty disk of a real node can affect a single call")
+        return await disks.disturb_call(self.targets, self.shape)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
         return await require(capabilities.disks).repair(self.targets)
+
+
+def _effects(shape: str) -> Effects:
+    return FAULT.effects if shape in CORRUPTIONS else frozenset({Effect.IMPAIRS_DISK})
 
 
 _SHAPE_WEIGHTS: Final = {
@@ -88,6 +104,9 @@ class DiskFault:
                 MINORITY_WEIGHTS if shape in CORRUPTIONS else WEIGHTS, shape=shape, times=weight, stops=shape != SLOW
             ).items()
         }
+
+    def variant_effects(self, variant: str) -> Effects:
+        return _effects(variant.rpartition("-")[0])
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> FaultyDisks:
         shape, _, target = variant.rpartition("-")

@@ -133,6 +133,8 @@ class FaultContext:
     """The kinds of fault that have affected the system's traffic."""
     stages: dict[str, int] = field(default_factory=dict)
     """The stage of each random fault that has one and is still waiting for its target."""
+    fired_points: list[str] = field(default_factory=list)
+    """The crash points at which triggers have fired."""
 
 
 def held_by(injection: Injection | None) -> tuple[str, ...]:

@@ -1,9 +1,9 @@
-"""Runs a trigger fault on real nodes, where its steps wait for log lines and changes of status.
+"""Runs a trigger fault on real nodes, where its steps wait for log lines, disk calls and changes of status.
 
     armed on every node -> a line matches, and that node freezes its server -> the action begins -> the server is thawed
 
-The trigger only waits. Each action is an ordinary kill, power, pause or partition fault with its own events in the
-history, so checkers and reports need to know nothing about triggers. A replay repeats the trigger, not its actions.
+The trigger only waits. Each action is an ordinary fault with its own events in the history (trigger_actions.py), so
+checkers and reports need to know nothing about triggers. A replay repeats the trigger, not its actions.
 
 An action may take a node from a fault that is healing it, because recovery and catching up happen then. That fault
 finishes healing afterwards. Any other exclusive fault keeps its nodes, and the step goes on waiting.
@@ -11,55 +11,35 @@ finishes healing afterwards. Any other exclusive fault keeps its nodes, and the 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, Protocol
 
+import msgspec
+
 from raftstorm.checkers.coverage.fault_coverage import NOT_FIRED, TRIGGERED_BY
-from raftstorm.harness.errors import BadInput, ControlError
+from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.fault_arguments import EXACT, STEPS
 from raftstorm.harness.nemesis.fault_lifecycle import FaultContext, FaultLifecycle, LoggedAction
 from raftstorm.harness.nemesis.trigger import parse_steps
+from raftstorm.harness.nemesis.trigger_actions import action_details, action_kind
+from raftstorm.harness.nemesis.trigger_actions import action_kinds as action_kinds
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.node.capabilities import NodeEvent, NodeEvents
-from raftstorm.harness.plugins.node.trigger_steps import APPLIED, CHAIN_EVENTS, STATUS_EVENTS, Step
+from raftstorm.harness.plugins.node.trigger_steps import APPLIED, CALL_ACTIONS, CHAIN_EVENTS, Step
 from raftstorm.harness.world import Future, Task
 from raftstorm.harness.world.sync import gather, wait_at_most
 
 POLL_INTERVAL_S: Final = 0.05
 MAX_ARMED: Final = 16
 """How many triggers may be armed at once. Each occupies one of a node's control channels."""
-_ACTIONS: Final = {"kill": "kill", "power": "power", "pause": "pause", "isolate": "partition"}
-"""The kind of fault behind each action."""
-
-
-def action_kinds(triggers: Iterable[Mapping[str, Any] | None], *, simulated: bool) -> list[str]:
-    """Returns the kinds of fault that triggers with these details start on real nodes.
-
-    Raises BadInput for a trigger that does not work on this kind of cluster. None stands for a random one."""
-    kinds = set()
-    for details in triggers:
-        if details is None and not simulated:
-            raise BadInput(
-                "Random triggers need --cluster sim. On real nodes, give a trigger its 'steps' in a --schedule."
-            )
-        if details is not None:
-            for step in parse_steps(details):
-                if simulated and step.pattern is not None:
-                    raise BadInput(f"Simulated nodes have no log, so a step cannot wait for {step.on!r}.")
-                if not simulated:
-                    kinds.add(_action_kind(step))
-    return sorted(kinds)
-
-
-def _action_kind(step: Step) -> str:
-    if step.pattern is None and step.on not in (*STATUS_EVENTS, *CHAIN_EVENTS):
-        events = ", ".join(("log PATTERN", *STATUS_EVENTS, *CHAIN_EVENTS))
-        raise BadInput(f"Only the simulator can wait for {step.on!r}. On real nodes, use one of {events}.")
-    if step.do not in _ACTIONS:
-        raise BadInput(f"Only the simulator has the action {step.do!r}. On real nodes, use {', '.join(_ACTIONS)}.")
-    return _ACTIONS[step.do]
+COOPERATION_S: Final = 1.0
+"""How long a disk call is held for an action that the server must take part in, such as a graceful stop."""
+_FORCED_ACTIONS: Final = ("kill", "power", "pause", "isolate", "hold", *CALL_ACTIONS)
+"""These take effect on a server that is frozen or whose disk call is held."""
+POINT: Final = "point"
+"""The evidence key for the crash point at which a step fired."""
 
 
 class Faults(Protocol):
@@ -92,7 +72,11 @@ class Action(FaultLifecycle):
         finally:
             self.applied.set_result(self._injection is not None)
         if self._injection is not None:
+            sustaining = self._start_sustaining(self._injection)
             await wait_at_most(self._context.world, self._end_requested, self._for_s)
+            self.request_end()
+            if sustaining is not None:
+                await sustaining
             await self.heal()
 
     def _log(self, value: dict[str, Any]) -> LoggedAction:
@@ -167,20 +151,39 @@ class NodeTrigger(FaultLifecycle):
             if not self._is_watched(step, name):
                 await wait_at_most(self._context.world, self._disarm, POLL_INTERVAL_S)
                 continue
-            freeze = name in self._targets(step, name)
+            freeze = name in self._targets(step, name) and step.do in _FORCED_ACTIONS and step.do not in CALL_ACTIONS
             try:
-                event = await self._events.wait(name, step, self._disarm, freeze=freeze)
+                event = await self._events.wait(name, self._narrowed(step), self._disarm, freeze=freeze)
             except ControlError:
                 self._stop_waiting()
                 raise
             if event is None:
                 return
-            if not self._disarm.done() and self._is_watched(step, name) and self._fire(step, event):
+            if self._is_due(step, event) and self._fire(step, event):
                 self._stop_waiting()
-                await self._actions[-1][0].applied
+                await self._hold_until_applied(step)
             await self._thaw(event)
             while not self._disarm.done() and not self._available(step, name):  # do not freeze it again in vain
                 await wait_at_most(self._context.world, self._disarm, POLL_INTERVAL_S)
+
+    def _narrowed(self, step: Step) -> Step:
+        """A step that is open to several crash points passes over those at which this run's triggers have fired."""
+        if len(step.points) == 1 or not (step.points or step.other_than):
+            return step
+        return msgspec.structs.replace(step, other_than=(*step.other_than, *self._context.fired_points))
+
+    def _is_due(self, step: Step, event: NodeEvent) -> bool:
+        """Checks again what may have changed while the step was waiting."""
+        if self._disarm.done() or event.details.get(POINT) in self._narrowed(step).other_than:
+            return False
+        return self._is_watched(step, event.node)
+
+    async def _hold_until_applied(self, step: Step) -> None:
+        applied = self._actions[-1][0].applied
+        if step.do in _FORCED_ACTIONS:
+            await applied
+        else:
+            await wait_at_most(self._context.world, applied, COOPERATION_S)
 
     def _stop_waiting(self) -> None:
         if not self._disarm.done():
@@ -192,7 +195,7 @@ class NodeTrigger(FaultLifecycle):
             for holder in self._faults.holders(event.node):
                 if isinstance(holder, Action):
                     await holder.applied
-        if not any(holder.is_pausing for holder in self._faults.holders(event.node)):
+        if event.held or not any(holder.is_pausing for holder in self._faults.holders(event.node)):
             await self._events.thaw(event)
 
     def _is_watched(self, step: Step, name: str) -> bool:
@@ -217,7 +220,7 @@ class NodeTrigger(FaultLifecycle):
     def _available(self, step: Step, name: str) -> list[str]:
         """Returns those of the targets that the action may take."""
         targets = self._targets(step, name)
-        if not self._kinds[_action_kind(step)].exclusive:
+        if not self._kinds[action_kind(step)].exclusive and step.do in _FORCED_ACTIONS:
             return targets
         return [each for each in targets if all(holder.is_healing for holder in self._faults.holders(each))]
 
@@ -226,11 +229,13 @@ class NodeTrigger(FaultLifecycle):
         targets = self._available(step, event.node)
         if not targets:
             return False
-        kind, details = self._kinds[_action_kind(step)], self._details(step, targets)
+        kind, details = self._kinds[action_kind(step)], action_details(step, targets, self._context.get_view().nodes)
         command = Begin(f"{self.fault}-{len(self._fired) + 1}", kind.name, once=True, exact=details)
         action = Action(self._context, kind, command, self.fault, targets, step.duration_s)
         interrupted = {holder for each in targets for holder in self._faults.holders(each) if kind.exclusive}
         self._fired.append({"node": event.node, **event.details, "fault": command.fault})
+        if POINT in event.details:
+            self._context.fired_points.append(event.details[POINT])
         if len(self._fired) == 1 and self._begun is not None:
             self._begun.ok(self._fired[0])
         task = self._faults.start(action)
@@ -238,9 +243,3 @@ class NodeTrigger(FaultLifecycle):
         for holder in interrupted:
             holder.postpone_healing(task)
         return True
-
-    def _details(self, step: Step, targets: list[str]) -> Mapping[str, Any]:
-        if self._kinds[_action_kind(step)].exclusive:
-            return {"nodes": targets}
-        rest = [name for name in self._context.get_view().nodes if name not in targets]
-        return {"groups": [*([name] for name in targets), *([rest] if rest else [])]}

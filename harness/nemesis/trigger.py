@@ -20,13 +20,17 @@ from raftstorm.checkers.coverage.fault_coverage import OPTIONAL
 from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.checkers.fault_effects import Effect, Effects
 from raftstorm.checkers.raft_invariants import APPLICATION
+from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import STEPS, check_names
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, Variant, require
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, TriggerChain, Triggers
 from raftstorm.harness.plugins.node.trigger_steps import (
     ACTIONS,
+    CALL_ACTIONS,
     CHAIN_EVENTS,
+    DISK_CALLS,
+    DISK_PREFIX,
     EVENTS,
     FOCUS_ACTIONS,
     LOG_PREFIX,
@@ -180,13 +184,10 @@ def _depends_on_previous(step: Step) -> bool:
 
 
 def _check_step(step: Step, nodes: Sequence[str]) -> None:
-    try:
-        re.compile(step.pattern or "")
-    except re.error as error:
-        raise BadInput(f"{step.pattern!r} is not a regular expression: {error}") from error
+    _check_event(step)
+    faults = [name for name in plugins.names("fault") if name != FAULT.name]
     fields = [
-        *([] if step.pattern else [("on", step.on, (*EVENTS, *PROTOCOLS, f"{LOG_PREFIX}PATTERN"))]),
-        ("do", step.do, (*ACTIONS, *FOCUS_ACTIONS)),
+        ("do", step.do, tuple(dict.fromkeys((*ACTIONS, *FOCUS_ACTIONS, *CALL_ACTIONS, *faults)))),
         ("node", step.node, (*NODE_FILTERS, *nodes)),
         ("target", step.target, (*TARGETS, *nodes)),
         *([] if step.only is None else [("only", step.only, MESSAGE_KINDS)]),
@@ -195,12 +196,27 @@ def _check_step(step: Step, nodes: Sequence[str]) -> None:
     ]
     for name, value, allowed in fields:
         check_names({value: None}, allowed, f"{name!r} of a step")
-    if step.target == "peer" and step.on not in MESSAGE_EVENTS:
-        raise BadInput(f"the event {step.on!r} has no peer")
     if (step.do == "reconfigure") != bool(step.voters) or (step.learners and not step.voters):
         raise BadInput("'reconfigure' needs 'voters', and no other action takes 'voters' or 'learners'")
     if step.do not in MESSAGE_ACTIONS and (step.only or step.direction != "in"):
         raise BadInput(f"'only' and 'direction' apply to {', '.join(MESSAGE_ACTIONS)}")
+
+
+def _check_event(step: Step) -> None:
+    if step.pattern:
+        try:
+            re.compile(step.pattern)
+        except re.error as error:
+            raise BadInput(f"{step.pattern!r} is not a regular expression: {error}") from error
+    elif step.disk_call is None:
+        others = (f"{LOG_PREFIX}PATTERN", f"{DISK_PREFIX}CALL PATH")
+        check_names({step.on: None}, (*EVENTS, *PROTOCOLS, *others), "'on' of a step")
+    elif (call := step.disk_call[0]) is not None:
+        check_names({call: None}, DISK_CALLS, "the call of a disk event")
+    if step.disk_call is None and (step.points or step.other_than):
+        raise BadInput(f"'points' and 'other_than' apply to disk events, not to {step.on!r}")
+    if step.target == "peer" and step.on not in MESSAGE_EVENTS:
+        raise BadInput(f"the event {step.on!r} has no peer")
     if step.on in CHAIN_EVENTS and (step.node != "any" or step.skip):
         raise BadInput(f"the event {step.on!r} takes no 'node' or 'skip'")
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
-from raftstorm.harness.plugins.fault import FaultKind, Variant
+from raftstorm.checkers.fault_effects import Effects
+from raftstorm.harness.plugins.fault import IN_ROLE, FaultKind, Variant, declared_by
 
 
 @dataclass(frozen=True)
@@ -29,6 +30,23 @@ class VariantSubset(KindWrapper):
     def variants(self) -> Mapping[str, Variant]:
         variants = self.kind.variants
         return {name: variants[name] for name in self.names}
+
+
+def effects_by_variant(kind: FaultKind) -> dict[str, Effects]:
+    """Returns what each of a kind's variants may do. It is empty for a kind that declares nothing."""
+    if (effects := declared_by(kind)) is None:
+        return {}
+    variant_effects = getattr(kind, "variant_effects", lambda variant: effects)
+    return {name: frozenset(variant_effects(name.partition(IN_ROLE)[0])) for name in kind.variants}
+
+
+def without_effects(kind: FaultKind, unwanted: Collection[str]) -> FaultKind | None:
+    """Restricts a kind to the variants that have none of these effects. Returns None if there are none."""
+    effects = effects_by_variant(kind)
+    names = tuple(name for name in effects if effects[name].isdisjoint(unwanted))
+    if len(names) == len(effects):
+        return kind
+    return VariantSubset(kind, names) if names else None
 
 
 def restrict_variants(kinds: Mapping[str, FaultKind], shapes: Mapping[str, tuple[str, ...]]) -> dict[str, FaultKind]:

@@ -200,7 +200,7 @@ class Backend:
 
     def uses_faulty_disks(self, needed: Collection[str], optional: Collection[str]) -> bool:
         """Returns whether the nodes' data must be on faulty disks, for a run that needs or may use capabilities."""
-        return not DISK_CAPABILITIES.isdisjoint(needed)
+        return not DISK_CAPABILITIES.isdisjoint(needed) or self.options.get("sync-delay") is not None
 
     @classmethod
     def unavailable(cls) -> Mapping[str, str]:

@@ -202,6 +202,7 @@ class FaultKind(Protocol):
 
     - `effects`, a collection of `Effect`s: everything that such a fault may do. An injection that does less has an
       `effects` attribute of its own. Without either, checkers assume the worst, and the result says so.
+    - `variant_effects(variant)`: the effects of one variant, if some do less than `effects`.
     - `opt_in`: if true, `--nemesis all` leaves this kind out.
     - `replicas_only`: if true, random faults spare the nodes of supporting roles. It defaults to `opt_in`.
     - `positional`: "groups" or "offset_s", if live commands may give that parameter without its name.

@@ -24,6 +24,7 @@ def capabilities(world: World, nodes: Sequence[Node], system: System, *, faulty_
     """Returns the capabilities of nodes with a root shell, plus those that the system itself provides."""
     processes = ShellProcesses(world, nodes, system)
     membership = adapt("system", system.membership(world, nodes)) if isinstance(system, ChangesMembers) else None
+    disks_in_use: set[str] = set()
     return Capabilities(
         network=ShellNetwork(world, nodes, PacketFilter(allow_replies=traits(system).sends_on_outbound_only)),
         processes=processes,
@@ -37,8 +38,8 @@ def capabilities(world: World, nodes: Sequence[Node], system: System, *, faulty_
             if isinstance(system, ReplacesNodes) and membership is not None
             else None
         ),
-        power=ShellPower(world, nodes, system) if faulty_disks else None,
-        disks=ShellDisks(world, nodes, system) if faulty_disks else None,
+        power=ShellPower(world, nodes, system, disks_in_use) if faulty_disks else None,
+        disks=ShellDisks(world, nodes, system, disks_in_use) if faulty_disks else None,
         shell=ShellCommands(world, nodes, system),
-        triggers=ShellNodeEvents(world, nodes, system),
+        triggers=ShellNodeEvents(world, nodes, system, disks_in_use),
     )

@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.harness.errors import ControlError, ServerEnded
-from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure, Evidence, FileKind
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.shell.execution import (
@@ -57,12 +57,15 @@ _EXPECTED_ERRORS: Final = {
     DiskFailure.READS: ("read", "EIO"),
 }
 """The probe step that must fail for each failure, and its errno."""
-_FAULTS: Final = ("sync_s", *(name for setting in _SETTINGS.values() for name in setting))
+_FAULTS: Final = ("sync_s", "stalled", *(name for setting in _SETTINGS.values() for name in setting))
 _HEALTHY_PROBE: Final = {"write": "ok", "sync": "ok", "read": "ok"}
 _MIN_SYNC_FRACTION: Final = 0.75
 """The file system makes a slow sync take at least four fifths of the requested time."""
 _NO_RESPONSE_EXIT_CODE: Final = 2
 """The exit code of `node-disk` when the disk does not respond."""
+_UNSEEN_SYNCS: Final = (
+    "The faulty disk does not see sync(2) or syncfs(2), so data that was synced only with those counts as unsynced."
+)
 
 ANY: Final = ("*",)
 
@@ -77,7 +80,16 @@ async def wait_for_disk(node: Node) -> None:
 async def request_disk(node: Node, *requests: dict[str, Any] | str) -> list[Details]:
     """Sends requests to a node's disk and returns one response each. Raises FaultError or ControlError."""
     arguments = [request if isinstance(request, str) else msgspec.json.encode(request).decode() for request in requests]
-    result = await node.control.run(shlex.join(["node-disk", *arguments]), timeout_s=REQUEST_TIMEOUT_S)
+    return _responses(node, await node.control.run(shlex.join(["node-disk", *arguments]), timeout_s=REQUEST_TIMEOUT_S))
+
+
+async def wait_for_call(node: Node, watch: dict[str, Any], within_s: float) -> Details:
+    """Returns the call that a watch has found, or nothing. Raises FaultError or ControlError."""
+    request = msgspec.json.encode({"do": "watch", "within_s": within_s, **watch})
+    return _responses(node, await node.control.run("node-disk -", input=request, timeout_s=2 * within_s))[0]
+
+
+def _responses(node: Node, result: CommandResult) -> list[Details]:
     if result.exit_code == _NO_RESPONSE_EXIT_CODE:
         raise ControlError(f"The disk of node {node.name} could not be controlled: {reason(result)}")
     if result.exit_code != 0:
@@ -85,18 +97,23 @@ async def request_disk(node: Node, *requests: dict[str, Any] | str) -> list[Deta
     return [msgspec.json.decode(line, type=dict[str, Any]) for line in result.stdout.splitlines()]
 
 
-async def _check_disk_used(node: Node) -> None:
-    """Raises FaultError if the server keeps its data outside the faulty disk, where a disk fault would test nothing."""
-    written = f"find {node.layout.data} -type f -newer {node.layout.state}/{SEEDED_MARKER} -print -quit; true"
-    if node.server is not None and not await run(node, written):
-        raise FaultError(f"{node.name}: the server has written nothing to its volumes; is its data directory one?")
-
-
 class DiskCapability(NodeCapability):
-    def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
+    """`in_use` has the nodes whose servers are known to write to their faulty disks, and is shared with triggers."""
+
+    def __init__(self, world: World, nodes: Sequence[Node], system: System, in_use: set[str] | None = None) -> None:
         super().__init__(world, nodes, system)
+        self._in_use = set() if in_use is None else in_use
         self._processes = ShellProcesses(world, nodes, system)
         self._rng = world.random("disks")
+
+    async def _check_disk_used(self, node: Node) -> None:
+        """Raises FaultError if the server keeps its data outside the faulty disk, where a fault would test nothing."""
+        if node.server is None or node.name in self._in_use:  # a held call locks its directory, and would block `find`
+            return
+        written = f"find {node.layout.data} -type f -newer {node.layout.state}/{SEEDED_MARKER} -print -quit; true"
+        if not await run(node, written):
+            raise FaultError(f"{node.name}: the server has written nothing to its volumes; is its data directory one?")
+        self._in_use.add(node.name)
 
     async def _restart_after(self, before: Evidence, names: Collection[str]) -> Evidence:
         """Restarts these nodes' servers if the previous step was effective."""
@@ -148,7 +165,7 @@ class ShellPower(DiskCapability):
         return await self._each(self._nodes, self._verify, "verify")
 
     async def _cut(self, node: Node, after_effects: int | None, torn: bool) -> Details:
-        await _check_disk_used(node)
+        await self._check_disk_used(node)
         pid = await running_pid(self._system, node)
         command = {"do": "cut", "pid": pid, "seed": self._seed(), "after": after_effects, "tear": torn}
         [outage] = await request_disk(node, {**command, "within_s": OPERATION_WAIT_S})
@@ -159,6 +176,10 @@ class ShellPower(DiskCapability):
             raise FaultError(
                 f"{node.name}: the server did not sync anything that could be torn within {OPERATION_WAIT_S:g} s"
             )
+        if "call" in outage:
+            outage["summary"] = f"the power failed just before a {outage['call']} call on {outage['path']}"
+        if outage["lost_bytes"] or outage["names"]:
+            outage["caveat"] = _UNSEEN_SYNCS
         return {"pid": pid, "state": state, **outage}
 
     async def _switch_on(self, node: Node) -> Details:
@@ -175,8 +196,8 @@ class ShellPower(DiskCapability):
 class CorruptibleDisks(DiskCapability, ABC):
     """The backend-independent part of corrupting and repairing files."""
 
-    def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
-        super().__init__(world, nodes, system)
+    def __init__(self, world: World, nodes: Sequence[Node], system: System, in_use: set[str] | None = None) -> None:
+        super().__init__(world, nodes, system, in_use)
         self._corrupted: set[str] = set()
 
     async def corrupt(
@@ -198,7 +219,7 @@ class CorruptibleDisks(DiskCapability, ABC):
 
     async def _corrupt(self, node: Node, corruption: Corruption, among: Sequence[str]) -> Details:
         """Kills the server, corrupts a file that matches one of the patterns, and tries to restart it."""
-        await _check_disk_used(node)
+        await self._check_disk_used(node)
         killed = await self._kill(node)
         damage = choose_damage(await self._synced_files(node), corruption, self._rng, among)
         if damage is None:
@@ -222,18 +243,28 @@ class ShellDisks(CorruptibleDisks):
     async def fail(self, names: Collection[str], failure: DiskFailure) -> Evidence:
         return await self._each(names, lambda node: self._fail(node, failure), failure)
 
+    async def disturb_call(self, names: Collection[str], outcome: str) -> Evidence:
+        return await self._each(names, lambda node: self._disturb_call(node, outcome), outcome)
+
     async def verify_healed(self) -> Evidence:
         return await self._each(self._nodes, self._verify, "verify")
 
+    async def _disturb_call(self, node: Node, outcome: str) -> Details:
+        [call] = await request_disk(node, {"do": "disturb", "outcome": outcome, "within_s": OPERATION_WAIT_S})
+        if not call:
+            raise FaultError(f"{node.name}: the server did not change or sync a file within {OPERATION_WAIT_S:g} s")
+        effect = "was stalled" if outcome == "stall" else f"failed with {outcome.upper()}"
+        return {**call, "summary": f"one {call['call']} call on {call['path']} {effect}"}
+
     async def _slow(self, node: Node, sync_s: float) -> Details:
-        await _check_disk_used(node)
+        await self._check_disk_used(node)
         _, probe = await request_disk(node, {"do": "set", "sync_s": sync_s}, PROBE)
         if probe["sync"] != "ok" or probe["sync_s"] < _MIN_SYNC_FRACTION * sync_s:
             raise FaultError(f"{node.name}: a sync took {probe['sync_s']:g} s, not {sync_s:g} s")
         return {"probe": probe}
 
     async def _fail(self, node: Node, failure: DiskFailure) -> Details:
-        await _check_disk_used(node)
+        await self._check_disk_used(node)
         reads = failure is DiskFailure.READS
         process = await self._kill(node) if reads else {"pid": await node_pid(self._system, node)}
         _, probe = await request_disk(node, {"do": "set", **_SETTINGS[failure]}, PROBE)
@@ -260,7 +291,7 @@ class ShellDisks(CorruptibleDisks):
         status, probe = await request_disk(node, STATUS, PROBE)
         if status["damaged"]:
             raise FaultError(f"{node.name}: {', '.join(status['damaged'])} is damaged")
-        if active := [name for name in _FAULTS if status[name]]:
+        if active := [name for name in _FAULTS if status.get(name)]:
             raise FaultError(f"{node.name}: the disk is not repaired: {', '.join(active)}")
         self._check_healthy(node, probe)
         return {"probe": probe}

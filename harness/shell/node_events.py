@@ -1,18 +1,19 @@
-"""Observes the events on real nodes that a trigger can wait for: log lines and changes of status.
+"""Observes the events on real nodes that a trigger can wait for: log lines, disk calls and changes of status.
 
-A log is watched by a program on the node (on_nodes/log_watcher.py), which freezes the server. Its result is always
-awaited, never cancelled, since only the result tells whether there is a server to thaw.
+A log is watched by a program on the node (on_nodes/log_watcher.py), which freezes the server. A disk call is held by
+the faulty disk. The result of either is always awaited, never cancelled, since only it tells whether there is a server
+to thaw.
 """
 
 from __future__ import annotations
 
 import json
 import shlex
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import count
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.on_nodes import log_watcher
@@ -20,12 +21,15 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, NodeEvent
 from raftstorm.harness.plugins.node.trigger_steps import Step
 from raftstorm.harness.plugins.system import Status, System
-from raftstorm.harness.shell.execution import NodeCapability, python_command, reason
+from raftstorm.harness.shell.disk_faults import wait_for_call
+from raftstorm.harness.shell.execution import FaultError, NodeCapability, python_command, reason
 from raftstorm.harness.shell.node_status import node_status
 from raftstorm.harness.shell.process_faults import STATUS_TIMEOUT_S
 from raftstorm.harness.shell.server import LOG, PID_FILE, log_path, node_pid
 from raftstorm.harness.world import Cancelled, Future, World
 from raftstorm.harness.world.sync import wait_at_most
+
+T = TypeVar("T")
 
 POLL_INTERVAL_S: Final = 0.05
 WATCH_S: Final = 3600.0
@@ -41,31 +45,37 @@ _CHANGES: Final[Mapping[str, Callable[[Status, Status], bool]]] = {
 
 
 class ShellNodeEvents(NodeCapability):
-    def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
+    def __init__(self, world: World, nodes: Sequence[Node], system: System, disks_in_use: set[str]) -> None:
         super().__init__(world, nodes, system)
+        self._disks_in_use = disks_in_use
         self._numbers = count(1)
 
     async def wait(self, name: str, step: Step, stop: Future[None], *, freeze: bool) -> NodeEvent | None:
         node = self._nodes[name]
-        if step.pattern is None:
+        if step.pattern is None and step.disk_call is None:
             return await self._wait_for_status(node, step, stop)
         event = None
         while event is None and not stop.done():
-            event = await self._wait_for_line(node, step, stop, freeze)
-        if event is not None and event.frozen:
+            if step.disk_call is None:
+                event = await self._wait_for_line(node, step, stop, freeze)
+            else:
+                event = await self._wait_for_call(node, step, stop)
+        if event is not None and (event.frozen or event.held):
             await self._wait_for_pid(node)
         return event
 
     async def thaw(self, event: NodeEvent) -> None:
         if event.frozen:
             await self._nodes[event.node].control.run(f"kill -CONT {' '.join(map(str, event.frozen))}")
+        if event.held:
+            await self._stop_watcher(self._nodes[event.node], event.held)
 
     async def verify_healed(self) -> Evidence:
         """A server that is still frozen fails the verification of the processes."""
         return Evidence(effective=True)
 
     async def _wait_for_line(self, node: Node, step: Step, stop: Future[None], freeze: bool) -> NodeEvent | None:
-        path, stop_file = await self._log_path(node), f"{node.layout.state}/trigger-{next(self._numbers)}.stop"
+        path, stop_file = await self._log_path(node), self._new_stop_file(node)
         arguments = {
             "path": path,
             "pattern": step.pattern,
@@ -79,14 +89,8 @@ class ShellNodeEvents(NodeCapability):
         # The shell measures the log, so that no line is missed while Python starts.
         offset = f'"$(stat -Lc %s {shlex.quote(path)} 2>/dev/null || echo 0)"'
         command = f"exec {python_command(node, _WATCHER)} {offset} {shlex.quote(json.dumps(arguments))}"
-        stopper = self._world.spawn(self._stop_watcher(node, stop_file, stop), name=f"disarm-{node.name}")
-        try:
-            result = await node.control.run(command, timeout_s=2 * WATCH_S + step.delay_s)
-        except (Cancelled, ControlError):
-            await self._stop_watcher(node, stop_file)
-            raise
-        finally:
-            stopper.cancel()
+        watcher = node.control.run(command, timeout_s=2 * WATCH_S + step.delay_s)
+        result = await self._run_watcher(node, watcher, stop_file, stop)
         if result.exit_code != 0:
             raise ControlError(f"Could not watch the log of {node.name}: {reason(result)}")
         if not result.stdout:
@@ -94,6 +98,44 @@ class ShellNodeEvents(NodeCapability):
         found = json.loads(result.stdout)
         details = {"line": found["line"], **({"frozen_after_s": found["after_s"]} if found["pids"] else {})}
         return NodeEvent(node.name, details, tuple(found["pids"]))
+
+    async def _wait_for_call(self, node: Node, step: Step, stop: Future[None]) -> NodeEvent | None:
+        assert step.disk_call is not None
+        (call, path), stop_file = step.disk_call, self._new_stop_file(node)
+        watch = {
+            "call": call,
+            "path": path,
+            "points": step.points,
+            "other_than": step.other_than,
+            "skip": step.skip,
+            "hold": not step.delay_s,
+            "stop_file": stop_file,
+            "pid_file": f"{node.layout.state}/{PID_FILE}",
+        }
+        try:
+            found = await self._run_watcher(node, wait_for_call(node, watch, WATCH_S), stop_file, stop)
+        except FaultError as error:
+            raise ControlError(f"Could not watch the disk of {error}") from error
+        if not found:
+            return None
+        self._disks_in_use.add(node.name)
+        if not step.delay_s:
+            return NodeEvent(node.name, found, held=stop_file)
+        return None if await wait_at_most(self._world, stop, step.delay_s) else NodeEvent(node.name, found)
+
+    def _new_stop_file(self, node: Node) -> str:
+        return f"{node.layout.state}/trigger-{next(self._numbers)}.stop"
+
+    async def _run_watcher(self, node: Node, watcher: Awaitable[T], stop_file: str, stop: Future[None]) -> T:
+        """Awaits a command that ends once its stop file exists, and creates that file when `stop` is done."""
+        stopper = self._world.spawn(self._stop_watcher(node, stop_file, stop), name=f"disarm-{node.name}")
+        try:
+            return await watcher
+        except (Cancelled, ControlError):
+            await self._stop_watcher(node, stop_file)
+            raise
+        finally:
+            stopper.cancel()
 
     async def _stop_watcher(self, node: Node, stop_file: str, after: Future[None] | None = None) -> None:
         if after is not None:

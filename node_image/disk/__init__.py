@@ -15,7 +15,7 @@ discards some or all of the unsynced data.
 simply retries relies on data that no longer exists.
 
 This package knows nothing about Raft or any particular server. Reading order: `unsynced_changes` (of one file),
-`namespace` (directory entries), `backing_store`, `volume` (all together, with crashes), `corruption`, `filesystem`
-(FUSE requests and their faults), `control` (the control socket), `__main__`. The script node_image/bin/node-disk is its
-client.
+`namespace` (directory entries), `backing_store`, `volume` (all together, with crashes), `corruption`, `crash_points`
+and `held_calls` (faults at one call), `filesystem` (FUSE requests and their faults), `control` (the control socket),
+`__main__`. The script node_image/bin/node-disk is its client.
 """

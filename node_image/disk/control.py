@@ -10,6 +10,10 @@
     {"do": "damage", "path": "wal-1", "byte": 17, "bit": 3}
                                                            flips a bit, or truncates the file if "bit" is null
     {"do": "repair"}                                       undoes all damage
+    {"do": "begin", "sync_delay_s": 0.01}                  sets the disk's speed, and forgets the crash points so far
+    {"do": "points"}                                       lists the crash points that have occurred
+    {"do": "watch", "within_s": 60, ...}                   waits for a call and holds it (held_calls.Watch)
+    {"do": "disturb", "outcome": "eio", "within_s": 5}     stalls or fails the held call, or else the next one
 
 The response is a JSON object. If the command failed, its "error" field gives the reason.
 """
@@ -26,7 +30,9 @@ from typing import Any, Final
 import trio
 
 from .corruption import VolumeDamage, damage, repair
+from .crash_points import Call, Occurrences
 from .filesystem import Faults, FileSystem, PowerCutTrigger, SyncStats
+from .held_calls import Watch
 
 _MAX_REPORTED: Final = 20
 """The maximum number of files, and of directory changes, in the report of an outage."""
@@ -77,6 +83,16 @@ class Control:
                 return self._damages[-1].to_json()
             case "repair":
                 return self._repair()
+            case "begin":
+                self._disk.sync_delay_s, self._disk.occurrences = command["sync_delay_s"], Occurrences()
+                return {}
+            case "points":
+                return {"points": self._disk.occurrences.to_json()}
+            case "watch":
+                within_s = command.pop("within_s")
+                return _describe(await self._disk.calls.watch(Watch(**command), within_s))
+            case "disturb":
+                return _describe(await self._disk.calls.disturb(**command))
             case other:
                 raise ValueError(f"unknown command {other!r}")
 
@@ -84,6 +100,7 @@ class Control:
         syncs = self._disk.syncs
         return {
             **asdict(self._disk.faults),
+            "stalled": self._disk.calls.stalled,
             "damaged": [corruption.path for corruption in self._damages],
             "syncs": syncs.count,
             "syncs_failed": syncs.failed,
@@ -95,11 +112,12 @@ class Control:
         before = self._status()
         self._disk.faults = Faults(**faults, off=self._disk.faults.off)
         self._disk.syncs = SyncStats()
+        self._disk.calls.end_stalls()
         return before
 
     async def _cut(self, pid: int, seed: int, after: int | None, tear: bool, within_s: float) -> dict[str, Any]:
         rng, deferred = Random(seed), after is not None or tear
-        triggered = False
+        triggered, held = False, self._disk.calls.held
         if deferred:
             self._disk.trigger = trigger = PowerCutTrigger(pid, rng, after or 0, tear)
             with trio.move_on_after(within_s):
@@ -118,6 +136,8 @@ class Control:
             "kept_bytes": sum(loss.kept_bytes for loss in outage.files),
             "files": [loss._asdict() for loss in outage.files[:_MAX_REPORTED]],
             "names": outage.names[:_MAX_REPORTED],
+            **({"names_kept_by_ext4": outage.kept_by_ext4[:_MAX_REPORTED]} if outage.kept_by_ext4 else {}),
+            **_describe(held),
             **({"at_work": triggered} if deferred else {}),
         }
 
@@ -125,6 +145,10 @@ class Control:
         """Undoes the damage in reverse order and reports which files were repaired."""
         damages, self._damages = self._damages[::-1], []
         return {"repaired": [corruption.path for corruption in damages if repair(self._disk.volume, corruption)]}
+
+
+def _describe(call: Call | None) -> dict[str, Any]:
+    return {} if call is None else {"call": call.name, "path": call.path, "point": call.point}
 
 
 async def _read_line(stream: trio.SocketStream) -> bytes:

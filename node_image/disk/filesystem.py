@@ -22,6 +22,8 @@ from typing import Any, Final
 import pyfuse3
 import trio
 
+from .crash_points import WRITE, Occurrences, describe_call
+from .held_calls import HeldCalls
 from .namespace import Inode
 from .volume import ROOT, Node, Outage, Volume
 
@@ -85,6 +87,10 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         self.volume = volume
         self.faults = Faults()
         self.syncs = SyncStats()
+        self.sync_delay_s = 0.0
+        """The speed of the healthy disk. A fault's delay comes on top."""
+        self.calls = HeldCalls()
+        self.occurrences = Occurrences()
         self.trigger: PowerCutTrigger | None = None
         self.outage: Outage | None = None
         """The most recent power failure."""
@@ -102,6 +108,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         """Kills the server, discards unsynced data and switches the disk off."""
         _kill_session(pid)
         self.faults.off = True
+        self.calls.release_all()
         trigger, self.trigger = self.trigger, None
         async with self._stored:
             while self._storing:
@@ -126,7 +133,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
 
     async def create(self, parent_inode: Inode, name: bytes, mode: int, flags: int, ctx: Any) -> tuple[Any, Any]:
         with self._errors():
-            await self._before_change()
+            await self._before_change("create", parent_inode, name)
             inode = self.volume.create(parent_inode, name, self._node(mode, ctx))
             return self._opened(inode), self._attributes(inode)
 
@@ -140,23 +147,23 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
 
     async def _make(self, folder: Inode, name: bytes, mode: int, ctx: Any) -> Any:
         with self._errors():
-            await self._before_change()
+            await self._before_change("create", folder, name)
             return self._attributes(self.volume.create(folder, name, self._node(mode, ctx)))
 
     async def link(self, inode: Inode, new_parent_inode: Inode, new_name: bytes, ctx: Any) -> Any:
         with self._errors():
-            await self._before_change()
+            await self._before_change("create", new_parent_inode, new_name)
             self.volume.link(inode, new_parent_inode, new_name)
             return self._attributes(inode)
 
     async def unlink(self, parent_inode: Inode, name: bytes, ctx: Any) -> None:
         with self._errors():
-            await self._before_change(grows=False)
+            await self._before_change("remove", parent_inode, name, grows=False)
             self.volume.unlink(parent_inode, name)
 
     async def rmdir(self, parent_inode: Inode, name: bytes, ctx: Any) -> None:
         with self._errors():
-            await self._before_change(grows=False)
+            await self._before_change("remove", parent_inode, name, grows=False)
             self.volume.rmdir(parent_inode, name)
 
     async def rename(
@@ -165,7 +172,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         if flags:  # RENAME_NOREPLACE and RENAME_EXCHANGE, which many file systems reject too
             raise pyfuse3.FUSEError(errno.EINVAL)
         with self._errors():
-            await self._before_change(grows=False)
+            await self._before_change("rename", parent_inode_new, name_new, grows=False)
             self.volume.rename(parent_inode_old, name_old, parent_inode_new, name_new)
 
     async def opendir(self, inode: Inode, ctx: Any) -> int:
@@ -186,7 +193,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
     async def open(self, inode: Inode, flags: int, ctx: Any) -> Any:
         with self._errors():
             if flags & os.O_TRUNC and inode != PROBE:
-                await self._before_change(grows=False)
+                await self._before_change("truncate", inode, grows=False)
                 self.volume.resize(inode, 0)
             return self._opened(inode)
 
@@ -199,7 +206,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
     async def write(self, fh: int, off: int, buf: bytes) -> int:
         with self._errors():
             inode = self._inode(fh)
-            await self._before_change(is_probe=inode == PROBE)
+            await self._before_change(WRITE, inode)
             if inode == PROBE:
                 self._probe = buf
             else:
@@ -210,7 +217,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
     async def setattr(self, inode: Inode, attr: Any, fields: Any, fh: int | None, ctx: Any) -> Any:
         with self._errors():
             if fields.update_size and inode != PROBE:
-                await self._before_change(grows=attr.st_size > self.volume.node(inode).size)
+                await self._before_change("truncate", inode, grows=attr.st_size > self.volume.node(inode).size)
                 self.volume.resize(inode, attr.st_size)
             if inode != PROBE:
                 self._update_attributes(self.volume.node(inode), attr, fields)
@@ -246,9 +253,11 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
     async def _sync(self, inode: Inode, *, is_probe: bool) -> None:
         """Makes a file or directory durable."""
         began = time.monotonic()
-        await self._before_sync(is_probe)
-        if self.faults.sync_s:
-            await trio.sleep(self.faults.sync_s * self._rng.uniform(*SYNC_JITTER))
+        if not is_probe:
+            await self._before_sync(inode)
+        self._fail_if(self.faults.off, errno.EIO)
+        if delay_s := self.sync_delay_s + self.faults.sync_s:
+            await trio.sleep(delay_s * self._rng.uniform(*SYNC_JITTER))
             self._fail_if(self.faults.off, errno.EIO)
         if self.faults.sync_fails:
             self._fail_sync(inode, is_probe)
@@ -284,16 +293,33 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
 
     # Fault injection
 
-    async def _before_change(self, *, grows: bool = True, is_probe: bool = False) -> None:
-        if not is_probe:
+    async def _before_change(self, call: str, inode: Inode, name: bytes | None = None, *, grows: bool = True) -> None:
+        if inode != PROBE:
+            if error := await self._admit(call, inode, name):
+                raise pyfuse3.FUSEError(error)
             await self._advance_trigger(syncing=False)
         self._fail_if(self.faults.off or self.faults.write_fails, errno.EIO)
         self._fail_if(grows and self.faults.no_space, errno.ENOSPC)
 
-    async def _before_sync(self, is_probe: bool) -> None:
-        if not is_probe:
-            await self._advance_trigger(syncing=True)
-        self._fail_if(self.faults.off, errno.EIO)
+    async def _before_sync(self, inode: Inode) -> None:
+        if error := await self._admit("sync", inode):
+            self.syncs.failed += 1
+            # No kernel takes back the names in a directory while it stays writable.
+            if not self.volume.node(inode).is_folder:
+                self.volume.fail_sync(inode)
+            raise pyfuse3.FUSEError(error)
+        await self._advance_trigger(syncing=True)
+
+    async def _admit(self, name: str, inode: Inode, entry: bytes | None = None) -> int | None:
+        """Records a call and lets triggers act on it. Returns the errno with which it must fail, if any."""
+        outage = self.outage
+        await self.calls.wait_for_turn()
+        self._fail_if(self.faults.off or self.outage is not outage, errno.EIO)
+        call = describe_call(self.volume, name, self.volume.path(inode, entry))
+        self.occurrences.add(call.point)
+        error = await self.calls.admit(call)
+        self._fail_if(self.faults.off or self.outage is not outage, errno.EIO)
+        return error
 
     async def _advance_trigger(self, *, syncing: bool) -> None:
         """Counts one operation toward the pending power failure, and cuts the power when it is due."""

@@ -30,11 +30,32 @@ class Namespace:
     durable: dict[Name, Inode] = field(default_factory=dict)
     journal: list[Step] = field(default_factory=list)
     """Applying these steps to `durable` gives `current`."""
+    implied: int = 0
+    """How many of them precede the sync of a new or resized file. ext4 commits its journal then, but POSIX does not
+    require that."""
+    latest_name: dict[Inode, Name] = field(default_factory=dict)
+    """The inverse of `current`, so that a path can be found without a search."""
 
     def change(self, *names: tuple[Name, Inode | None]) -> None:
         step = Step(names)
+        for name, inode in names:
+            if name in self.current:
+                self._forget_name(self.current[name], name)
+            if inode is not None:
+                self.latest_name[inode] = name
         _apply(self.current, step)
         self.journal.append(step)
+
+    def _forget_name(self, inode: Inode, name: Name) -> None:
+        self.latest_name.pop(inode, None)
+        for other, linked in self.current.items():
+            if linked == inode and other != name:
+                self.latest_name[inode] = other
+
+    def _revert(self) -> None:
+        self.journal, self.implied = [], 0
+        self.current = dict(self.durable)
+        self.latest_name = {inode: name for name, inode in self.current.items()}
 
     def entries(self, folder: Inode) -> dict[bytes, Inode]:
         return {name: inode for (parent, name), inode in self.current.items() if parent == folder}
@@ -48,25 +69,26 @@ class Namespace:
         for step in self.journal[:steps]:
             _apply(self.durable, step)
         del self.journal[:steps]
+        self.implied = max(0, self.implied - steps)
 
-    def lose_power(self, rng: Random) -> list[Step]:
-        """Keeps a random prefix of the journal and returns the lost steps."""
+    def lose_power(self, rng: Random) -> tuple[list[Step], list[Step]]:
+        """Keeps a random prefix of the journal. Returns the lost steps, and those of them that ext4 would have kept."""
         self.sync(rng.randint(0, len(self.journal)))
-        lost, self.journal = self.journal, []
-        self.current = dict(self.durable)
-        return lost
+        lost, implied = self.journal, self.implied
+        self._revert()
+        return lost, lost[:implied]
 
     def forget(self, steps: int) -> None:
         """Discards the journal steps of a failed sync, along with all later steps, which depend on them."""
         if steps:
-            self.journal.clear()
-            self.current = dict(self.durable)
+            self._revert()
 
     def drop(self, folder: Inode) -> None:
         """Removes all entries of a directory."""
         for names in (self.current, self.durable):
             for name in [name for name in names if name[0] == folder]:
                 del names[name]
+        self.latest_name = {inode: name for name, inode in self.current.items()}
 
     def used(self) -> set[Inode]:
         """Returns the inodes that have a name or may regain one after a crash."""

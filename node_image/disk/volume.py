@@ -49,6 +49,10 @@ class Node:
     """The number of bytes that were durable before the last sync that extended the file."""
     opened: int = 0
     """The number of open handles."""
+    risk: str | None = None
+    """It is "new data" if the unsynced changes began with an empty file, and "truncation" if they shortened it."""
+    resized: bool = False
+    """Whether the size has changed since the last sync."""
 
     @property
     def is_folder(self) -> bool:
@@ -78,6 +82,8 @@ class Outage:
 
     files: list[Loss]
     names: list[str]
+    kept_by_ext4: list[str] = field(default_factory=list)
+    """Those of `names` that came before the sync of a new or resized file, which makes them durable on ext4."""
 
     @property
     def lost_bytes(self) -> int:
@@ -187,8 +193,14 @@ class Volume:
 
     def _change(self, inode: Inode, change: Change) -> None:
         node = self.node(inode)
+        size = size_after(node.size, [change])
+        if not node.changes:
+            node.risk = "new data" if size and not node.size else None
+        if size < node.size and node.risk is None:
+            node.risk = "truncation"
+        node.resized |= size != node.size
         node.changes.append(change)
-        node.size = size_after(node.size, [change])
+        node.size = size
 
     # Durability
 
@@ -201,6 +213,9 @@ class Volume:
         if (node := self._nodes.get(inode)) is not None:
             node.settled = settled_after(node.settled, node.changes[:synced])
             del node.changes[:synced]
+            if node.resized:
+                self._names.implied = len(self._names.journal)
+            node.risk, node.resized = None, False
 
     def sync_folder(self, folder: Inode) -> None:
         self._names.sync(self._names.steps_to_sync(folder))
@@ -233,11 +248,11 @@ class Volume:
             for inode, node in self._nodes.items()
             if node.changes
         ]
-        names = [_describe(step, paths) for step in self._names.lose_power(rng)]
+        names, kept_by_ext4 = ([_describe(step, paths) for step in steps] for steps in self._names.lose_power(rng))
         for node in self._nodes.values():
             node.opened = 0
         self.collect_garbage()
-        return Outage([loss for loss in losses if loss.lost_bytes or loss.kept_bytes], names)
+        return Outage([loss for loss in losses if loss.lost_bytes or loss.kept_bytes], names, kept_by_ext4)
 
     def _lose(self, inode: Inode, node: Node, path: str, rng: Random, tear: bool) -> Loss:
         surviving: Sequence[Change]
@@ -253,6 +268,28 @@ class Volume:
         return Loss(path, written - kept, kept)
 
     # Inspection and cleanup
+
+    def path(self, inode: Inode, name: bytes | None = None) -> str:
+        """Returns the path of an inode, or of the entry `name` in it."""
+        parts = [] if name is None else [name]
+        while inode != ROOT:
+            if inode not in self._names.latest_name:
+                return "(removed)"
+            inode, part = self._names.latest_name[inode]
+            parts.append(part)
+        return b"/".join(reversed(parts)).decode(errors="replace") or "."
+
+    def at_risk(self) -> list[str]:
+        """Describes the files whose whole content a power failure may lose, or else the last unsynced name."""
+        risks = [
+            f"{node.risk} of {self.path(inode)}"
+            for inode, node in self._nodes.items()
+            if node.changes and node.risk and inode in self._names.latest_name
+        ]
+        if risks or not self._names.journal:
+            return risks
+        step = self._names.journal[-1]
+        return [_describe(step, {folder: self.path(folder) for (folder, _), _ in step.names})]
 
     def paths(self) -> dict[Inode, str]:
         """Returns the path of every linked inode. An inode with several names gets the last one."""

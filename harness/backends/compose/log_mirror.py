@@ -9,6 +9,7 @@ of a restart are not missed. The thread ends with the holder.
 from __future__ import annotations
 
 import select
+import ssl
 import threading
 from contextlib import closing, suppress
 from typing import Any, Final
@@ -48,11 +49,17 @@ def _mirror(api: docker.APIClient, container: str, output: Any, sink: Any, tty: 
 
 def _forward(output: Any, sink: Any, tty: bool) -> None:
     """Returns when either side ends."""
-    while sink not in select.select([output, sink], [], [])[0]:
+    while _is_buffered(output) or sink not in select.select([output, sink], [], [])[0]:
         data = read(output) if tty else read_exactly(output, max(0, next_frame_header(output)[1]))
         if not data:
             return
         _raw(sink).sendall(data)
+
+
+def _is_buffered(connection: Any) -> bool:
+    """TLS decrypts whole records, and `select` does not see the part of one that has not been read."""
+    raw = _raw(connection)
+    return isinstance(raw, ssl.SSLSocket) and raw.pending() > 0
 
 
 def _raw(connection: Any) -> Any:

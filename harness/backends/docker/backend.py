@@ -25,7 +25,7 @@ class DockerBackend(Backend):
         return dict.fromkeys(DISK_CAPABILITIES, fuse_check.MISSING) if fuse_check.is_missing() else {}
 
     def uses_faulty_disks(self, needed: Collection[str], optional: Collection[str]) -> bool:
-        return not DISK_CAPABILITIES.isdisjoint({*needed, *optional})
+        return super().uses_faulty_disks({*needed, *optional}, ())
 
     async def create(self, spec: ClusterSpec) -> Cluster:
         from raftstorm.harness.backends.clock_setup import choose_method, clock_setup

@@ -175,6 +175,16 @@ class Disks(Protocol):
     async def verify_healed(self) -> Evidence: ...
 
 
+@runtime_checkable
+class DiskCalls(Protocol):
+    """What `Disks` offer in addition if they see the server's single calls."""
+
+    async def disturb_call(self, names: Collection[str], outcome: str) -> Evidence:
+        """Applies one of `CALL_ACTIONS` to the call that a trigger holds, or else to the next change or sync.
+
+        A stall lasts until the disk is repaired."""
+
+
 class Membership(Protocol):
     """Changes the cluster's membership through the system's own API."""
 
@@ -233,12 +243,14 @@ class Triggers(Protocol):
 
 
 class NodeEvent(NamedTuple):
-    """A log line or a change of status on a real node."""
+    """A log line, a disk call or a change of status on a real node."""
 
     node: str
     details: Mapping[str, Any]
     frozen: tuple[int, ...] = ()
     """The pids of the processes that were stopped because of it."""
+    held: str | None = None
+    """The file on the node whose creation releases the disk call that is being held."""
 
 
 @runtime_checkable
@@ -248,7 +260,7 @@ class NodeEvents(Protocol):
     async def wait(self, name: str, step: Step, stop: Future[None], *, freeze: bool) -> NodeEvent | None:
         """Waits for the step's event on one node, and for its delay. Returns None once `stop` is done.
 
-        With `freeze`, a log line stops the server until `thaw` is called."""
+        With `freeze`, a log line stops the server until `thaw` is called. A disk call is always held until then."""
 
     async def thaw(self, event: NodeEvent) -> None: ...
     async def verify_healed(self) -> Evidence: ...

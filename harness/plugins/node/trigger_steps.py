@@ -6,7 +6,7 @@ them, or on real nodes the nemesis itself.
 
 from __future__ import annotations
 
-from typing import Annotated, Final, Literal
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
@@ -28,6 +28,9 @@ STATUS_EVENTS: Final = ("elected", "campaign", "step-down", "new-term")
 """The events that also show in the status of a real node."""
 LOG_PREFIX: Final = "log "
 """Followed by a regular expression, it is the event that a real server logs a matching line."""
+DISK_PREFIX: Final = "disk "
+DISK_CALLS: Final = ("sync", "write", "create", "rename", "remove", "truncate")
+"""The event "disk [CALL [PATH]]" is that a real server makes such a call on a file that matches the glob PATH."""
 
 PROTOCOLS: Final = {
     **dict.fromkeys(("candidacy", "vote-cast", "new-leader"), "election"),
@@ -67,6 +70,8 @@ BURST: Final = "burst"
 REDELIVER: Final = "redeliver"
 FOCUS_ACTIONS: Final = (BURST, REDELIVER)
 """These matter only at particular moments, so focused chains and schedules use them, and random chains do not."""
+CALL_ACTIONS: Final = ("stall", "eio", "enospc")
+"""These affect one call on a real node's disk: the one that the step waited for, or else the next."""
 
 NODE_FILTERS: Final = ("any", "leader", "follower", "same")
 TARGETS: Final = ("node", "peer", "leader", "same", "others", "all")
@@ -94,6 +99,20 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid
     """How old the messages are that `replay` delivers again."""
     voters: tuple[str, ...] = ()
     learners: tuple[str, ...] = ()
+    points: tuple[str, ...] = ()
+    """Limits a disk event to these crash points."""
+    other_than: tuple[str, ...] = ()
+    """The crash points that a disk event lets pass."""
+    arguments: dict[str, Any] | None = None
+    """Further keys of the fault that the action starts on real nodes, such as the arguments of a client's method."""
+
+    @property
+    def disk_call(self) -> tuple[str | None, str | None] | None:
+        """The call and the glob, either of which may be open, if the step waits for a disk event."""
+        if not f"{self.on} ".startswith(DISK_PREFIX):
+            return None
+        call, _, path = self.on[len(DISK_PREFIX) :].partition(" ")
+        return call or None, path or None
 
     @property
     def pattern(self) -> str | None:

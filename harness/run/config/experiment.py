@@ -157,6 +157,10 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         FAULTS, "How much read leases are shortened to allow for drift.",
         metavar="PERCENT", shown_default=f"{DRIFT_BOUND:g}", limits=Limits(0, 100, "percent", below=True),
     )] = None
+    sync_delay: Annotated[float | None, Option(
+        FAULTS, "How long every sync takes throughout the run, such as 10ms. It puts the nodes' data on faulty disks.",
+        metavar=DURATION, limits=Limits(0, 1, "s"),
+    )] = None
     least_served: Annotated[float | None, Option(
         CHECKS, "Fail the run if a smaller share of a workload's operations is served.",
         name="min-availability", metavar="PERCENT", limits=Limits(0, 100, "percent"),

@@ -12,6 +12,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import installed_backends
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import load_kinds
+from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.nemesis.upgrade import UPGRADE
 from raftstorm.harness.plugins.backend import Backend, Limitation
@@ -114,6 +115,16 @@ def check_cluster(experiment: Experiment, backend: Backend) -> None:
             check_accepts_binary(backend.system, "--upgrade-to")
     if experiment.drift and not backend.simulated and not traits(backend.system).supports_clock_drift:
         raise BadInput(f"--system {experiment.system} does not support --drift.")
+    if experiment.sync_delay is not None:
+        _check_sync_delay(experiment, backend)
+
+
+def _check_sync_delay(experiment: Experiment, backend: Backend) -> None:
+    if backend.simulated or POWER.needs not in backend.capabilities:
+        raise BadInput(f"--sync-delay needs faulty disks, which --cluster {experiment.cluster} does not mount.")
+    limitation = backend.limitations().get(POWER.needs)
+    if reason := backend.unavailable().get(POWER.needs) or (limitation and limitation.reason):
+        raise BadInput(f"--sync-delay needs the disks that power faults use: {reason}.")
 
 
 def check_focus(experiment: Experiment, faults: Sequence[str]) -> None:

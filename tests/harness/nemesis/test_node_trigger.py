@@ -169,6 +169,10 @@ def plan_for(tmp_path, cluster, on, do, copies=1):
         (("local", "commit", "kill"), "Only the simulator can wait for 'commit'"),
         (("local", "elected", "drop"), "Only the simulator has the action 'drop'"),
         (("local", "elected", "kill", 17), "more than 16 triggers at 1 s"),
+        (("local", "disk open", "kill"), "the call of a disk event"),
+        (("local", "elected", "clock"), "The action 'clock' of a trigger is invalid"),
+        (("sim", "disk sync", "kill"), "Only real nodes can wait for 'disk sync'"),
+        (("sim", "elected", "eio"), "Only real nodes have the action 'eio'"),
         (("sim", "log vote", "kill"), "Simulated nodes have no log"),
     ],
 )

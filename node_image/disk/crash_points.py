@@ -1,0 +1,67 @@
+"""Names the calls that a server makes, so that a search can tell which kinds of call it has interrupted.
+
+A crash point is a call, its file, and what else is at risk, with the digits left out of all names:
+
+    sync snap; unsynced: renaming snap/tmp# to snap/#.db
+
+Appended and overwritten data is not listed. Some always is unsynced, and it would multiply the number of points.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+from collections import deque
+from typing import Any, Final, NamedTuple
+
+from .volume import Volume
+
+WRITE: Final = "write"
+MAX_LISTED: Final = 3
+MAX_POINTS: Final = 500
+"""A server that names its files after keys has any number of them."""
+MAX_TIMES: Final = 50
+_NUMBER: Final = re.compile(r"(?<![a-z])[0-9a-f]*\d[0-9a-f]*(?![a-z])|\d+")
+
+
+class Call(NamedTuple):
+    """A call that is about to change the disk."""
+
+    name: str
+    """One of sync, write, create, rename, remove and truncate."""
+    path: str
+    """Relative to the root. For a rename, it is the new path."""
+    point: str
+
+
+def without_numbers(text: str) -> str:
+    return _NUMBER.sub("#", text)
+
+
+def describe_call(volume: Volume, name: str, path: str) -> Call:
+    point = f"{name} {without_numbers(path)}"
+    # Writes are too frequent to examine the volume for each, and a crash at the next sync can lose all that they can.
+    if name != WRITE and (at_risk := sorted(set(map(without_numbers, volume.at_risk())))):
+        point += f"; unsynced: {', '.join(at_risk[:MAX_LISTED])}"
+    return Call(name, path, point)
+
+
+class Occurrences:
+    """How often each crash point has occurred, and when it last did."""
+
+    def __init__(self) -> None:
+        self._counts: dict[str, int] = {}
+        self._times: dict[str, deque[float]] = {}
+
+    def add(self, point: str) -> None:
+        if point in self._counts or len(self._counts) < MAX_POINTS:
+            self._counts[point] = self._counts.get(point, 0) + 1
+            self._times.setdefault(point, deque(maxlen=MAX_TIMES)).append(time.monotonic())
+
+    def to_json(self) -> list[dict[str, Any]]:
+        """Times are given as ages, because the harness may have another clock."""
+        now = time.monotonic()
+        return [
+            {"point": point, "count": count, "ages_s": [round(now - at, 3) for at in self._times[point]]}
+            for point, count in self._counts.items()
+        ]

@@ -1,0 +1,172 @@
+"""Holds a server at one call until a fault has been injected, and stalls or fails single calls.
+
+While a call is held, so are all other changes and syncs. The fault therefore finds the disk exactly as the crash point
+describes it, however long the harness takes.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import signal
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from .crash_points import Call
+
+MAX_HOLD_S: Final = 20.0
+"""A harness that has died never releases its call."""
+POLL_INTERVAL_S: Final = 0.03
+IDLE_POLL_INTERVAL_S: Final = 0.1
+STALL: Final = "stall"
+ERRORS: Final = {"eio": errno.EIO, "enospc": errno.ENOSPC}
+_BLOCKED_SIGNALS: Final = 1 << signal.SIGKILL - 1 | 1 << signal.SIGSTOP - 1
+
+
+@dataclass(eq=False, kw_only=True)
+class Watch:
+    """A trigger that waits for a call. Creating `stop_file` disarms it, or releases the call that it holds."""
+
+    call: str | None
+    path: str | None
+    points: list[str]
+    other_than: list[str]
+    skip: int
+    hold: bool
+    stop_file: str
+    pid_file: str
+    found: Call | None = None
+    fired: trio.Event = field(default_factory=trio.Event)
+
+    def matches(self, call: Call) -> bool:
+        if self.call not in (None, call.name) or call.point in self.other_than:
+            return False
+        if self.points and call.point not in self.points:
+            return False
+        return self.path is None or fnmatchcase(call.path, self.path) or fnmatchcase(call.path, f"*/{self.path}")
+
+    @property
+    def is_stopped(self) -> bool:
+        return os.path.exists(self.stop_file)
+
+
+@dataclass
+class _Disturbance:
+    outcome: str
+    """`STALL`, or a key of `ERRORS`."""
+    call: Call | None = None
+    begun: trio.Event = field(default_factory=trio.Event)
+
+
+class HeldCalls:
+    def __init__(self) -> None:
+        self.held: Call | None = None
+        self.stalled = 0
+        """The number of calls that are stalled."""
+        self._watches: list[Watch] = []
+        self._disturbance: _Disturbance | None = None
+        self._released = trio.Event()
+        self._stall_ended = trio.Event()
+
+    async def watch(self, watch: Watch, within_s: float) -> Call | None:
+        """Waits for a matching call. Returns None if the watch is stopped first."""
+        self._watches.append(watch)
+        deadline = trio.current_time() + within_s
+        while watch.found is None and not watch.is_stopped and trio.current_time() < deadline:
+            with trio.move_on_after(IDLE_POLL_INTERVAL_S):
+                await watch.fired.wait()
+        if watch.found is None:
+            self._watches.remove(watch)
+        return watch.found
+
+    async def disturb(self, outcome: str, within_s: float) -> Call | None:
+        """Stalls or fails the call that is held, or else the next one. Returns None if there is none in time."""
+        if outcome != STALL and outcome not in ERRORS:
+            raise ValueError(f"unknown outcome {outcome!r}")
+        self._disturbance = disturbance = _Disturbance(outcome)
+        self._released.set()
+        with trio.move_on_after(within_s):
+            await disturbance.begun.wait()
+        self._disturbance = None
+        return disturbance.call
+
+    def end_stalls(self) -> None:
+        self._stall_ended.set()
+        self._stall_ended = trio.Event()
+
+    def release_all(self) -> None:
+        self._released.set()
+        self.end_stalls()
+
+    async def wait_for_turn(self) -> None:
+        """Waits until no call is held."""
+        while self.held is not None:
+            await self._released.wait()
+
+    async def admit(self, call: Call) -> int | None:
+        """Holds or stalls a call for as long as required. Returns the errno with which it must fail, if any."""
+        if self._disturbance is None and (watch := self._fire_watch(call)) is not None and watch.hold:
+            await self._hold(call, watch)
+        disturbance, self._disturbance = self._disturbance, None
+        if disturbance is None:
+            return None
+        disturbance.call = call
+        disturbance.begun.set()
+        if disturbance.outcome == STALL:
+            self.stalled += 1
+            await self._stall_ended.wait()
+            self.stalled -= 1
+        return ERRORS.get(disturbance.outcome)
+
+    def _fire_watch(self, call: Call) -> Watch | None:
+        for watch in self._watches:
+            if not watch.matches(call) or watch.is_stopped:
+                continue
+            if watch.skip:
+                watch.skip -= 1
+                continue
+            self._watches.remove(watch)
+            watch.found = call
+            watch.fired.set()
+            return watch
+        return None
+
+    async def _hold(self, call: Call, watch: Watch) -> None:
+        self.held, self._released = call, trio.Event()
+        deadline, was_running = trio.current_time() + MAX_HOLD_S, False
+        while not (self._released.is_set() or watch.is_stopped or trio.current_time() > deadline):
+            # The kernel lets a process die or stop only once its call has returned.
+            running = _is_running(watch.pid_file)
+            if was_running and not running:
+                break
+            was_running = running
+            with trio.move_on_after(POLL_INTERVAL_S):
+                await self._released.wait()
+        self.held = None
+        self._released.set()
+
+
+def _is_running(pid_file: str) -> bool:
+    """Returns whether the server exists, and has been neither killed nor paused."""
+    try:
+        tasks = Path(f"/proc/{int(Path(pid_file).read_text().split()[0])}/task")
+        statuses = [_read_status(task) for task in tasks.iterdir()]
+    except (OSError, ValueError, IndexError):
+        return False
+    statuses = [status for status in statuses if status]
+    return bool(statuses) and not any(
+        status["State"][0] in "TZ" or int(status["ShdPnd"], 16) & _BLOCKED_SIGNALS for status in statuses
+    )
+
+
+def _read_status(task: Path) -> dict[str, str]:
+    """Returns nothing for a thread that has just ended."""
+    try:
+        lines = (task / "status").read_text(errors="replace").splitlines()
+    except OSError:
+        return {}
+    return {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
