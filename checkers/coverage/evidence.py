@@ -84,7 +84,7 @@ def _read_back(history: History, run: RunOutline) -> Iterator[Finding]:
     elif unread:  # releases before 0.3 did not read retired keys again
         yield unread_gap(unread, "only reads before the final ones saw", "so a later loss would not show.", True)
     elif any(op.outcome is EventType.OK and written_keys(op.invoke) for op in history.operations):
-        yield "Every acknowledged write was read back."
+        yield "Every written key was read at the end."
 
 
 def _reads(op: Operation) -> Sequence[Key]:
@@ -103,7 +103,14 @@ def _nodes_reached(recording: Recording, run: RunOutline) -> Iterator[Finding]:
     unreached = [node for node in idle if not _answers(by_node[node], node in running)]
     if unreached:
         error = _commonest_error(op for node in unreached for op in by_node[node])
-        text = f"Clients never reached {', '.join(unreached)} ({error}). Check the client port of each node."
+        # If other nodes answered on their client ports, these more likely never joined the cluster.
+        others_answered = len(unreached) < len(run.client_nodes)
+        remedy = (
+            "See their logs, and check their client ports."
+            if others_answered
+            else "Check the client port of each node."
+        )
+        text = f"Clients never reached {', '.join(unreached)} ({error}). {remedy}"
         yield Gap("unreached-nodes", text, False, len(unreached))
     if unused := [node for node in idle if not by_node[node] and node not in unreached]:
         yield Gap("unused-nodes", f"No client used {', '.join(unused)}. Raise --concurrency.", count=len(unused))
@@ -149,7 +156,7 @@ def _error_code(op: Operation) -> str:
 
 def _commonest_error(operations: Iterable[Operation]) -> str:
     errors = Counter(op.completion.error for op in operations if op.completion and op.completion.error)
-    return errors.most_common(1)[0][0][:80] if errors else "no response"
+    return errors.most_common(1)[0][0] if errors else "no response"
 
 
 def _leader_changes(recording: Recording, run: RunOutline) -> Iterator[Finding]:

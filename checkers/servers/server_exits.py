@@ -6,6 +6,7 @@ that only kills does not explain the exit of the process that healing starts aft
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
@@ -17,7 +18,7 @@ from raftstorm.checkers.cluster.version_changes import version_changes
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects, declaration_advice, declared_effects, effects_of
 from raftstorm.checkers.formatting.operation_text import fault_label
-from raftstorm.checkers.servers.stack_traces import crash_reason
+from raftstorm.checkers.servers.stack_traces import Crash, bounded, last_crash
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 NAME: Final = "server-exits"
@@ -29,7 +30,7 @@ QUIT_DELAY_NS: Final = 10_000_000_000
 """How long after healing a server may still be on its way out, for example while it writes a core dump."""
 QUOTED_LINES: Final = 3
 QUOTED_CHARACTERS: Final = 300
-"""Earlier lines are left out beyond this length, so that a summary does not cut off the last one."""
+"""Earlier lines are left out beyond this length."""
 RECENT_NS: Final = 10_000_000_000
 """A crash names a fault that ended at most this long before it."""
 MAX_REPORTED: Final = 10
@@ -63,24 +64,31 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
     def signalled(self) -> bool:
         return self.code is not None and self.code - _SIGNALLED in _SIGNALS
 
-    def describe(self, circumstance: str = "", log: Sequence[str] = ()) -> str:
-        """Returns a sentence with the time, the exit code or signal, and the reason or else the end of the log.
-
-        `log` is a longer part of the process's log than its last lines."""
+    @property
+    def how(self) -> str:
         if self.code is None:
-            how = "exited with an unknown status"
-        elif self.signalled:
-            how = f"was terminated by signal {self.code - _SIGNALLED} (SIG{_SIGNALS[self.code - _SIGNALLED]})"
-        else:
-            how = f"exited with code {self.code}"
+            return "exited with an unknown status"
+        if self.signalled:
+            return f"was terminated by signal {self.code - _SIGNALLED} (SIG{_SIGNALS[self.code - _SIGNALLED]})"
+        return f"exited with code {self.code}"
+
+    def crash(self, log: Sequence[str] = ()) -> Crash | None:
+        """Returns the reason for the exit. `log` is a longer part of the process's log than its last lines."""
+        lines = [line.rstrip() for line in log or self.log]
+        while lines and not lines[-1]:
+            lines.pop()
+        return last_crash(lines, gave_up=bool(self.code) and not self.signalled)
+
+    def describe(self, circumstance: str = "", log: Sequence[str] = ()) -> str:
+        """Returns a sentence with the time, the exit code or signal, and the reason or else the end of the log."""
         lines = [line.strip() for line in self.log if line.strip()][-QUOTED_LINES:]
         while len(lines) > 1 and sum(map(len, lines)) > QUOTED_CHARACTERS:
             del lines[0]
-        tail = f"Its log ends with: {' / '.join(lines)}" if lines else "Its log is empty."
-        reason = crash_reason(log or self.log)
-        if reason is not None and not any(reason in line for line in lines):
-            tail = f"It logged: {reason[:QUOTED_CHARACTERS]}"
-        return f"at {max(self.time, 0) / 1e9:.3f} s: {self.node} {how}{circumstance}. {tail}"
+        tail = f"Its log ends with: {bounded(' / '.join(lines))}" if lines else "Its log is empty."
+        if (crash := self.crash(log)) is not None:
+            where = f" (at {crash.location})" if crash.location else ""
+            tail = f"It logged: {bounded(crash.error.strip())}{where}"
+        return f"at {max(self.time, 0) / 1e9:.3f} s: {self.node} {self.how}{circumstance}. {tail}"
 
 
 @dataclass
@@ -184,19 +192,45 @@ def _circumstance(exited: ServerExit, nemesis: Sequence[Event]) -> str:
     return f" while {name} was being healed" if last.end and last.end.time < exited.time else f" during {name}"
 
 
-def _with_logs(exits: Sequence[ServerExit], logs: Mapping[str, str]) -> Iterator[tuple[ServerExit, list[str]]]:
-    """Pairs each exit with what its node logged since the previous one, which ends with the recorded last lines."""
-    unread = {
-        node: [*filter(None, map(str.strip, logs.get(node, "").splitlines()))] for node in {e.node for e in exits}
-    }
+def _with_logs(exits: Sequence[ServerExit], logs: Mapping[str, str]) -> Iterator[tuple[ServerExit, list[str], int]]:
+    """Yields each exit, what its node logged since the previous one, and the number of lines before that.
+
+    The process's log ends with the last lines that were recorded with its exit."""
+    split = {node: logs.get(node, "").splitlines() for node in {exited.node for exited in exits}}
+    read = dict.fromkeys(split, 0)
     for exited in exits:
-        lines, tail = unread[exited.node], [*filter(None, map(str.strip, exited.log))]
-        ends = (
-            end for end, line in enumerate(lines, 1) if tail[-1:] == [line] and lines[end - len(tail) : end] == tail
-        )
-        end = next(ends, 0)
-        yield exited, lines[:end]
-        del lines[:end]
+        lines, begin = split[exited.node], read[exited.node]
+        tail, recent = [*filter(None, map(str.strip, exited.log))], deque[str]()
+        for number in range(begin, len(lines) if tail else 0):
+            if line := lines[number].strip():
+                recent.append(line)
+                if len(recent) > len(tail):
+                    recent.popleft()
+                if line == tail[-1] and [*recent] == tail:
+                    read[exited.node] = number + 1
+                    break
+        yield exited, lines[begin : read[exited.node]], begin
+
+
+def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], lines_before: int) -> Anomaly:
+    crash = exited.crash(log)
+    details = {
+        "node": exited.node,
+        "time": exited.time,
+        "exit_code": exited.code,
+        "log": exited.log,
+        "log_range": [lines_before + 1, lines_before + len(log)],
+        "site": crash.site if crash else exited.how,
+        "frames": [*crash.frames] if crash else [],
+    }
+    return Anomaly(kind="node-failed", text=exited.describe(_circumstance(exited, nemesis), log), details=details)
+
+
+def _most_varied(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
+    """Limits the crashes, so that a crash loop does not push out the first of another kind."""
+    firsts = {each.details["site"]: position for position, each in reversed([*enumerate(anomalies)])}
+    ranked = sorted(range(len(anomalies)), key=lambda position: position not in firsts.values())
+    return [anomalies[position] for position in sorted(ranked[:MAX_REPORTED])]
 
 
 def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Mapping[str, str] | None = None) -> Result:
@@ -204,7 +238,7 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
     events = list(nemesis)
     periods = downtimes(events)
     anomalies, warnings, reason = [], dict(_forced_stops(events)), None
-    for exited, log in _with_logs(sorted(exits, key=lambda exited: exited.time), logs or {}):
+    for exited, log, lines_before in _with_logs(sorted(exits, key=lambda exited: exited.time), logs or {}):
         if not is_crash(exited, periods):
             if not any(period.covers(exited) and period.caused(exited) for period in periods):
                 event = "A server exited by design" if exited.expected else "A restart failed and was repeated"
@@ -215,14 +249,11 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
         elif any(_DISK_FULL in line.lower() for line in exited.log):
             reason = f"a disk is full, which no fault caused: {exited.describe()}"
         else:
-            details = {"node": exited.node, "time": exited.time, "exit_code": exited.code, "log": exited.log}
-            anomalies.append(
-                Anomaly(kind="node-failed", text=exited.describe(_circumstance(exited, events), log), details=details)
-            )
+            anomalies.append(_anomaly(exited, events, log, lines_before))
     return Result(
         checker=NAME,
         verdict=Verdict.INVALID if anomalies else Verdict.UNKNOWN if reason else Verdict.VALID,
-        anomalies=anomalies[:MAX_REPORTED],
+        anomalies=_most_varied(anomalies),
         reason=reason,
         operations=len(exits),
         details={"promise": "No server exits unless a fault makes it.", "warnings": list(warnings.values())},

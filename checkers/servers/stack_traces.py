@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
+from itertools import islice, pairwise, takewhile
 from typing import Final, NamedTuple
+
+import msgspec
 
 MAX_LINES: Final = 400
 """How far a stack trace is followed."""
@@ -16,12 +20,33 @@ _GO_FRAME: Final = re.compile(r"\t(\S+\.go):(\d+)")
 _RUST_PANIC: Final = re.compile(r"panicked at (\S+\.rs):(\d+):\d+:$")
 _JAVA_THREAD: Final = re.compile(r'Exception in thread "[^"]*" (.+)')
 _JAVA_FRAME: Final = re.compile(r"\s+at (?:\S+/)?(\S+)\((\S+):(\d+)\)")
+_NATIVE_FRAME: Final = re.compile(
+    r"\s*#\d+ +(?P<address>0x[0-9a-f]+) (?:in )?(?P<function><unknown>|[^\s(]+)(?:.* (?P<file>\S+:\d+)(?::\d+)?$)?"
+    r"|\S+\((?P<symbol>[^()+]*)(?:\(.*\))?\+0x[0-9a-f]+\) ?\[(?P<bracketed>0x[0-9a-f]+)\]"
+)
+_REPORTING_FRAME: Final = re.compile(
+    r"(?:^|/)runtime/|go\.uber\.org/zap|(?:^|/)log/log\.go|logger\.go|capnslog|logrus"
+    r"|stacktrace|backtrace|fatal_signal|signal_?handler|__restore_rt|__interceptor|__assert|\b(?:abort|raise|gsignal)\b",
+    re.IGNORECASE,
+)
+"""Frames that report a crash, and so are the same for every bug."""
 _REASONS: Final = (
     re.compile(r"^(?:panic: |fatal error: ).*"),
     re.compile(r"(?:Guru Meditation: |\bPANIC:  |==> '.*' is not true|\b[Aa]ssertion .*\bfailed\b|^what\(\): ).*"),
-    re.compile(r"ERROR: \w+Sanitizer\b.*|\bcrashed by signal\b.*"),
+    re.compile(r"ERROR: \w+Sanitizer\b.*|\bcrashed by signal\b.*|\bAssertion failure\b.*"),
+    re.compile(r"(?:\b[\w.-]+ )?\b(?:[Gg]ot|[Ff]atal) signal:? (?:4|6|7|8|11)\b"),
 )
 """What processes write only as they die, most telling first. Long reports follow these lines."""
+_SEVERE: Final = re.compile(
+    r"\[?\b(?:FATAL|CRITICAL|CRIT|FTL|ERROR|ERR)\b[]:]*| [CF] \| |^F\d{4} \S+ +\d+|(?=\b[Ff]atal\b)"
+)
+_VARIABLE: Final = re.compile(r"(?<![\w.])/[\w./-]+|'[^'\s]*'|(?:\b[a-f]{8,}\b|\w*\d\w*)(?:[-+:., ]+\w*\d\w*)*")
+"""Absolute paths, quoted names, and runs of numbers, addresses and ids."""
+MAX_QUOTED_CHARACTERS: Final = 500
+MAX_FRAMES: Final = 4
+MAX_NATIVE_FRAMES: Final = 10
+"""Frames further down are those of the thread's start."""
+MAX_SITE_CHARACTERS: Final = 200
 MAX_REPORT_LINES: Final = 5000
 MAX_TRAILING_LINES: Final = 40
 """An exception that is logged earlier than this before the end of a log was probably handled."""
@@ -29,9 +54,20 @@ MAX_TRAILING_LINES: Final = 40
 
 class Crash(NamedTuple):
     error: str
-    location: str
+    location: str = ""
     lines: int = 1
     """The number of log lines that belong to this crash and need no report of their own."""
+    frames: Sequence[str] = ()
+    """The top of the stack, innermost first."""
+
+    @property
+    def site(self) -> str:
+        """Identifies the crash across runs and commits: it has no addresses, numbers or line numbers."""
+        error = _VARIABLE.sub("#", self.error.removesuffix(" [recovered]")).strip()
+        while len(error) > MAX_SITE_CHARACTERS:
+            error = error[:MAX_SITE_CHARACTERS].rpartition(" ")[0]
+        location = re.sub(r":\d+|@v[\w.+-]+|\.func[\d.]+", "", self.location)
+        return f"{error} at {location}" if location else error
 
 
 def parse_crash(lines: Sequence[str]) -> Crash | None:
@@ -39,31 +75,50 @@ def parse_crash(lines: Sequence[str]) -> Crash | None:
     return _python(lines) or _go(lines) or _rust(lines) or _java(lines)
 
 
-def crash_reason(lines: Sequence[str]) -> str | None:
-    """Returns the message that says why a process died, given its log."""
+def last_crash(lines: Sequence[str], *, gave_up: bool = False) -> Crash | None:
+    """Returns why a process died, given its log. If it `gave_up` with an exit code, a last error is its reason."""
     lines = lines[-MAX_REPORT_LINES:]
     for pattern in _REASONS:
-        if found := next(filter(None, map(pattern.search, reversed(lines))), None):
-            return found[0].strip()
-    for start in range(len(lines) - 1, max(0, len(lines) - MAX_TRAILING_LINES) - 1, -1):
-        if crash := _rust(lines[start:]):
-            return crash.error.strip()
-        if thread := _JAVA_THREAD.match(lines[start]):
-            return thread[1].strip()
-    return None
+        for start in reversed(range(len(lines))):
+            if found := pattern.search(lines[start]):
+                report = lines[start : start + MAX_LINES]
+                return _go(report) or _native(found[0].strip(), report)
+    for start in reversed(range(max(0, len(lines) - MAX_LINES), len(lines))):
+        crash = _python(lines[start:]) or _rust(lines[start:]) or _java(lines[start:])
+        if crash is not None and len(lines) - start - crash.lines < MAX_TRAILING_LINES:
+            return crash
+    return logged_error(lines[-1]) if lines and gave_up else None
+
+
+def logged_error(line: str) -> Crash | None:
+    """Returns the message of a line that was logged as an error, without its timestamp."""
+    with suppress(msgspec.MsgspecError, UnicodeError, RecursionError):
+        record = msgspec.json.decode(line, type=dict[str, object])
+        if str(record.get("level") or record.get("s")).lower() in ("fatal", "panic", "error", "f"):
+            message = ": ".join(str(record[name]) for name in ("msg", "error") if name in record)
+            return Crash(message, str(record.get("caller", "")))
+        return None
+    level = _SEVERE.search(line)
+    return Crash(line[level.end() :].strip()) if level else None
+
+
+def bounded(line: str) -> str:
+    """Returns a line of a log whole, unless it is a dump of data."""
+    excess = len(line) - MAX_QUOTED_CHARACTERS
+    return f"{line[:MAX_QUOTED_CHARACTERS]} [{excess:,} more characters]" if excess > 0 else line
 
 
 def _python(lines: Sequence[str]) -> Crash | None:
-    """Returns the last exception of a chain, with its innermost frame."""
+    """Returns the last exception of a chain, with its innermost frames."""
     start = next((number for number, line in enumerate(lines[:2]) if line.startswith(_TRACEBACK)), None)
     if start is None:
         return None
-    crash, location = None, None
+    crash, frames = None, list[str]()
     for number, line in enumerate(lines[start:], start + 1):
         if frame := _PYTHON_FRAME.fullmatch(line):
-            location = f"{_short_path(frame[1])}:{frame[2]} in {frame[3]}"
-        elif location is not None and line[:1].strip():
-            crash, location = Crash(line, location, number), None
+            frames.insert(0, f"{_short_path(frame[1])}:{frame[2]} in {frame[3]}")
+        elif frames and line[:1].strip():
+            crash, frames = Crash(line, frames[0], number, frames[:MAX_FRAMES]), []
             if not any(following.startswith(_CHAINED) for following in lines[number : number + 2]):
                 break
     return crash
@@ -72,11 +127,26 @@ def _python(lines: Sequence[str]) -> Crash | None:
 def _go(lines: Sequence[str]) -> Crash | None:
     if not lines[0].startswith(_GO_PANIC):
         return None
-    for number, line in enumerate(lines, 1):
-        frame = _GO_FRAME.match(line)
-        if frame and not re.search(r"(?:^|/)runtime/|go\.uber\.org/zap|(?:^|/)log/log\.go", frame[1]):
-            return Crash(lines[0], f"{_short_path(frame[1])}:{frame[2]}", number)
-    return None
+    frames, first_line = list[str](), 0
+    for number, (call, line) in enumerate(pairwise(lines), 2):
+        if frames and not line.strip():  # the next goroutine follows
+            break
+        if (frame := _GO_FRAME.match(line)) and not _REPORTING_FRAME.search(frame[1]):
+            function = call.removeprefix("created by ").rpartition("(" if call.endswith(")") else " in ")[0] or call
+            frames.append(f"{_short_path(frame[1])}:{frame[2]} in {function.rpartition('/')[2]}")
+            first_line = first_line or number
+    return Crash(lines[0], frames[0], first_line, frames[:MAX_FRAMES]) if frames else None
+
+
+def _native(error: str, lines: Sequence[str]) -> Crash:
+    """Reads a backtrace of glibc, gdb or a sanitizer. Without symbols, it has addresses but no location."""
+    named, addresses = [], []
+    for frame in islice(filter(None, map(_NATIVE_FRAME.match, lines)), MAX_NATIVE_FRAMES):
+        function = frame["function"] or frame["symbol"]
+        addresses.append(f"{frame['address'] or frame['bracketed']} (no symbol)")
+        if function and function != "<unknown>" and not _REPORTING_FRAME.search(function):
+            named.append(f"{_short_path(frame['file'])} in {function}" if frame["file"] else function)
+    return Crash(error, named[0] if named else "", frames=(named or addresses)[:MAX_FRAMES])
 
 
 def _rust(lines: Sequence[str]) -> Crash | None:
@@ -87,9 +157,11 @@ def _rust(lines: Sequence[str]) -> Crash | None:
 
 
 def _java(lines: Sequence[str]) -> Crash | None:
-    thread = _JAVA_THREAD.match(lines[0])
-    frame = _JAVA_FRAME.match(lines[1]) if len(lines) > 1 else None
-    return Crash(thread[1], f"{frame[2]}:{frame[3]} in {frame[1]}") if thread and frame else None
+    if (thread := _JAVA_THREAD.match(lines[0])) is None:
+        return None
+    matches = takewhile(bool, map(_JAVA_FRAME.match, lines[1 : 1 + MAX_FRAMES]))
+    frames = [f"{frame[2]}:{frame[3]} in {frame[1]}" for frame in matches if frame]
+    return Crash(thread[1], frames[0] if frames else "", frames=frames)
 
 
 def _short_path(path: str) -> str:

@@ -15,15 +15,23 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.raft_invariants import invariant_title
-from raftstorm.results.analysis.cause.direct_violations import CRASH, INDEX_CHECKERS, SIMULATION, first_words
+from raftstorm.results.analysis.cause.direct_violations import (
+    CRASH,
+    INDEX_CHECKERS,
+    NODE_FAILED,
+    SIMULATION,
+    first_words,
+)
+from raftstorm.results.storage.claims import Cause
 from raftstorm.results.storage.stored_verdict import (
     AnyVerdict,
     StoredAnomaly,
     StoredVerdict,
     decode_verdict,
 )
-from raftstorm.results.storage.untrusted_values import mapping, plain
+from raftstorm.results.storage.untrusted_values import listing, mapping, plain, whole
 
+MAX_EVENTS: Final = 3
 SMALL_QUORUM: Final = "committed-by-a-quorum"
 MISCOUNTS: Final = ("leaders-count-what-is-durable", "only-voters-count")
 """A quorum that is simply too small looks like one of these miscounts in some runs, but not the other way round."""
@@ -42,6 +50,8 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     """The `--expected` pattern that covered the failure in its run. Unexpected failures are never merged with it."""
     id: str = ""
     """Derived: the violated invariant, or else the workload and the kind. Titles may change, but ids do not."""
+    site: str = ""
+    """The error and the location of a crash. Earlier releases stored none, and such a crash matches any other."""
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "id", self.rule or ":".join(filter(None, (self.workload, self.kind))))
@@ -49,11 +59,26 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     def may_be(self, other: Failure) -> bool:
         """Compares two signatures, treating an unknown root cause as compatible with any other."""
         same_symptom = msgspec.structs.astuple(self)[:4] == msgspec.structs.astuple(other)[:4]
-        return same_symptom and (self.rule == other.rule or not self.rule or not other.rule)
+        return same_symptom and _agree(self.rule, other.rule) and _agree(self.site, other.site)
+
+    def has_name_of(self, other: Failure) -> bool:
+        """Compares `name_key`, treating an unknown crash site as compatible with any other."""
+        if self.rule and (self.system, self.rule) == (other.system, other.rule):
+            return _agree(self.site, other.site)
+        return self.name_key == other.name_key
+
+    def is_related(self, other: Failure) -> bool:
+        """Returns True if one bug commonly has both symptoms, such as a counter that is too high and one too low."""
+        if self.has_name_of(other) or self.may_be(other):
+            return True
+        same_workload = bool(self.workload) and (self.system, self.workload) == (other.system, other.workload)
+        return same_workload and _agree(self.rule, other.rule)
 
     @property
     def name_key(self) -> tuple[str, ...]:
         """The root cause, or else the kind of anomaly, regardless of the checker."""
+        if self.site:
+            return self.system, self.rule, self.site
         return (self.system, self.rule) if self.rule else (self.system, self.workload, self.kind)
 
     @property
@@ -66,6 +91,10 @@ class Failure(msgspec.Struct, frozen=True, order=True):
         return f"{what}, {self.workload or self.checker}"
 
 
+def _agree(one: str, other: str) -> bool:
+    return one == other or not one or not other
+
+
 class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     """One symptom in a run, with the text of its clearest anomaly."""
 
@@ -74,7 +103,7 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     group: int = 0
     """Symptoms of the same bug in a run share this number. 0 means that they were stored without grouping."""
     cause: str = ""
-    """The explanation of the root cause, if it is known. Only the first symptom of a group has it."""
+    """The cause, followed by the most unusual events of its account. Only the first symptom of a group has it."""
 
 
 @dataclass(frozen=True)
@@ -105,11 +134,11 @@ class FailureGroup:
 
     def matches(self, other: FailureGroup) -> bool:
         """Returns True if two groups, usually from different runs, can be the same bug."""
-        return (
-            self.primary.name_key == other.primary.name_key
-            or self.includes(other.primary)
-            or other.includes(self.primary)
-        )
+        return self.primary.has_name_of(other.primary) or self.includes(other.primary) or other.includes(self.primary)
+
+    def is_related(self, other: FailureGroup) -> bool:
+        """Like `matches`, but also accepts another anomaly of the same workload. That suits a replay of one schedule."""
+        return any(own.is_related(symptom) for own in self.symptoms for symptom in other.symptoms)
 
     def is_same(self, other: FailureGroup) -> bool:
         """Like `matches`, for runs with the same `--expected` patterns."""
@@ -122,7 +151,8 @@ class FailureGroup:
 def failure_title(signature: Failure) -> str:
     """Returns a short name such as `stale read` or `"Vote persistence" violated`."""
     if signature.rule:
-        return f'"{plain(invariant_title(signature.rule), 60)}" violated'
+        site = f": {plain(signature.site, 400)}" if signature.site else ""
+        return f'"{plain(invariant_title(signature.rule), 200)}" violated{site}'
     return plain(signature.kind, 60).replace("-", " ")
 
 
@@ -133,6 +163,24 @@ def failure(system: str, anomaly: StoredAnomaly, rule: str = "") -> Failure:
     if not rule and anomaly.checker == SIMULATION:
         rule = first_words(plain(anomaly.text, 400))
     return Failure(system, workload, name, plain(anomaly.kind or "invalid", 80), rule, anomaly.expected)
+
+
+def crash_sites(anomalies: Sequence[StoredAnomaly]) -> dict[int, str]:
+    """Maps the positions of crashes to their sites. What a process logged belongs to the crash that ended it."""
+    exits = [each.details for each in anomalies if len(listing(each.details.get("log_range"))) == 2]
+    sites = {}
+    for position, anomaly in enumerate(anomalies):
+        details = anomaly.details
+        if anomaly.kind == NODE_FAILED and details.get("site"):
+            line = whole(details.get("line")) or 0
+            own = (each for each in exits if each.get("node") == details.get("node") and _is_within(line, each))
+            sites[position] = plain(next(own, details).get("site"), 400)
+    return sites
+
+
+def _is_within(line: int, exit_details: Mapping[str, Any]) -> bool:
+    first, last = (whole(each) or 0 for each in exit_details["log_range"])
+    return first <= line <= last
 
 
 def failure_groups(run: Mapping[str, Any], verdict: AnyVerdict) -> list[FailureGroup]:
@@ -276,15 +324,27 @@ class _Anomaly(NamedTuple):
 def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anomaly]:
     """Yields every anomaly, starting with the clearest example of each cause."""
     system = plain(mapping(run.get("options")).get("system") or "raft", 80)
-    explained = {index: cause for cause in verdict.causes if cause.is_known for index in cause.anomalies}
+    explained = {index: cause for cause in verdict.causes for index in cause.anomalies}
+    sites = crash_sites(verdict.anomalies)
     positions = range(len(verdict.anomalies))
     clearest = [index for cause in verdict.causes for index in cause.anomalies[:1] if index in positions]
     for index in dict.fromkeys([*clearest, *positions]):
         anomaly, cause = verdict.anomalies[index], explained.get(index)
-        rule, explanation = ("", "") if cause is None else (cause.rule, plain(cause.text, 1200))
+        rule, explanation = ("", "") if cause is None else (cause.rule, _explanation(cause, index))
         signature = failure(system, anomaly, rule)
+        if rule == CRASH and index in sites:
+            signature = msgspec.structs.replace(signature, site=sites[index])
         observed = ObservedFailure(signature, plain(anomaly.text, 1200), cause=explanation)
         yield _Anomaly(observed, anomaly.operations, "" if cause is None else cause.circumstance, index)
+
+
+def _explanation(cause: Cause, position: int) -> str:
+    """An unknown cause describes only its clearest anomaly, and is worth repeating only with an account."""
+    if not cause.is_known and not (cause.account and position == cause.anomalies[0]):
+        return ""
+    events = [claim for claim in cause.account if not cause.mentions(claim)][:MAX_EVENTS]
+    account = "; ".join(claim.as_event() for claim in sorted(events, key=lambda claim: claim.time or 0))
+    return plain(f"{cause.text}. Most unusual: {account}" if account else cause.text, 4000)
 
 
 def causes_by_failure(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[Failure, str]:

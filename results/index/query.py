@@ -125,15 +125,15 @@ def find_failures(connection: sqlite3.Connection, filters: Filters) -> list[Fail
     runs, failures = _runs(filters), _failures(filters)
     runs.add(_NOT_NIGHTLY)
     found = connection.execute(
-        f"""SELECT failures.system, workload, checker, kind, rule, text, why, name, created, seed, commit_id
+        f"""SELECT failures.system, workload, checker, kind, rule, site, text, why, name, created, seed, commit_id
             FROM failures JOIN runs ON runs.id = run WHERE {failures} AND run IN (SELECT id FROM runs WHERE {runs})
-            ORDER BY 1, 2, 3, 4, 5, created, seed, name""",
+            ORDER BY 1, 2, 3, 4, 5, 6, created, seed, name""",
         [*failures.values, *runs.values],
     )
     conclusive = _conclusive_counts(connection, filters)
     stats = [
-        _failure_stats(Failure(*identity), list(rows), conclusive)
-        for identity, rows in groupby(found, lambda row: row[:5])
+        _failure_stats(Failure(system, workload, checker, kind, rule, site=site), list(rows), conclusive)
+        for (system, workload, checker, kind, rule, site), rows in groupby(found, lambda row: row[:6])
     ]
     return sorted(stats, key=lambda one: one.last_seen, reverse=True)
 
@@ -141,7 +141,7 @@ def find_failures(connection: sqlite3.Connection, filters: Filters) -> list[Fail
 def _failure_stats(
     failure: Failure, rows: Sequence[Sequence[Any]], conclusive: Counter[tuple[str, str]]
 ) -> FailureStats:
-    _, _, _, _, _, texts, causes, names, times, seeds, commits = zip(*rows, strict=True)
+    *_, texts, causes, names, times, seeds, commits = zip(*rows, strict=True)
     return FailureStats(
         failure,
         text=texts[-1],

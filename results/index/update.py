@@ -112,10 +112,11 @@ def _add(connection: sqlite3.Connection, name: str, changed_ns: int, run: Indexe
             failure.checker,
             failure.kind,
             failure.rule,
+            failure.site,
             observed.text,
             run.causes.get(failure, ""),
         )
-        failure_id = connection.execute("INSERT INTO failures VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?)", row).lastrowid
+        failure_id = connection.execute("INSERT INTO failures VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?)", row).lastrowid
         connection.execute(
             "INSERT INTO anomaly_text (rowid, text) VALUES (?, ?)", (failure_id, run.anomaly_text[failure].lower())
         )

@@ -31,6 +31,10 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     trace_line: int | None = None
     log_line: int | None = None
 
+    def as_event(self) -> str:
+        """Formats a claim of an account, such as "4.2 s n1 was paused until 6.0 s"."""
+        return f"{(self.time or 0) / 1e9:.1f} s {self.node} {'logged: ' if self.log_line else ''}{self.text}"
+
 
 class Cause(msgspec.Struct, frozen=True, kw_only=True):
     rule: str
@@ -43,12 +47,20 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
     """The id of the circumstance that explains the anomalies if `rule` is unknown (circumstances.py). It is no part
     of a failure's signature, because one bug shows under many circumstances."""
     log_lines: tuple[Claim, ...] = ()
-    """What the nodes involved logged around that time."""
+    """The log lines of `account`. Earlier releases stored only these."""
+    account: tuple[Claim, ...] = ()
+    """What happened to the nodes that misbehaved, the most unusual event first."""
 
     @property
     def is_known(self) -> bool:
         return bool(self.rule or self.circumstance)
 
+    def mentions(self, event: Claim) -> bool:
+        """Returns True if the sentence already tells of a fault in the account."""
+        return event.fault is not None and any(claim.fault == event.fault for claim in self.claims)
 
-def cause(rule: str, claims: Sequence[Claim]) -> Cause:
-    return Cause(rule=rule, text="".join(claim.text for claim in claims), claims=tuple(claims))
+
+def cause(rule: str, claims: Sequence[Claim], anomalies: Sequence[int] = ()) -> Cause:
+    return Cause(
+        rule=rule, text="".join(claim.text for claim in claims), claims=tuple(claims), anomalies=tuple(anomalies)
+    )

@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftstorm.results.analysis.cause.direct_violations import SIMULATION, is_declared_failure
+from raftstorm.results.analysis.cause.direct_violations import CRASH, SIMULATION, is_declared_failure
 from raftstorm.results.analysis.failure_signature import failure, failure_groups, failure_title
 from raftstorm.results.storage.claims import Cause, Claim
 from raftstorm.results.storage.stored_verdict import (
@@ -39,9 +39,7 @@ class Headline:
     text: str
     cause: Sequence[Claim] = ()
     """The root cause, or the reason why it is unknown. Empty if it would only repeat `text`."""
-    log_lines: Sequence[Claim] = ()
-    is_own_cause: bool = False
-    """True if `text` gives the cause, as that of a crash does."""
+    account: Sequence[Claim] = ()
 
     @property
     def sentence(self) -> str:
@@ -51,12 +49,10 @@ class Headline:
     def cause_text(self) -> str:
         return _join(self.cause)
 
-    def logged(self, most: int | None = None) -> list[Claim]:
-        """Returns the most telling log lines in order of time, each prefixed with its node and time."""
-        return [
-            replace(line, text=plain(f"{line.node} at {(line.time or 0) / 1e9:.1f} s: {line.text}", 200))
-            for line in sorted(self.log_lines[:most], key=lambda line: line.time or 0)
-        ]
+    def events(self, most: int | None = None) -> list[Claim]:
+        """Returns the most unusual events of the account in order of time, each prefixed with its time and node."""
+        chosen = sorted(self.account[:most], key=lambda event: event.time or 0)
+        return [replace(event, text=plain(event.as_event(), 4000)) for event in chosen]
 
 
 def headlines(checked: AnyVerdict) -> list[Headline]:
@@ -69,16 +65,20 @@ def headlines(checked: AnyVerdict) -> list[Headline]:
 def headline(anomalies: Sequence[StoredAnomaly], position: int, causes: Sequence[Cause]) -> Headline:
     """Describes the anomaly at `position` in a verdict's list of anomalies."""
     anomaly = anomalies[position]
-    key = "" if anomaly.key is None else f" on {plain(anomaly.key, 40)}"
+    key = "" if anomaly.key is None else f" on {plain(anomaly.key, 200)}"
     expected = " (expected)" if anomaly.expected else ""
     title, text = _headline_title(anomaly) + key + expected, plain(anomaly.text, 1200)
     cause = next((cause for cause in causes if position in cause.anomalies), None)
     if cause is None or cause.text == anomaly.text:
-        return Headline(title, text, is_own_cause=cause is not None)
+        return Headline(title, text, account=cause.account if cause else ())
     # An unknown cause gives its reason first, and then the circumstances of its clearest anomaly.
     if not cause.is_known and position != cause.anomalies[0]:
-        return Headline(title, text, cause.claims[:1] if not is_declared_failure(anomaly) else ())
-    return Headline(title, text, cause.claims, cause.log_lines)
+        has_reason = not cause.account and not is_declared_failure(anomaly)
+        return Headline(title, text, cause.claims[:1] if has_reason else ())
+    account = cause.account or cause.log_lines
+    if cause.rule == CRASH:  # its sentence already has the damage that a fault did
+        account = tuple(event for event in account if not cause.mentions(event))
+    return Headline(title, text, cause.claims, account)
 
 
 def _headline_title(anomaly: StoredAnomaly) -> str:
@@ -95,10 +95,12 @@ def anomaly_title(anomaly: StoredAnomaly) -> str:
         return _VIOLATION_TITLES[kind]
     if is_declared_failure(anomaly):
         return "Failure logged"
+    if "returned_ns" in anomaly.details:
+        return f"Temporarily missing {kind.removeprefix('lost-')}"
     if kind in _SESSION_GUARANTEES:
         return f"{kind.removeprefix('not-').capitalize()} violation"
     return kind if kind[:1].isupper() else kind.replace("-", " ").capitalize()
 
 
 def _join(claims: Sequence[Claim]) -> str:
-    return plain("".join(claim.text for claim in claims), 1200)
+    return plain("".join(claim.text for claim in claims), 4000)

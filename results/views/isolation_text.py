@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, convert
 from raftstorm.results.storage.untrusted_values import plain
 
@@ -21,9 +22,12 @@ class _Levels(Struct):
 def isolation_lines(verdict: StoredVerdict) -> list[str]:
     """Returns one line for each distinct result, with the names of the workloads that share it."""
     workloads: dict[str, list[str]] = {}
+    inconclusive = {result.checker for result in verdict.checkers if result.verdict == Verdict.UNKNOWN}
     for result in verdict.checkers:
         if "held" in result.details:
             text = _describe(convert(result.details, _Levels))
+            if result.verdict == Verdict.VALID and f"{result.checker.partition(': ')[0]}: statistics" in inconclusive:
+                text = "too few transactions succeeded to establish a level"
             workloads.setdefault(text, []).append(result.checker.partition(": ")[0])
     return [plain(f"{', '.join(names)}: {text}", 600) for text, names in workloads.items()]
 

@@ -1,4 +1,4 @@
-"""The terminal summary of a run. It leads with the result, and fits on a screen of 80 by 24 characters."""
+"""The terminal summary of a run. It leads with the result, and omits details to fit 80 by 24 characters."""
 
 from __future__ import annotations
 
@@ -34,7 +34,8 @@ MAX_LINES: Final = 24
 MIN_COLUMNS: Final = 60
 MAX_FAILURES: Final = 3
 MAX_WARNINGS: Final = 3
-MAX_LOG_LINES: Final = 2
+MIN_EVENTS: Final = 3
+MAX_EVENTS: Final = 6
 LABEL_WIDTH: Final = 14
 TRUNCATED: Final = "The last line of the history is incomplete and was ignored."
 UNTIMED: Final = "The file has no timestamps, so each event counts as one millisecond."
@@ -45,24 +46,26 @@ _ROOT_REASONS: Final = ("run", "evidence")
 class Field(NamedTuple):
     label: str
     text: str
-    whole: bool = False
-    """True if the text must not be shortened."""
+    optional: int = 0
+    """If the screen is full, fields are omitted from the highest number down. Those with 0 never are."""
 
 
 def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | None = None, verbose: bool = False) -> str:
     """Formats the content of a verdict.json. `width` defaults to that of the terminal.
 
-    With `verbose`, tables replace the statistics and nothing is shortened.
+    With `verbose`, tables replace the statistics and nothing is omitted.
     """
     verdict = decode_verdict(checked)
     columns = max(width or shutil.get_terminal_size().columns, MIN_COLUMNS)
     status, footer = _status(verdict), _footer(verdict, report)
-    # What a run left untested matters less than the anomalies that it found.
-    evidence = _evidence(verdict) if verbose or not verdict.anomalies else []
-    isolation = [Field("Isolation", line) for line in isolation_lines(verdict)]
+    evidence = _evidence(verdict)
+    isolation = [Field("Isolation", line, 2) for line in isolation_lines(verdict)]
+    if verdict.anomalies and not verbose:
+        # What a run left untested matters less than its anomalies, but a warning may be another symptom.
+        evidence = [field._replace(optional=5) for field in evidence if field.label == "Warning"]
     remarks = [*isolation, *_notes(verdict), *evidence]
     if verbose:
-        body = [_join(_wrap([*_findings(verdict, MAX_FAILURES), *remarks], columns)), *tables(verdict, columns)]
+        body = [_join(_wrap([*_findings(verdict, None), *remarks], columns)), *tables(verdict, columns)]
     else:
         # Paths and commands are never wrapped or shortened, so that they can be copied.
         lines = MAX_LINES - sum(-(-len(line) // columns) for line in (status, *footer)) - bool(footer)
@@ -80,18 +83,18 @@ def _status(verdict: StoredVerdict) -> str:
     return f"{', '.join(filter(None, parts))}{f': {plain(run)}' if run else ''}{model}"
 
 
-def _findings(verdict: StoredVerdict, explained: int) -> Iterator[Field]:
+def _findings(verdict: StoredVerdict, events: int | None) -> Iterator[Field]:
     """Yields the summary lines for the failures, or else for the reasons why the run is inconclusive or its pass is
     unproven.
     """
     failures = headlines(verdict)
     for rank, failure in enumerate(failures[:MAX_FAILURES]):
-        yield Field("Anomaly", failure.sentence, failure.is_own_cause and rank < explained)
-        if failure.cause and rank < explained and not verdict.source:  # a history file alone never reveals a cause
-            yield Field("Cause", failure.cause_text, True)
-        if rank == 0:
-            for number, line in enumerate(failure.logged(MAX_LOG_LINES)):
-                yield Field("" if number else "Logs", line.text)
+        yield Field("Anomaly", failure.sentence, 1 if rank else 0)
+        if failure.cause and not verdict.source:  # a history file alone never reveals a cause
+            yield Field("Cause", failure.cause_text, 4 if rank else 0)
+        if rank == 0 or events is None:
+            for number, event in enumerate(failure.events(events)):
+                yield Field("" if number else "Account", event.text)
     if len(failures) > MAX_FAILURES:
         yield Field("", f"and {plural(len(failures) - MAX_FAILURES, 'more failure')}")
     labels = {Verdict.INVALID.value: "Failed", Verdict.UNKNOWN.value: "Inconclusive", NOT_PROVEN: "Not proven"}
@@ -99,9 +102,9 @@ def _findings(verdict: StoredVerdict, explained: int) -> Iterator[Field]:
         for kind, label in labels.items():
             results = [result for result in verdict.checkers if result.outcome == kind]
             results.sort(key=lambda result: result.checker not in _ROOT_REASONS)
-            for result in results[:MAX_FAILURES]:
-                reason = plain(result.reason or result.algorithm or "no reason was given", 600)
-                yield Field(label, f"{plain(result.checker, 60)}: {reason}")
+            for rank, result in enumerate(results[:MAX_FAILURES]):
+                reason = plain(result.reason or result.algorithm or "no reason was given", 2000)
+                yield Field(label, f"{plain(result.checker, 60)}: {reason}", 2 if rank else 0)
             if len(results) > MAX_FAILURES:
                 yield Field("", f"and {plural(len(results) - MAX_FAILURES, 'more checker')}")
 
@@ -115,30 +118,38 @@ def _notes(verdict: StoredVerdict) -> list[Field]:
     ]
     entries = [f"{meaning}={name}" for meaning, names in (verdict.map or {}).items() for name in names]
     return [Field("Read as", plain(", ".join(entries), 600))] * bool(entries) + [
-        Field("Note", note) for note in notes if note
+        Field("Note", note, 1) for note in notes if note
     ]
 
 
 def _evidence(verdict: StoredVerdict) -> list[Field]:
-    warnings = [Field("Warning", plain(gap.text, 600)) for gap in verdict.warnings]
+    warnings = [Field("Warning", plain(gap.text, 2000)) for gap in verdict.warnings]
     if len(warnings) > MAX_WARNINGS + 1:
         warnings[MAX_WARNINGS:] = [
             Field("", f"and {len(warnings) - MAX_WARNINGS} more warnings, which the report lists")
         ]
-    return [*warnings, *([Field("Tested", plain(" ".join(verdict.tested), 600))] if verdict.tested else [])]
+    return [*warnings, *([Field("Tested", plain(" ".join(verdict.tested), 2000), 3)] if verdict.tested else [])]
 
 
 def _statistics(verdict: StoredVerdict) -> Iterator[Field]:
     details = verdict.availability
-    yield Field("Checkers", _checkers(verdict))
-    yield Field("Operations", _operations(verdict.operations))
-    yield Field("Faults", "" if verdict.faults is None else _faults(verdict.faults))
-    yield Field("Reads", "; ".join(dict.fromkeys(_reads(mode) for mode in modes(verdict) if mode.reads != 0)))
-    yield Field("Availability", _served(details.workloads, details.groups))
+    yield Field("Checkers", _checkers(verdict), 4)
+    yield Field("Operations", _operations(verdict.operations), 4)
+    yield Field("Faults", "" if verdict.faults is None else _faults(verdict.faults), 4)
+    yield Field("Reads", "; ".join(dict.fromkeys(_read_modes(verdict))), 5)
+    yield Field("Availability", _served(details.workloads, details.groups), 5)
     if failover := availability_text.failover_text(details):
-        yield Field("Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}")
+        yield Field("Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}", 6)
     if recovery := availability_text.recovery_text(details):
-        yield Field("Recovery", f"{availability_text.RECOVERY_DEFINITION}: {recovery}")
+        yield Field("Recovery", f"{availability_text.RECOVERY_DEFINITION}: {recovery}", 6)
+
+
+def _read_modes(verdict: StoredVerdict) -> Iterator[str]:
+    """Only some workloads grade their reads, so a good grade is omitted beside a wrong result in any workload."""
+    wrong = any(anomaly.operations for anomaly in verdict.anomalies)
+    for mode in modes(verdict):
+        if mode.reads != 0 and not (wrong and "linearizable" in mode.promised and mode.verdict == Verdict.VALID):
+            yield _reads(mode)
 
 
 def _checkers(verdict: StoredVerdict) -> str:
@@ -173,7 +184,7 @@ def _reads(mode: Mode) -> str:
         outcome = "missed" if mode.verdict == Verdict.INVALID else "may have missed"
         text = f"{name} reads {outcome} their guarantee ({mode.missed}), and reached {level}"
     elif mode.promised:
-        text = f"{name} reads exceeded their guarantee: {level}" if mode.more else f"{name} reads met their guarantee"
+        text = f"{name} reads met their guarantee" + (f", and even reached {level}" if mode.more else "")
     else:
         text = f"{name} reads have no guarantee, and reached {level}"
     if mode.stale:
@@ -210,24 +221,24 @@ def _wrap(fields: Sequence[Field], columns: int) -> list[list[str]]:
 
 
 def _fit(verdict: StoredVerdict, remarks: Sequence[Field], lines: int, columns: int) -> list[str]:
-    """Returns the findings and the statistics in at most `lines`, unless the first cause alone is too long.
+    """Returns the findings and the statistics in at most `lines`, unless the essential fields alone are longer.
 
-    A cause is never cut: other texts are shortened, the first anomaly last, and then later causes are omitted."""
-    for explained in range(MAX_FAILURES, 0, -1):
-        fields = [*_findings(verdict, explained), *remarks]
-        findings = _wrap(fields, columns)
-        statistics = _wrap([field for field in _statistics(verdict) if field.text], columns)
-        others = [wrapped for field, wrapped in zip(fields[1:], findings[1:], strict=True) if not field.whole]
-        first = findings[:1] if explained == 1 and fields and not fields[0].whole else []
-        excess = sum(map(len, findings + statistics)) + bool(findings) + bool(statistics) - lines
-        for candidates in ([*statistics, *others], first):
-            while excess > 0 and len(longest := max(candidates, key=len, default=[])) > 1:
-                longest.pop()
-                longest[-1] = f"{longest[-1][: columns - 1]}…"
-                excess -= 1
-        if excess <= 0:
+    No text is cut. Whole fields are omitted: first statistics, and then the account's least unusual events."""
+
+    def height(fields: Sequence[Field]) -> int:
+        return sum(map(len, _wrap(fields, columns))) + 2  # a blank line precedes each part
+
+    statistics = [field for field in _statistics(verdict) if field.text]
+    for events in range(MAX_EVENTS, MIN_EVENTS - 1, -1):
+        findings = [*_findings(verdict, events), *remarks]
+        if height([field for field in (*findings, *statistics) if field.optional <= 3]) <= lines:
             break
-    return [_join(findings), _join(statistics)]
+    while height([*findings, *statistics]) > lines:
+        least = max(reversed([*findings, *statistics]), key=lambda field: field.optional)
+        if not least.optional:
+            break
+        findings, statistics = ([field for field in part if field is not least] for part in (findings, statistics))
+    return [_join(_wrap(findings, columns)), _join(_wrap(statistics, columns))]
 
 
 def _join(fields: Sequence[Sequence[str]]) -> str:

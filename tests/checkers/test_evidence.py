@@ -54,7 +54,7 @@ def poll(at_s, node, role, term=0):
 def test_acknowledged_writes_need_a_final_read(reads, expected):
     findings = assess(op(1, "write"), op(2, "write"), *reads)
     assert gaps(findings) == expected
-    assert ("Every acknowledged write was read back." in findings) == (not expected)
+    assert ("Every written key was read at the end." in findings) == (not expected)
 
 
 def test_the_remedy_names_the_error_of_the_final_reads():

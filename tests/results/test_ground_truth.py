@@ -141,6 +141,9 @@ def is_true(claim, run):
         recorded = (operation.completion.node, operation.invoke.time, operation.completion.time)
         led = claim.fact != "served-by-leader" or run.led(claim.node, begin, end)
         return led and recorded == (claim.node, begin, end)
+    if claim.fact in ("applied-twice", "refused-but-applied", "never-applied"):
+        outcomes = [EventType.FAIL] if claim.fact == "refused-but-applied" else [EventType.OK, EventType.INFO]
+        return operation.outcome in outcomes and operation.f != "read"
     if claim.fact == "leader":
         return run.led(claim.node, begin - RESPONSE_NS, end)
     if claim.fact == "cut-off":  # the network is sampled whenever a message is sent
@@ -189,12 +192,16 @@ def checked_facts(scenario, seed, *, indexes):
         for claim in cause.claims:
             assert not claim.fact or is_true(claim, run), (scenario, seed, indexes, claim, cause.text)
             facts[claim.fact] += 1
+        for event in cause.account:
+            assert not event.fact or is_true(event, run), (scenario, seed, indexes, event)
+            facts["account"] += 1
     return facts
 
 
 def test_claims_agree_with_the_simulator():
     facts = checked_facts("stale reads", 1, indexes=False) + checked_facts("early response", 1, indexes=True)
     assert {"operation", "leader", "cut-off", "fault", "no-fault", "stale-reads", "failover", "gap"} <= {*facts}
+    assert facts["account"]
 
 
 def test_a_write_between_two_polls_is_not_attributed_to_the_earlier_leader():

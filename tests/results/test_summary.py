@@ -159,8 +159,8 @@ def test_the_default_summary_leads_with_the_result() -> None:
         "Checkers      1 failed (5 anomalies), 2 passed",
         "Operations    12,345: 12,000 ok, 300 failed, 45 indeterminate",
         "Faults        2 kill; 1 attempt skipped or ineffective",
-        "Reads         stale reads exceeded their guarantee: monotonic reads (12 of 2,000",
-        "              stale, by up to 310 ms)",
+        "Reads         stale reads met their guarantee, and even reached monotonic reads",
+        "              (12 of 2,000 stale, by up to 310 ms)",
         "Availability  99.9 % of operations served, longest gap 7.26 s",
         "Failover      leader lost to first write: 439 ms",
         "Recovery      fault ended to first write: 21 ms; 1 not measured",
@@ -172,7 +172,7 @@ def test_the_default_summary_leads_with_the_result() -> None:
 
 @pytest.mark.parametrize("failures", [0, 1, 2, 9])
 def test_the_default_summary_fits_80_by_24(failures: int) -> None:
-    long = "a long explanation " * 50
+    long = "a long explanation " * 25
     anomalies = [{"kind": f"kind-{i}", "text": f"{i} {long}", "operations": [i]} for i in range(failures)]
     causes = [{"rule": f"r{i}", "text": long, "claims": [{"text": long}], "anomalies": [i]} for i in range(failures)]
     run = f"/{'deep/' * 16}run"
@@ -187,6 +187,7 @@ def test_the_default_summary_fits_80_by_24(failures: int) -> None:
     }
     lines = summary(verdict, Path(run, "report.html"), width=80).splitlines()
     assert sum(-(-len(line) // 80) or 1 for line in lines) <= 24
+    assert "…" not in "".join(lines)
     assert lines[-1] == f"Replay: raftstorm replay {run}"
 
 

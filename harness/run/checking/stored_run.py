@@ -158,6 +158,10 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
     if remarks:
         verdict = verdict | {"remark": " ".join(remarks)}
     evidence = Evidence.of(recording.history, recording.traces, stored.run, recording.statuses, logs)
+    if any(result.anomalies for result in results):
+        options = experiment.workload_options(traits(experiment.select_system()))
+        workloads = (plugins.load("workload", name) for name in experiment.workload)
+        evidence = replace(evidence, checkers={each.name: each.checkers(options) for each in workloads})
     return with_expected(with_causes(verdict, evidence), experiment.expected, experiment.system, evidence)
 
 

@@ -21,6 +21,7 @@ from raftstorm.harness.systems.custom import operations
 from raftstorm.harness.systems.custom.client_thread import ClientThread, Outcome, uses_native_code
 from raftstorm.harness.systems.request_guard import NO_HELLO, TIMEOUT
 from raftstorm.results.storage.masking import mask
+from raftstorm.results.storage.sanitize import encodable
 
 log = logging.getLogger("raftstorm.client")
 
@@ -28,6 +29,19 @@ PROGRAMMING_ERRORS: Final = (
     *(AssertionError, AttributeError, ImportError, IndexError, KeyError, ModuleNotFoundError, NameError),
     *(NotImplementedError, TypeError, UnboundLocalError, ValueError, ZeroDivisionError),
 )
+MAX_MESSAGE_CHARACTERS: Final = 200
+"""Every failed operation stores its error, and a server may respond with a whole page."""
+
+
+def error_text(error: BaseException) -> str:
+    """Returns an exception's class and message for the history. Masking comes first, so that no secret is cut in two."""
+    try:
+        message = " ".join(mask(str(error), foreign=True).split())
+    except Exception:  # the class is the user's
+        message = ""
+    if (excess := len(message) - MAX_MESSAGE_CHARACTERS) > 0:
+        message = f"{message[:MAX_MESSAGE_CHARACTERS]} [{excess:,} more characters]"
+    return f"{type(error).__name__}: {encodable(message)}" if message else type(error).__name__
 
 
 class NotConnected(Definite):
@@ -156,7 +170,7 @@ class ClientSession:
         if explicit and connection.connected:
             raise error
         self._errors.log_once(method, error)
-        reason = str(error) if explicit else type(error).__name__
+        reason = str(error) if explicit else error_text(error)
         if isinstance(error, (NotLeader, *self._errors.client.not_leader_errors)):
             raise NotLeader(reason) from error
         definite = isinstance(error, tuple(self._errors.client.definite_errors))

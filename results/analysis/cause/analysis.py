@@ -9,8 +9,10 @@ import msgspec
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
+from raftstorm.results.analysis.cause.account import with_account
 from raftstorm.results.analysis.cause.circumstances import (
     DEPOSED_LEADER,
+    DUPLICATES,
     LAGGING_NODE,
     TWO_LEADERS,
     Circumstance,
@@ -31,6 +33,13 @@ from raftstorm.results.analysis.cause.disruptions import NEAR_NS, fault_claim, s
 from raftstorm.results.analysis.cause.elections import Elections
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_duration, format_time
+from raftstorm.results.analysis.cause.hypotheses import (
+    REFUSED_BUT_APPLIED,
+    VERBS,
+    Explanation,
+    explain_keys,
+    hypothesis_claims,
+)
 from raftstorm.results.analysis.cause.incorrect_responses import (
     ANSWERED,
     APPLIED,
@@ -38,7 +47,7 @@ from raftstorm.results.analysis.cause.incorrect_responses import (
     read_behind_client,
     read_index_ahead_of_state,
 )
-from raftstorm.results.analysis.cause.log_messages import logged, unusual_lines
+from raftstorm.results.analysis.cause.log_messages import BEFORE_NS, logged
 from raftstorm.results.analysis.cause.lost_entries import Losses
 from raftstorm.results.analysis.cause.misapplied_commands import (
     aborted_but_applied,
@@ -49,6 +58,8 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
 )
 from raftstorm.results.analysis.cause.missed_writes import disappearance, find_miss, lost_additions
 from raftstorm.results.analysis.cause.stale_reads import HOLDS_ALL, deposed_leader, new_leader
+from raftstorm.results.analysis.cause.suspects import crash_cause, servers_of, wrong_result
+from raftstorm.results.analysis.failure_signature import crash_sites
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import (
@@ -100,30 +111,66 @@ def causes(records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
             ranks[observed.rule] = min(rank, ranks.get(observed.rule, rank))
     ranks |= {CRASH: 1} if ranks else {}
     ordered = sorted(found, key=lambda rule: (ranks.get(rule, 3), -len(found[rule])))
-    return [*(_merge(found[rule], records) for rule in ordered), *_by_circumstance(remaining, records, evidence, stale)]
+    violations = [each for rule in ordered for each in _violations(found[rule], records, evidence)]
+    return [*violations, *_by_circumstance(remaining, records, evidence, stale)]
+
+
+def _violations(
+    found: Sequence[tuple[int, Cause]], records: Sequence[StoredAnomaly], evidence: Evidence
+) -> list[Cause]:
+    """Returns the cause for the anomalies of one invariant, or one for each distinct crash."""
+    sites = crash_sites(records)
+    by_site: dict[str, list[tuple[int, Cause]]] = {}
+    for position, each in found:
+        by_site.setdefault(sites.get(position, ""), []).append((position, each))
+    merged = [_merge(same, records) for same in by_site.values()]
+    if found[0][1].rule == CRASH:
+        return [crash_cause(each, [records[position] for position in each.anomalies], evidence) for each in merged]
+    return merged if evidence.traces else [_with_suspects(each, records, evidence) for each in merged]
 
 
 def _by_circumstance(
     positions: Sequence[int], records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
 ) -> list[Cause]:
     """Groups the anomalies that violate no known invariant by their circumstance. Those without one come last."""
+    involved = {position: evidence.operations_at(records[position].operations) for position in positions}
+    found: dict[int, Circumstance | None] = dict.fromkeys(positions)
+    doubtful = []
+    for position, operations in involved.items():
+        kind, own = records[position].kind, evidence.about(operations)
+        circumstance = found[position] = find_circumstance(kind, operations, own) if evidence.nodes else None
+        # Unless a read missed a write, a partition that merely coincides says less than a hypothesis does.
+        if circumstance is None or (kind not in DUPLICATES and find_miss(kind, operations, own) is None):
+            doubtful.append(position)
+    hypotheses = explain_keys((records[position] for position in doubtful), evidence)
     explained, unexplained = [], []
-    for position in positions:
-        kind, operations = records[position].kind, evidence.operations_at(records[position].operations)
-        own = evidence.about(operations)
-        if evidence.nodes and (found := find_circumstance(kind, operations, own)) is not None:
-            explained.append((position, found))
+    for position, operations in involved.items():
+        own, circumstance = evidence.about(operations), found[position]
+        hypothesis = hypotheses.get(operations[-1].key) if operations and position in doubtful else None
+        if hypothesis is not None and hypothesis.is_preferred:
+            circumstance = _from_hypothesis(hypothesis, own)
+        if circumstance is not None:
+            explained.append((position, circumstance))
         else:
-            unexplained.append((position, unknown(operations, own, kind)))
-    rest = [_with_log(_merge(unexplained, records), records, evidence)] if unexplained else []
+            unexplained.append((position, unknown(operations, own, records[position].kind, hypothesis)))
+    rest = [_with_suspects(_merge(unexplained, records), records, evidence)] if unexplained else []
     return [*summarize(explained, records, evidence, stale), *rest]
 
 
-def _with_log(cause: Cause, records: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
-    """Adds what the nodes that served an unexplained anomaly logged around its operations."""
-    operations = evidence.operations_at(records[cause.anomalies[0]].operations)
-    nodes = [*dict.fromkeys(op.node for op in operations if op.node)]
-    return msgspec.structs.replace(cause, log_lines=unusual_lines(nodes, [op.span_ns for op in operations], evidence))
+def _from_hypothesis(explanation: Explanation, evidence: Evidence) -> Circumstance:
+    kind, write = explanation.best.kind, explanation.best.write
+    return Circumstance(kind, write, [*hypothesis_claims(explanation)], servers_of(write, evidence))
+
+
+def _with_suspects(found: Cause, records: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
+    """Adds the account of the nodes that served the clearest anomaly, or of the node that it names."""
+    anomaly = records[found.anomalies[0]]
+    if operations := evidence.operations_at(anomaly.operations):
+        own = evidence.about(operations)
+        return with_account(found, wrong_result(anomaly.kind, operations, own)[1], own)
+    named = anomaly.details.get("node")
+    nodes = [named] if named in evidence.nodes else evidence.nodes
+    return with_account(found, dict.fromkeys(map(str, nodes), (0, evidence.end_ns)), evidence)
 
 
 def _explain_each(
@@ -188,12 +235,18 @@ def _clearness(position: int, cause: Cause, anomaly: StoredAnomaly) -> tuple[int
     return missing, is_about_indexes(anomaly) or not operations, len(operations), position
 
 
-def unknown(operations: Sequence[Operation], evidence: Evidence, kind: str = "") -> Cause:
-    """Describes an anomaly that nothing explains, listing the faults that were active during any of its operations."""
+def unknown(
+    operations: Sequence[Operation], evidence: Evidence, kind: str = "", hypothesis: Explanation | None = None
+) -> Cause:
+    """Describes an anomaly that no rule explains: who served it, and the faults during its operations."""
     if not evidence.nodes:
         return cause(UNKNOWN, [Claim(text="not known: the history alone does not show what the nodes did")])
-    sources = "the nodes' traces" if evidence.traces else "the history, faults and leader changes"
-    claims = [Claim(text=f"not known: {sources} do not explain it")]
+    claims = wrong_result(kind, operations, evidence)[0] if operations else []
+    if not claims:
+        sources = "the nodes' traces" if evidence.traces else "the history, faults and leader changes"
+        claims = [Claim(text=f"not known: {sources} do not explain it")]
+    if hypothesis is not None:
+        return cause(UNKNOWN, [*claims, Claim(text=". The "), *hypothesis_claims(hypothesis)])
     if not operations:
         return cause(UNKNOWN, claims)
     last = max(operations, key=lambda operation: operation.invoked)
@@ -280,16 +333,44 @@ def _describe(
     else:
         own = [read for read in evidence.operations_at(stale) if read.node == example.node]
         shared = _shared(example, own, "stale-reads", f"stale reads on {example.node}", "completed")
-    # The read that reveals a loss may come much later, and an election much earlier.
-    moments = [example.span_ns]
-    cited = {claim.fault for claim in clearest.claims if claim.fault}
-    moments += [(fault.from_ns, fault.to_ns(evidence.end_ns)) for fault in evidence.faults if fault.id in cited]
-    return msgspec.structs.replace(
-        cause(UNKNOWN, [*clearest.claims, *shared]),
-        anomalies=tuple(position for position, _ in ordered),
-        circumstance=name,
-        log_lines=unusual_lines(clearest.nodes, moments, evidence),
-    )
+        shared += _outlasted(clearest, own, evidence) if example in own else []
+    found = cause(UNKNOWN, [*clearest.claims, *shared], [position for position, _ in ordered])
+    operations = evidence.operations_at(records[ordered[0][0]].operations)
+    model = evidence.about(operations)
+    periods = dict.fromkeys(clearest.nodes, _period(clearest, evidence))
+    if name in VERBS and not _is_explained_by_response(clearest):
+        periods = {**periods, **wrong_result(records[ordered[0][0]].kind, operations, model)[1]}
+    return with_account(msgspec.structs.replace(found, circumstance=name), periods, model)
+
+
+def _is_explained_by_response(found: Circumstance) -> bool:
+    """Returns True if a write went wrong while it was served. Otherwise a replica may have done so much later."""
+    return found.id == REFUSED_BUT_APPLIED or found.subject.outcome is EventType.INFO
+
+
+def _cited_faults(found: Circumstance, evidence: Evidence) -> list[Fault]:
+    cited = {claim.fault for claim in found.claims if claim.fault}
+    return [fault for fault in evidence.faults if fault.id in cited]
+
+
+def _period(found: Circumstance, evidence: Evidence) -> tuple[int, int]:
+    """Returns the period of the operation and its faults. A server notices a fault, or its end, a little later."""
+    moments = [*found.subject.span_ns]
+    for fault in _cited_faults(found, evidence):
+        moments += fault.from_ns, fault.to_ns(evidence.end_ns)
+    return min(moments) - BEFORE_NS, max(moments) + (BEFORE_NS if found.id in VERBS else NEAR_NS)
+
+
+def _outlasted(found: Circumstance, stale: Sequence[Operation], evidence: Evidence) -> list[Claim]:
+    """Says so if a node went on serving stale reads when no fault could explain them any more."""
+    late = [op for op in stale if not evidence.during(op.invoke.time - NEAR_NS, op.done_ns, evidence.faults)]
+    for fault in _cited_faults(found, evidence):
+        healed = fault.to_ns(evidence.end_ns)
+        if late and (last := late[-1]).invoke.time > healed:
+            delay = format_duration(last.done_ns - healed)
+            text = f". The last came {delay} after {fault.label} {fault.kind} had ended, when no fault was active"
+            return [Claim(text=text, fact="no-fault", time=last.invoke.time, until=last.done_ns, node=last.node)]
+    return []
 
 
 def _group_clearness(found: Circumstance, anomaly: StoredAnomaly) -> tuple[bool | int, ...]:

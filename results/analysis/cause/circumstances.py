@@ -19,7 +19,7 @@ from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
-from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING
+from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING, REMOVALS
 from raftstorm.results.analysis.cause.disruptions import (
     CRASH_VERBS,
     NEAR_NS,
@@ -46,6 +46,7 @@ from raftstorm.results.analysis.cause.formatting import (
     operation_claim,
     trace_claim,
 )
+from raftstorm.results.analysis.cause.hypotheses import APPLIED_TWICE, describe_response
 from raftstorm.results.analysis.cause.missed_writes import Miss, disappearance, final_reads, find_miss, shows
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.isolation import Isolation
@@ -61,7 +62,7 @@ LAGGING_NODE: Final = "lagging-node"
 TIMED_OUT: Final = "applied-twice-after-timeout"
 REPEATED: Final = "applied-twice-after-crash"
 _LOSSES: Final = {Effect.CHANGES_VERSION: "lost-in-upgrade", Effect.LOSES_UNSYNCED_DATA: "lost-in-power-loss"}
-_DUPLICATES: Final = ("duplicated", "duplicate-elements", "took-effect-twice")
+DUPLICATES: Final = ("duplicated", "duplicate-elements", "took-effect-twice", "seen-twice")
 """The kinds of anomaly in which one request had several effects."""
 
 
@@ -79,7 +80,7 @@ def find_circumstance(kind: str, operations: Sequence[Operation], evidence: Evid
     """Returns the circumstance that explains an anomaly, or None if the evidence shows none."""
     if not operations:
         return None
-    if kind in _DUPLICATES:
+    if kind in DUPLICATES:
         return _applied_twice(operations, evidence)
     if any(served_elsewhere(operation, evidence) for operation in operations):
         return None
@@ -372,22 +373,20 @@ def _applied_twice(operations: Sequence[Operation], evidence: Evidence) -> Circu
     for attempt in attempts:
         if attempt.outcome is EventType.INFO and attempt.completion is not None and (node := attempt.node):
             text = f"{describe_operation(attempt)} got no definite response from {node}"
-            why = f" at {format_time(attempt.done_ns)} ({plain(attempt.completion.error or 'no reason given', 40)})"
+            why = f" at {format_time(attempt.done_ns)} ({plain(attempt.completion.error or 'no reason given', 400)})"
             return Circumstance(TIMED_OUT, attempt, [operation_claim(text + why, attempt), repeated], [node])
-    if len(attempts) == 1 and read.f in OBSERVING:
-        for attempt in attempts:
-            done = attempt.done_ns
-            for crash in crashes(evidence):
-                if done < crash.from_ns <= min(done + NEAR_NS, read.invoke.time) and read.node in crash.names(
-                    "targets"
-                ):
-                    claims = [
-                        operation_claim(f"{describe_operation(attempt)} was sent once", attempt),
-                        fault_claim(
-                            f", {format_duration(crash.from_ns - done)} before {_describe_crash(crash)}",
-                            crash,
-                            evidence,
-                        ),
-                    ]
-                    return Circumstance(REPEATED, attempt, [*claims, repeated], crash.names("targets"))
-    return None
+    if len(attempts) != 1 or (attempt := attempts[0]).outcome is not EventType.OK or read.f in REMOVALS:
+        return None  # a queue may have delivered one element twice
+    done = attempt.done_ns
+    for crash in crashes(evidence):
+        if done < crash.from_ns <= min(done + NEAR_NS, read.invoke.time) and read.node in crash.names("targets"):
+            claims = [
+                operation_claim(f"{describe_operation(attempt)} was sent once", attempt),
+                fault_claim(
+                    f", {format_duration(crash.from_ns - done)} before {_describe_crash(crash)}", crash, evidence
+                ),
+            ]
+            return Circumstance(REPEATED, attempt, [*claims, repeated], crash.names("targets"))
+    acknowledged = operation_claim(f"{describe_operation(attempt)} {describe_response(attempt)}", attempt)
+    twice = operation_claim(", and was applied twice although the client called it once", attempt, APPLIED_TWICE)
+    return Circumstance(APPLIED_TWICE, attempt, [acknowledged, twice], [attempt.node] if attempt.node else [])

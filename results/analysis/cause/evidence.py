@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
+from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.cluster.node_timelines import Leadership, NodeState
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
@@ -14,7 +16,11 @@ from raftstorm.checkers.operations.operation import OBSERVING, PUTS, REGISTER_UP
 from raftstorm.results.model.run_model import RunModel
 
 
+@dataclass(frozen=True)
 class Evidence(RunModel):
+    checkers: Mapping[str, Sequence[Checker]] = field(default_factory=dict)
+    """The checkers of each workload, which test hypotheses. Without them, none is tested."""
+
     @cached_property
     def _acknowledged(self) -> tuple[list[int], list[Operation]]:
         """The events at which the highest acknowledged log index grew, and the corresponding commands."""

@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.servers.server_exits import QUOTED_LINES
 from raftstorm.results.analysis.cause.consequences import may_cause
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, ROUNDING_NS, from_simulator
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -21,6 +22,7 @@ from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
 from raftstorm.results.storage.claims import Cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
+from raftstorm.results.storage.untrusted_values import listing
 
 
 def with_expected(verdict: dict[str, Any], patterns: Sequence[str], system: str, evidence: Evidence) -> dict[str, Any]:
@@ -66,7 +68,7 @@ def _covered(
     for group in failure_groups(run, verdict):
         # Only the main symptom counts: expecting stale reads must not hide lost writes that also cause one.
         main = {
-            position: matching_pattern(failure, anomalies[position].text, patterns)
+            position: matching_pattern(failure, _message(anomalies[position]), patterns)
             for position, failure in failures.items()
             if failure == group.primary
         }
@@ -82,11 +84,15 @@ def _covered(
     return covered | matched
 
 
+def _message(anomaly: StoredAnomaly) -> str:
+    """Returns what `containing` searches. For an exit, that includes the last lines that earlier releases quoted."""
+    lines = [*filter(None, (str(line).strip() for line in listing(anomaly.details.get("log"))))][-QUOTED_LINES:]
+    return f"{anomaly.text} Its log ends with: {' / '.join(lines)}" if lines else anomaly.text
+
+
 def _follows(cause: Failure, cause_ns: int | None, failure: Failure, failure_ns: int | None) -> bool:
     # An unmatched anomaly of the same name is what `containing` sets apart.
-    if failure.group_key == cause.group_key or (
-        failure_ns is None and (failure.rule == CRASH or failure.kind == NODE_FAILED)
-    ):
+    if failure.has_name_of(cause) or (failure_ns is None and (failure.rule == CRASH or failure.kind == NODE_FAILED)):
         return False
     is_later = (inf if failure_ns is None else failure_ns + ROUNDING_NS) >= (cause_ns or 0)
     return is_later and may_cause(cause, failure)

@@ -1,14 +1,16 @@
 """Selects the lines of the servers' logs that bear on an anomaly.
 
 A server under faults logs errors all the time, so a line that merely coincides with an anomaly is never given as its
-cause. It is only quoted, and only if the cluster logs nothing like it while no fault is active. Lines whose time
-on the run's clock is not known to within a second are ignored.
+cause. It is only quoted, and the rarer such lines are in the rest of the run, the sooner. Lines whose time on the run's
+clock is not known to within a second are ignored.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from math import log2
 from typing import Final, NamedTuple
 
 import msgspec
@@ -18,12 +20,11 @@ from raftstorm.results.analysis.cause.disruptions import NEAR_NS
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.model.logs.lines import WARNING, find_timestamp
 from raftstorm.results.storage.claims import Claim
-from raftstorm.results.storage.untrusted_values import mapping, plain, shorten
+from raftstorm.results.storage.untrusted_values import mapping, plain
 
 BEFORE_NS: Final = 500_000_000
 """Lines logged up to this long before the invocation are included."""
-MAX_CHARACTERS: Final = 120
-MAX_LINES: Final = 6
+MAX_CHARACTERS: Final = 240
 MAX_SUPPORTING_LINES: Final = 2
 MAX_UNCERTAINTY_NS: Final = 1_000_000_000
 _LEVEL: Final = re.compile(
@@ -31,14 +32,36 @@ _LEVEL: Final = re.compile(
 )
 _VARIABLE: Final = re.compile(r"\w*\d\w*")
 _TOPICS: Final = (
-    re.compile(r"roll(?:ing|ed)? ?back|truncat|discard|diverg|corrupt|rewinding|_rewind|flushing old", re.I),
     re.compile(
-        r"demot|promot|step(?:ping|ped|s)? ?down|relinquish|became|new .*leader|transition|mode enabled|switch-master",
+        r"roll(?:ing|ed)? ?back|truncat|discard|diverg|corrupt|rewinding|_rewind|flushing old|clearing|mismatch|conflict"
+        r"|restor|(?:install|receiv|appl|load)\w* .*snapshot|no such file|checksum|repair",
         re.I,
     ),
-    re.compile(r"leader|primary|master|elect|quorum|majority|recover|restor", re.I),
+    re.compile(
+        r"demot|promot|step(?:ping|ped|s)? ?down|relinquish|became|new .*leader|transition|mode enabled|switch-master"
+        r"|entering \w+ state|(?:lost|acquir\w+) (?:leader|lock)",
+        re.I,
+    ),
+    re.compile(r"leader|primary|master|elect|quorum|majority|recover|snapshot", re.I),
 )
-"""Words about discarded data, changes of role, and replication in general, from most to least telling."""
+"""Words about replaced data, changes of role, and replication in general, from most to least telling."""
+_NETWORK_ERROR: Final = re.compile(
+    r"connection (?:refused|reset)|broken pipe|i/o timeout|deadline exceeded|no route|\bEOF\b|dial tcp|closed network",
+    re.I,
+)
+_NOISE: Final = len(_TOPICS) + 3
+"""Every fault causes network errors, in so many variants that each of them looks rare."""
+_JSON_METADATA: Final = ("level", "ts", "time", "timestamp", "msg", "stacktrace", "logger", "s", "c", "ctx", "svc")
+_ATTRIBUTE: Final = re.compile(r" (?=[\w.-]+=)|(?<=[.;]) ")
+
+Periods = Mapping[str, tuple[int, int]]
+"""The nodes of interest, each with a period in nanoseconds."""
+
+
+class Ranked(NamedTuple):
+    rank: float
+    """Lower is more telling. Twice as many occurrences in the rest of the run add 1."""
+    claim: Claim
 
 
 class LogLine(NamedTuple):
@@ -57,42 +80,49 @@ def logged(operation: Operation, evidence: Evidence) -> Iterator[Claim]:
     mention = re.compile(rf"(?<![^\W_]){re.escape(key)}(?![^\W_])")
     lines = (line for line in _timed_lines(node, evidence) if begin - BEFORE_NS <= line.time <= end)
     for line in [line for line in lines if mention.search(line.text) and WARNING.search(line.text)][-1:]:
-        text = f". {node} logged at that time: {_message(line.text)}"
+        text = f". {node} logged at that time: {log_message(line.text)}"
         yield Claim(text=text, time=line.time, node=node, log_line=line.number)
 
 
-def unusual_lines(nodes: Sequence[str], periods: Sequence[tuple[int, int]], evidence: Evidence) -> tuple[Claim, ...]:
-    """Returns the most telling lines that the nodes logged in or just after the periods, best first.
+def unusual_lines(periods: Periods, evidence: Evidence) -> list[Ranked]:
+    """Returns the messages that the nodes logged in their periods, except those that are routine without faults.
 
-    The nodes take turns, and a message that differs from an earlier one only in its numbers is omitted. The sidecars
-    and other tiers share one turn, and are quoted only on data and roles."""
-    supporting = _supporting_logs(nodes, evidence)
-    logs = {name: [*_timed_lines(name, evidence)] for name in (*nodes, *supporting)}
+    Messages that differ only in their numbers count as one. Sidecars and other tiers are quoted only on data and
+    roles."""
+    if not periods:
+        return []
+    whole = min(begin for begin, _ in periods.values()), max(end for _, end in periods.values())
+    supporting = _supporting_logs([*periods], evidence)
+    watched = dict.fromkeys(supporting, whole) | {**periods}
+    near: dict[tuple[str, str], LogLine] = {}
+    elsewhere: dict[str, set[tuple[str, int]]] = defaultdict(set)
+    for log in evidence.logs:
+        begin, end = watched.get(log, whole)
+        for line in _timed_lines(log, evidence):
+            template = _template(line.text)
+            if not begin <= line.time <= end:
+                elsewhere[template].add((log, line.time // NEAR_NS))  # a burst counts once
+            elif log in watched and (line.time >= 0 or end < NEAR_NS):
+                near.setdefault((log, template), line)
+    found, from_supporting = [], []
+    for (log, template), line in near.items():
+        topic = _topic(line.text)
+        if not template or (topic and _is_routine(elsewhere[template], evidence)):
+            continue
+        claim = Claim(text=log_message(line.text), time=line.time, node=log, log_line=line.number)
+        ranked = Ranked(topic + log2(1 + len(elsewhere[template])), claim)
+        if log in periods:
+            found.append(ranked)
+        elif topic < len(_TOPICS):
+            from_supporting.append(ranked)
+    return found + sorted(from_supporting, key=lambda each: each.rank)[:MAX_SUPPORTING_LINES]
 
-    def is_near(time: int) -> bool:
-        return any(begin - BEFORE_NS <= time <= end + NEAR_NS for begin, end in periods)
 
-    first = evidence.operations[0].invoke.time if evidence.operations else 0
-    usual = {
-        _template(line.text)
-        for lines in logs.values()
-        for line in lines
-        if first + NEAR_NS < line.time <= evidence.end_ns and not is_near(line.time)
-        if not evidence.during(line.time - 2 * NEAR_NS, line.time)
-    }
-
-    def best(names: Sequence[str]) -> list[tuple[int, LogLine]]:
-        near = sorted((line for name in names for line in logs[name] if is_near(line.time)), reverse=True)
-        distinct = {_template(line.text): line for line in near}
-        return sorted((_rank(line.text), line) for template, line in distinct.items() if template not in usual)
-
-    groups = [best([node]) for node in nodes]
-    groups.append([each for each in best(supporting) if each[0] < len(_TOPICS)][:MAX_SUPPORTING_LINES])
-    turns = [(turn, rank, line) for group in groups for turn, (rank, line) in enumerate(group)]
-    return tuple(
-        Claim(text=_message(line.text), time=line.time, node=line.log, log_line=line.number)
-        for *_, line in sorted(turns, key=lambda each: each[:2])[:MAX_LINES]
-    )
+def _is_routine(occurrences: set[tuple[str, int]], evidence: Evidence) -> bool:
+    """Returns True if a message also occurs under load while no fault is or just was active."""
+    times = (interval * NEAR_NS for _, interval in occurrences)
+    during_load = (time for time in times if NEAR_NS <= time <= evidence.end_ns)
+    return any(not evidence.during(time - 2 * NEAR_NS, time + NEAR_NS) for time in during_load)
 
 
 def _supporting_logs(nodes: Sequence[str], evidence: Evidence) -> list[str]:
@@ -102,14 +132,16 @@ def _supporting_logs(nodes: Sequence[str], evidence: Evidence) -> list[str]:
     return [name for name in evidence.logs if nodes and name not in nodes and name.partition("/")[0] not in peers]
 
 
-def _rank(line: str) -> int:
-    message = _message(line)
+def _topic(line: str) -> int:
+    message = log_message(line)
+    if _NETWORK_ERROR.search(message):
+        return _NOISE
     other = len(_TOPICS) + (WARNING.search(line) is None)
     return next((rank for rank, words in enumerate(_TOPICS) if words.search(message)), other)
 
 
 def _template(line: str) -> str:
-    return _VARIABLE.sub("#", _message(line))
+    return _VARIABLE.sub("#", log_message(line))
 
 
 def _timed_lines(log: str, evidence: Evidence) -> Iterator[LogLine]:
@@ -119,16 +151,27 @@ def _timed_lines(log: str, evidence: Evidence) -> Iterator[LogLine]:
             yield LogLine(line.time, line.number, line.text, log)
 
 
-def _message(line: str) -> str:
-    """Returns a line's message without its timestamp and level."""
+def log_message(line: str) -> str:
+    """Returns a line's message without its timestamp and level. A long one loses its last attributes or sentences."""
+    message = _structured_message(line) if line.startswith("{") else ""
+    if not message:
+        timestamp = find_timestamp(line)
+        rest = line[timestamp.end if timestamp else 0 :]
+        if (level := WARNING.search(rest, 0, 30)) is not None:
+            rest = rest[level.end() :]
+        message = _LEVEL.sub("", rest).strip()
+    if len(message) > MAX_CHARACTERS:
+        breaks = [found.start() for found in _ATTRIBUTE.finditer(message, 0, MAX_CHARACTERS)]
+        message = message[: breaks[-1]] if breaks else message
+    return plain(message, 10 * MAX_CHARACTERS)
+
+
+def _structured_message(line: str) -> str:
     try:
         record = msgspec.json.decode(line, type=dict[str, object])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
-        record = {}
-    attributes = [f"{name}={value}" for name, value in mapping(record.get("attr")).items() if isinstance(value, str)]
-    parsed = " ".join([str(record["msg"]), *attributes]) if "msg" in record else ""
-    timestamp = find_timestamp(line)
-    rest = line[timestamp.end if timestamp else 0 :]
-    if (level := WARNING.search(rest, 0, 30)) is not None:
-        rest = rest[level.end() :]
-    return shorten(plain(parsed or _LEVEL.sub("", rest).strip(), 1000), MAX_CHARACTERS)
+        return ""
+    fields = mapping(record.get("attr")) or {name: each for name, each in record.items() if name not in _JSON_METADATA}
+    names = sorted(fields, key=lambda name: name not in ("error", "caller"))
+    attributes = [f"{name}={fields[name]}" for name in names if isinstance(fields[name], str | int)]
+    return " ".join([str(record["msg"]), *attributes]) if "msg" in record else ""

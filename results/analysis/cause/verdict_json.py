@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from itertools import product
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -11,6 +12,8 @@ import msgspec
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.cause.analysis import causes
 from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.hypotheses import VERBS
+from raftstorm.results.analysis.cause.missed_writes import find_miss
 from raftstorm.results.analysis.failure_signature import failure_groups, signatures
 from raftstorm.results.analysis.read_consistency import stale_reads
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
@@ -32,7 +35,33 @@ def with_causes(verdict: Mapping[str, Any], evidence: Evidence) -> dict[str, Any
         "cause": serialized[0] if serialized else None,
         "other_causes": serialized[1:],
     }
-    return with_failures(first | {name: value for name, value in verdict.items() if name not in first})
+    rest = {name: value for name, value in verdict.items() if name not in first}
+    if found:
+        anomalies = [_with_return(anomaly, evidence) for anomaly in verdict["anomalies"]]
+        rest["anomalies"] = _with_suspected_writes(anomalies, found, evidence)
+    return with_failures(first | rest)
+
+
+def _with_return(anomaly: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
+    """Notes when a "lost" value was read again. A checker names the kind from its counterexample alone."""
+    if anomaly.get("kind") not in ("lost-write", "lost-element"):
+        return anomaly
+    miss = find_miss(anomaly["kind"], evidence.operations_at(anomaly.get("operations") or ()), evidence)
+    if miss is None or not (later := miss.seen_after(miss.reader.done_ns)):
+        return anomaly
+    return anomaly | {"details": {**anomaly.get("details", {}), "returned_ns": later[0].done_ns}}
+
+
+def _with_suspected_writes(anomalies: Sequence[Any], found: Sequence[Cause], evidence: Evidence) -> list[Any]:
+    """Adds the write of each hypothesis to the counterexamples on its key, where a checker may have had no use for it."""
+    extended = [*anomalies]
+    for each in found:
+        writes = [claim for claim in each.claims if claim.fact in VERBS][:1]
+        for position, write in product(each.anomalies, writes):
+            operations = extended[position].get("operations") or []
+            if any(op.key == write.key for op in evidence.operations_at(operations)):
+                extended[position] = extended[position] | {"operations": sorted({*operations, write.operation})}
+    return extended
 
 
 def with_failures(verdict: Mapping[str, Any]) -> dict[str, Any]:
@@ -43,6 +72,7 @@ def with_failures(verdict: Mapping[str, Any]) -> dict[str, Any]:
         {
             "id": group.primary.id,
             "title": group.title,
+            **({"site": group.primary.site} if group.primary.site else {}),
             "anomalies": [position for position, symptom in symptoms if symptom in group.symptoms],
         }
         for group in failure_groups({}, stored)

@@ -121,7 +121,9 @@ def test_one_circumstance_is_one_failure_that_matches_its_old_signatures():
     assert len(old) == 2
     assert all(map(group.matches, old))
     assert {*group.symptoms} == {each.primary for each in old}
-    assert group.cause.endswith("All 3 lost writes were acknowledged on n1 between 1.1 s and 2.5 s")
+    assert group.cause.partition(". Most unusual")[0].endswith(
+        "All 3 lost writes were acknowledged on n1 between 1.1 s and 2.5 s"
+    )
     assert "Logs          n1 at 5.0 s: Starting rollback" in summary(after, width=200)
     assert "pinged" not in summary(after, width=200), "it also logs that without faults"
 

@@ -25,7 +25,7 @@ def why(log: str, *others: list[Event], **options: str) -> str:
 @pytest.mark.parametrize(
     "line",
     [
-        '{"level":"warn","ts":"2023-11-14T22:13:21.900Z","caller":"a.go:1","msg":"r1 is slow"}',
+        '{"level":"warn","ts":"2023-11-14T22:13:21.900Z","msg":"r1 is slow"}',
         "[41] 2023/11/14 22:13:21.900000 [WRN] r1 is slow",
         "2023-11-14 22:13:21,900 n1 ERROR: r1 is slow",
     ],
@@ -63,7 +63,7 @@ def test_sidecars_and_other_tiers_are_quoted_on_roles() -> None:
 
     def quoted(*names: str) -> set[tuple[str | None, str]]:
         found = replace(evidence, run=run, logs={name: logs[name] for name in names})
-        return {(line.node, line.text) for line in unusual_lines(["n1"], [(19 * 10**8, 2 * 10**9)], found)}
+        return {(line.node, line.text) for _, line in unusual_lines({"n1": (19 * 10**8, 3 * 10**9)}, found)}
 
     assert quoted(*logs) == {("n1", "restarting"), ("n5", "became leader"), ("n1/agent", "demoting self")}
     assert quoted("watcher", "dashboard", "n2") == {("watcher", "-sdown master main")}

@@ -60,7 +60,7 @@ def test_a_pass_states_its_evidence_and_excuses_nodes_without_clients(tmp_path):
     folder = store_run(tmp_path, topology=[{"name": "n1"}, {"name": "store", "clients": False}])
     verdict = check_run(folder)
     assert (verdict["verdict"], verdict["gaps"]) == ("valid", [])
-    assert verdict["tested"] == ["Every acknowledged write was read back.", "Clients reached every node."]
+    assert verdict["tested"] == ["Every written key was read at the end.", "Clients reached every node."]
     assert " ".join(verdict["tested"]) in summary(verdict, width=400)
 
 

@@ -71,7 +71,7 @@ def test_a_correct_server_is_valid_and_every_key_is_read_back(monkeypatch):
     extend_main_phase(monkeypatch.setattr)
     verdict = verdict_of(*RUN)
     assert verdict["verdict"] == verdicts(verdict)["custom: linearizable"] == "valid"
-    assert "Every acknowledged write was read back." in json.dumps(verdict)
+    assert "Every written key was read at the end." in json.dumps(verdict)
     history = decode((LATEST / "history.jsonl").read_bytes())
     assert any(op.f == "lookup" and op.completion.value is None for op in history.operations), "null stays null"
     booked = [op for op in history.operations if op.f == "book"]

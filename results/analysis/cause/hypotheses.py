@@ -1,0 +1,218 @@
+"""Tests whether one misreported write explains an anomaly: it was applied twice, although refused, or never.
+
+A hypothesis changes the history of one key, and counts only if the workload's own checkers then find that history
+valid. That shows that it is sufficient, not that it happened: adding 3 twice looks like losing a subtraction of 3. So
+the sentence names the rivals, and a hypothesis becomes a circumstance only if the evidence prefers it to them.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from statistics import median
+from typing import Final, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from raftstorm.checkers.checker import Budget, Checker, Recording
+from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.history import History, Operation
+from raftstorm.checkers.operations.operation import is_read_only
+from raftstorm.checkers.runner import run_checker
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.formatting import (
+    describe_operation,
+    format_duration,
+    format_time,
+    operation_claim,
+)
+from raftstorm.results.storage.claims import Claim
+from raftstorm.results.storage.stored_verdict import StoredAnomaly
+from raftstorm.results.storage.untrusted_values import listing, plain
+
+APPLIED_TWICE: Final = "applied-twice"
+REFUSED_BUT_APPLIED: Final = "refused-but-applied"
+NEVER_APPLIED: Final = "never-applied"
+VERBS: Final = {
+    APPLIED_TWICE: "applied twice",
+    REFUSED_BUT_APPLIED: "applied",
+    NEVER_APPLIED: "never applied",
+}
+_NOT_SENT: Final = ("connect", "connection-refused", "no-hello")
+MAX_KEYS: Final = 6
+MAX_CANDIDATES: Final = 40
+"""The number of writes of a key on which each kind of hypothesis is tried, the most suspicious first."""
+TIME_LIMIT_S: Final = 4.0
+"""The processor time for all hypotheses of a run."""
+SLOW_FACTOR: Final = 5
+"""A write that took this many times the median may have been retried."""
+
+
+class Hypothesis(NamedTuple):
+    kind: str
+    write: Operation
+    is_slow: bool = False
+    further: Sequence[Operation] = ()
+    """Other refused writes that must have been applied too."""
+
+
+class Explanation(NamedTuple):
+    best: Hypothesis
+    rivals: Sequence[Hypothesis]
+    """The best hypothesis of each other kind that fits."""
+    is_preferred: bool
+    """True if the evidence is stronger for `best` than for any rival."""
+
+
+def explain_keys(anomalies: Iterable[StoredAnomaly], evidence: Evidence) -> dict[str | None, Explanation]:
+    """Returns the best hypothesis for each key of the anomalies that one makes valid.
+
+    One bug tends to do the same to several keys, so a kind that fits more of them is preferred."""
+    by_key: dict[str | None, StoredAnomaly] = {}
+    for anomaly in anomalies:
+        if operations := evidence.operations_at(anomaly.operations):
+            by_key.setdefault(operations[-1].key, anomaly)
+    deadline = time.process_time() + TIME_LIMIT_S
+    budget = Budget(lambda: deadline - time.process_time())
+    fits = {key: _Key(key, by_key[key], evidence, budget).fitting() for key in [*by_key][:MAX_KEYS]}
+    keys_explained = Counter(each.kind for found in fits.values() for each in found)
+
+    def support(hypothesis: Hypothesis) -> tuple[int, bool]:
+        return keys_explained[hypothesis.kind], hypothesis.is_slow
+
+    explanations = {}
+    for key, found in fits.items():
+        if found:
+            best, *rivals = sorted(found, key=support, reverse=True)
+            explanations[key] = Explanation(best, rivals, all(support(best) > support(each) for each in rivals))
+    return explanations
+
+
+class _Key:
+    """The operations on the key of one anomaly, and the checkers of their workload."""
+
+    def __init__(self, key: str | None, anomaly: StoredAnomaly, evidence: Evidence, budget: Budget) -> None:
+        self._operations = evidence.on_key(key)
+        self._budget = budget
+        self._checkers: Sequence[Checker] = evidence.checkers.get(anomaly.checker.rpartition(": ")[0], ())
+        self._mentioned = {*anomaly.operations, *map(int, listing(anomaly.details.get("also_told_of")))}
+        self._end = max(op.done_ns for op in evidence.operations_at(anomaly.operations))
+        durations = [_duration(op) for op in self._operations if op.outcome is EventType.OK]
+        self._slow_ns = SLOW_FACTOR * median(durations or [0])
+
+    def fitting(self) -> list[Hypothesis]:
+        """Returns the likeliest hypothesis of each kind that makes the key valid."""
+        recording = Recording(_history(self._operations, "", ()))
+        verdicts = [(checker, self._verdict(checker, recording)) for checker in self._checkers]
+        failing = [checker for checker, verdict in verdicts if verdict is Verdict.INVALID]
+        if not failing:  # the anomaly needs other keys, or log indexes
+            return []
+        self._checkers = [*failing, *(checker for checker, verdict in verdicts if verdict is Verdict.VALID)]
+        writes = sorted(filter(self._may_matter, self._operations), key=self._suspicion, reverse=True)
+        refused = [op for op in writes if op.outcome is EventType.FAIL]
+        possible = [op for op in writes if op.outcome is not EventType.FAIL]
+        acknowledged = [op for op in possible if op.outcome is EventType.OK]
+        found = (
+            self._first(REFUSED_BUT_APPLIED, refused) or self._several_refused(refused),
+            self._first(APPLIED_TWICE, possible),
+            self._first(NEVER_APPLIED, acknowledged),
+        )
+        return [*filter(None, found)]
+
+    def _may_matter(self, op: Operation) -> bool:
+        was_sent = _error(op).partition(":")[0] not in _NOT_SENT
+        return was_sent and op.invoke.time <= self._end and not is_read_only(op.f, op.invoke.value, op.invoke.read)
+
+    def _suspicion(self, op: Operation) -> tuple[bool, bool, int]:
+        return _duration(op) > self._slow_ns, op.invoked in self._mentioned, op.invoked
+
+    def _first(self, kind: str, writes: Sequence[Operation]) -> Hypothesis | None:
+        named = [op for op in writes[MAX_CANDIDATES:] if op.invoked in self._mentioned]
+        for write in (*writes[:MAX_CANDIDATES], *named):
+            if self._is_valid(kind, [write]):
+                return Hypothesis(kind, write, _duration(write) > self._slow_ns)
+        return None
+
+    def _several_refused(self, refused: Sequence[Operation]) -> Hypothesis | None:
+        """A leader that steps down refuses all its pending writes at once. Finds a minimal set that was applied."""
+        needed = [*refused[:MAX_CANDIDATES]]
+        if not any(op.invoked in self._mentioned for op in needed) or not self._is_valid(REFUSED_BUT_APPLIED, needed):
+            return None
+        for write in needed[::-1]:
+            fewer = [op for op in needed if op is not write]
+            if self._is_valid(REFUSED_BUT_APPLIED, fewer):
+                needed = fewer
+        if self._budget.seconds_left() <= 0:
+            return None
+        return Hypothesis(REFUSED_BUT_APPLIED, needed[0], _duration(needed[0]) > self._slow_ns, needed[1:])
+
+    def _is_valid(self, kind: str, writes: Sequence[Operation]) -> bool:
+        if self._budget.seconds_left() <= 0:
+            return False
+        recording = Recording(_history(self._operations, kind, writes))
+        return all(self._verdict(checker, recording) is Verdict.VALID for checker in self._checkers)
+
+    def _verdict(self, checker: Checker, recording: Recording) -> Verdict:
+        return run_checker(checker, recording, self._budget, time.process_time).verdict
+
+
+def _history(operations: Sequence[Operation], kind: str, writes: Sequence[Operation]) -> History:
+    """Returns the history that a hypothesis assumes. It has no log indexes, since a second application has none."""
+    changed = {write.invoked for write in writes}
+    spare_process = max(op.process for op in operations)
+    events: list[Event] = []
+    for op in operations:
+        own = [op.invoke] if op.completion is None else [op.invoke, op.completion]
+        if op.invoked not in changed:
+            events += own
+            continue
+        if kind == APPLIED_TWICE:
+            events += own
+        outcome = {APPLIED_TWICE: op.outcome, REFUSED_BUT_APPLIED: EventType.INFO, NEVER_APPLIED: EventType.FAIL}[kind]
+        spare_process += 1
+        events.append(replace(op.invoke, process=spare_process))
+        if op.completion is not None:
+            assumed = replace(op.completion, process=spare_process, type=outcome, actual=msgspec.UNSET)
+            events.append(assumed if outcome is EventType.OK else replace(assumed, value=op.invoke.value))
+    events.sort(key=lambda event: event.index)
+    return History([replace(event, index=index, log_index=None, min_index=None) for index, event in enumerate(events)])
+
+
+def _duration(op: Operation) -> int:
+    return op.done_ns - op.invoke.time
+
+
+def _error(op: Operation) -> str:
+    return (op.completion and op.completion.error) or ""
+
+
+def hypothesis_claims(explanation: Explanation) -> Iterator[Claim]:
+    """Yields the sentence that states a hypothesis, and then its rivals."""
+    best = explanation.best
+    write = best.write
+    subject = "the key's history" if write.key is not None else "the history"
+    yield operation_claim(f"{describe_operation(write)} {describe_response(write, best.is_slow)}", write)
+    yield operation_claim(f", and {subject} is valid if it was {VERBS[best.kind]}", write, best.kind)
+    if best.further:
+        yield Claim(text=f" together with {plural(len(best.further), 'other refused write')}")
+    for rival in explanation.rivals:
+        what = f"{describe_operation(rival.write)} at {format_time(rival.write.done_ns)}"
+        refused = "the refused " if rival.kind == REFUSED_BUT_APPLIED else ""
+        yield operation_claim(f", or else if {refused}{what} was {VERBS[rival.kind]}", rival.write, rival.kind)
+
+
+def describe_response(write: Operation, with_duration: bool = True) -> str:
+    """Returns a predicate such as "was refused through n1 at 1.6 s (leadership lost)"."""
+    verbs = {EventType.OK: "was acknowledged", EventType.FAIL: "was refused"}
+    parts = [
+        verbs.get(write.outcome, "got no definite response"),
+        f"through {write.node}" if write.node else "",
+        f"at {format_time(write.done_ns)}",
+        f"after {format_duration(_duration(write))}" if with_duration else "",
+        f"({plain(_error(write), 400)})" if _error(write) else "",
+    ]
+    return " ".join(filter(None, parts))

@@ -1,0 +1,120 @@
+"""Hypotheses on the history, accounts of nodes, and the identity of crashes."""
+
+from dataclasses import replace
+
+import msgspec
+import pytest
+
+from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.history import History
+from raftstorm.checkers.objects import ObjectLinearizability
+from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
+from raftstorm.harness.run.checking.verdict_json import verdict_object
+from raftstorm.harness.systems.custom.session import error_text
+from raftstorm.results.analysis.cause.expected import with_expected
+from raftstorm.results.analysis.cause.verdict_json import with_causes
+from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure, failure_groups
+from raftstorm.results.storage.masking import known_secrets
+from raftstorm.results.views.headline import headlines
+from tests.results.cause.story import MS, done, fault, story
+
+
+def op(begin, end, f, value, **more):
+    return done(begin, end, f, value, index=None, process=begin, **more)
+
+
+def refused(begin, value):
+    invoke, completion = op(begin, begin + 10, "add", value)
+    return [invoke, msgspec.structs.replace(completion, type=EventType.FAIL, error="Refused: leadership lost")]
+
+
+def explained(model, events):
+    checker = ObjectLinearizability(model, name="own: linearizable")
+    evidence = replace(story(events), checkers={"own": [checker]})
+    recorded = [event for each in evidence.operations for event in (each.invoke, each.completion)]
+    history = History(sorted(recorded, key=lambda event: event.index))
+    return with_causes(verdict_object([checker.check(Recording(history), Budget())], history, ()), evidence)
+
+
+@pytest.mark.parametrize(
+    ("model", "events", "circumstance", "words"),
+    [
+        (
+            "counter",
+            [op(0, 10, "add", 1), op(20, 30, "read", 1), op(40, 900, "add", 5), op(950, 960, "read", 11)],
+            "applied-twice",
+            "add 5 of r1 was acknowledged through n1 at 0.9 s after 860 ms, and the key's history is valid if it was "
+            "applied twice",
+        ),
+        (
+            "counter",
+            [op(0, 10, "add", 1), op(40, 50, "add", 5), op(950, 960, "read", 1)],
+            "never-applied",
+            "add 5 of r1 was acknowledged",
+        ),
+        ("set", [refused(0, 1), op(40, 50, "read", [1])], "refused-but-applied", "(Refused: leadership lost)"),
+        ("set", [refused(0, 1), refused(1, 2), op(40, 50, "read", [1, 2])], "refused-but-applied", "1 other refused"),
+        ("counter", [op(0, 10, "add", 3), op(20, 30, "add", -3), op(40, 50, "read", 3)], "", ", or else if add -3"),
+        ("counter", [op(0, 10, "add", 1), op(40, 50, "read", 7)], "", "n1 served the read of r1"),
+    ],
+)
+def test_a_hypothesis_is_stated_only_if_it_makes_the_key_valid(model, events, circumstance, words):
+    verdict = explained(model, events)
+    cause = verdict["cause"]
+    assert cause["circumstance"] == circumstance
+    assert words in cause["text"]
+    if circumstance:
+        assert cause["claims"][0]["operation"] in verdict["anomalies"][0]["operations"]
+
+
+def test_an_element_that_returns_is_not_called_lost():
+    missed = [op(0, 10, "add", 1), op(20, 30, "read", [])]
+    assert headlines(explained("set", missed))[0].title == "Lost element on r1"
+    returned = explained("set", [*missed, op(40, 50, "read", [1])])
+    assert headlines(returned)[0].title == "Temporarily missing element on r1"
+    assert returned["failures"][0]["id"] == "own:lost-element"
+
+
+def traceback(function, line, index):
+    frame = f'  File "/srv/raft/log.py", line {line}, in {function}'
+    return ["Traceback (most recent call last):", frame, "    x[i]", "    ^^^^", f"IndexError: no entry {index}"]
+
+
+def crashed(*logs, events=()):
+    exits = [
+        ServerExit(node=f"n{number}", code=1, started=0, earliest=9000 * MS, time=9000 * MS, log=log)
+        for number, log in enumerate(logs, 1)
+    ]
+    evidence = story([op(0, 10, "read", 1), *events])
+    result = check_exits(exits, [], {exited.node: "\n".join(exited.log) for exited in exits})
+    return with_causes(verdict_object([result], History([]), ()), evidence), evidence
+
+
+def test_a_crash_is_identified_by_its_error_and_function():
+    verdict, evidence = crashed(traceback("term", 57, 3), traceback("term", 61, 99), traceback("append", 57, 3))
+    assert verdict["anomalies"][0]["text"].endswith("IndexError: no entry 3 (at raft/log.py:57 in term)")
+    assert [each["anomalies"] for each in verdict["failures"]] == [[0, 1], [2]]
+    first, second = failure_groups({}, verdict)
+    assert not first.matches(second)
+    released = FailureGroup((ObservedFailure(msgspec.structs.replace(first.primary, site=""), ""),))
+    assert released.matches(first)
+    expected = with_expected(verdict, ["node failed containing ^^^^ / IndexError: no entry 99"], "raft", evidence)
+    assert [bool(each.get("expected")) for each in expected["anomalies"]] == [False, True, False]
+
+
+def test_a_crash_is_traced_to_the_file_that_a_power_failure_tore():
+    events = fault("power", 5000, 8000, targets=["n1"])
+    torn = {"n1": {"files": [{"path": "0-data/state.json", "lost_bytes": 52, "kept_bytes": 12}]}}
+    events[1] = msgspec.structs.replace(events[1], evidence=torn)
+    verdict, _ = crashed(["12:00:01 [ERROR] read state: bad JSON"], events=events)
+    assert verdict["failures"][0]["site"] == "read state: bad JSON"
+    assert "In #1 power, data/state.json kept 12 of its 64 unsynced bytes" in verdict["cause"]["text"]
+
+
+def test_a_servers_message_is_masked_and_bounded():
+    known_secrets().add("ACCOUNT_TOKEN", "s3cr3t-t0ken-of-accounts")
+    assert error_text(OSError("leadership\nlost")) == "OSError: leadership lost"
+    text = error_text(OSError("x" * 190 + "s3cr3t-t0ken-of-accounts" + "y" * 5000))
+    assert "s3cr3t" not in text
+    assert len(text) < 250
