@@ -133,7 +133,8 @@ def _go(lines: Sequence[str]) -> Crash | None:
             break
         if (frame := _GO_FRAME.match(line)) and not _REPORTING_FRAME.search(frame[1]):
             function = call.removeprefix("created by ").rpartition("(" if call.endswith(")") else " in ")[0] or call
-            frames.append(f"{_short_path(frame[1])}:{frame[2]} in {function.rpartition('/')[2]}")
+            named = "" if call.startswith("goroutine ") else f" in {function.rpartition('/')[2]}"
+            frames.append(f"{_short_path(frame[1])}:{frame[2]}{named}")
             first_line = first_line or number
     return Crash(lines[0], frames[0], first_line, frames[:MAX_FRAMES]) if frames else None
 

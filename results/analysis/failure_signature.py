@@ -137,7 +137,7 @@ class FailureGroup:
         return self.primary.has_name_of(other.primary) or self.includes(other.primary) or other.includes(self.primary)
 
     def is_related(self, other: FailureGroup) -> bool:
-        """Like `matches`, but also accepts another anomaly of the same workload. That suits a replay of one schedule."""
+        """Like `matches`, but also accepts another anomaly of the same workload. That suits a replay."""
         return any(own.is_related(symptom) for own in self.symptoms for symptom in other.symptoms)
 
     def is_same(self, other: FailureGroup) -> bool:

@@ -194,7 +194,7 @@ def checked_facts(scenario, seed, *, indexes):
             facts[claim.fact] += 1
         for event in cause.account:
             assert not event.fact or is_true(event, run), (scenario, seed, indexes, event)
-            facts["account"] += 1
+            facts.update(["account", event.fact])
     return facts
 
 

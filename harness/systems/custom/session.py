@@ -34,7 +34,7 @@ MAX_MESSAGE_CHARACTERS: Final = 200
 
 
 def error_text(error: BaseException) -> str:
-    """Returns an exception's class and message for the history. Masking comes first, so that no secret is cut in two."""
+    """Returns an exception's class and message for the history. Masking comes first, so that no secret is split."""
     try:
         message = " ".join(mask(str(error), foreign=True).split())
     except Exception:  # the class is the user's

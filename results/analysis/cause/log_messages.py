@@ -33,8 +33,8 @@ _LEVEL: Final = re.compile(
 _VARIABLE: Final = re.compile(r"\w*\d\w*")
 _TOPICS: Final = (
     re.compile(
-        r"roll(?:ing|ed)? ?back|truncat|discard|diverg|corrupt|rewinding|_rewind|flushing old|clearing|mismatch|conflict"
-        r"|restor|(?:install|receiv|appl|load)\w* .*snapshot|no such file|checksum|repair",
+        r"roll(?:ing|ed)? ?back|truncat|discard|diverg|corrupt|rewinding|_rewind|flushing old|clearing"
+        r"|mismatch|conflict|restor|(?:install|receiv|appl|load)\w* .*snapshot|no such file|checksum|repair",
         re.I,
     ),
     re.compile(

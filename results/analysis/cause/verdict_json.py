@@ -53,7 +53,7 @@ def _with_return(anomaly: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
 
 
 def _with_suspected_writes(anomalies: Sequence[Any], found: Sequence[Cause], evidence: Evidence) -> list[Any]:
-    """Adds the write of each hypothesis to the counterexamples on its key, where a checker may have had no use for it."""
+    """Adds the write of each hypothesis to the counterexamples on its key, which may lack it."""
     extended = [*anomalies]
     for each in found:
         writes = [claim for claim in each.claims if claim.fact in VERBS][:1]

@@ -124,7 +124,7 @@ def test_one_circumstance_is_one_failure_that_matches_its_old_signatures():
     assert group.cause.partition(". Most unusual")[0].endswith(
         "All 3 lost writes were acknowledged on n1 between 1.1 s and 2.5 s"
     )
-    assert "Logs          n1 at 5.0 s: Starting rollback" in summary(after, width=200)
+    assert "5.0 s n1 logged: Starting rollback" in summary(after, width=200)
     assert "pinged" not in summary(after, width=200), "it also logs that without faults"
 
 
