@@ -35,6 +35,8 @@ PROBE: Final[Inode] = 1 << 62
 SYNC_JITTER: Final = (0.8, 1.2)
 """The range of the random factor applied to the delay of a slow sync."""
 BLOCK_BYTES: Final = 4096
+WRITE_THROUGH: Final = os.O_DIRECT | os.O_DSYNC
+"""The kernel follows a write to an O_SYNC or O_DSYNC file with a sync request, except for asynchronous direct I/O."""
 
 
 @dataclass
@@ -98,6 +100,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         self._rng = Random()
         self._handles: dict[int, Inode] = {}
         """The inode of each open file handle."""
+        self._write_through: set[int] = set()
         self._last_handle = 0
         self._probe = b""
         self._locks: dict[Inode, trio.Lock] = {}
@@ -135,7 +138,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         with self._errors():
             await self._before_change("create", parent_inode, name)
             inode = self.volume.create(parent_inode, name, self._node(mode, ctx))
-            return self._opened(inode), self._attributes(inode)
+            return self._opened(inode, flags), self._attributes(inode)
 
     async def mknod(self, parent_inode: Inode, name: bytes, mode: int, rdev: int, ctx: Any) -> Any:
         if not stat.S_ISREG(mode):
@@ -195,7 +198,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
             if flags & os.O_TRUNC and inode != PROBE:
                 await self._before_change("truncate", inode, grows=False)
                 self.volume.resize(inode, 0)
-            return self._opened(inode)
+            return self._opened(inode, flags)
 
     async def read(self, fh: int, off: int, size: int) -> bytes:
         with self._errors():
@@ -212,6 +215,8 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
             else:
                 self.volume.write(inode, off, buf)
                 self.volume.node(inode).mtime_ns = time.time_ns()
+                if fh in self._write_through:
+                    await self._make_durable(inode)
             return len(buf)
 
     async def setattr(self, inode: Inode, attr: Any, fields: Any, fh: int | None, ctx: Any) -> Any:
@@ -227,6 +232,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         """Does nothing, because closing a file does not make its data durable."""
 
     async def release(self, fh: int) -> None:
+        self._write_through.discard(fh)
         inode = self._handles.pop(fh, None)
         if inode is not None and inode != PROBE:
             self.volume.closed(inode)
@@ -344,11 +350,13 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
 
     # Handles and attributes
 
-    def _opened(self, inode: Inode) -> Any:
+    def _opened(self, inode: Inode, flags: int) -> Any:
         if inode != PROBE:
             self.volume.opened(inode)
         self._last_handle += 1
         self._handles[self._last_handle] = inode
+        if flags & WRITE_THROUGH == WRITE_THROUGH:
+            self._write_through.add(self._last_handle)
         return pyfuse3.FileInfo(fh=self._last_handle, keep_cache=False)
 
     def _inode(self, handle: int) -> Inode:
