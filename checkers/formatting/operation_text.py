@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+from itertools import accumulate
 from typing import Any, Final
 
 import msgspec
@@ -34,8 +35,13 @@ _NOUNS: Final = {name: name for name in ("acquire", "release", "dequeue", "pop",
 
 
 def value(any_value: Any) -> str:
-    """Formats a value as JSON, truncated if it is long."""
+    """Formats a value as JSON. A long list has its first elements and a count of the others; other values are cut."""
     text = msgspec.json.encode(any_value).decode()
+    if len(text) > MAX_VALUE_LENGTH and isinstance(any_value, list):
+        elements = [msgspec.json.encode(each).decode() for each in any_value[:MAX_VALUE_LENGTH]]
+        shown = sum(width < MAX_VALUE_LENGTH - 20 for width in accumulate(len(each) + 1 for each in elements))
+        if shown:
+            return f"[{','.join(elements[:shown])} and {len(any_value) - shown:,} more]"
     return text if len(text) <= MAX_VALUE_LENGTH else text[: MAX_VALUE_LENGTH - 3] + "..."
 
 

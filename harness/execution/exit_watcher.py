@@ -71,6 +71,9 @@ class ExitWatcher:
         self._nemesis: list[Event] = []
         self._downtimes: list[Downtime] = []
         self._reported: list[ServerExit] = []
+        self._failed_restarts: set[tuple[str, int | None]] = set()
+        self.on_failed_restart: Callable[[ServerExit], None] = lambda exited: None
+        """Is told of a fault's first failed attempt to start a server, long before the attempts run out."""
         self._watchdog = Watchdog(world, system, self.is_held, self._follows_disk_fault)
 
     @property
@@ -136,6 +139,8 @@ class ExitWatcher:
                 if exited not in self._reported and (is_crash(exited, self._downtimes) or await self._panicked(exited)):
                     self._reported.append(exited)
                     await on_crash(exited)
+                elif exited not in self._reported:
+                    self._notice_failed_restart(exited)
             for server in self._servers:
                 if server.down and server.exits and not is_crash(server.exits[-1], self._downtimes):
                     self._watchdog.on_down(server.node, server.exits[-1])
@@ -143,6 +148,14 @@ class ExitWatcher:
                 self._world.raise_unretrieved()
             await self._world.sleep(TICK_S)
             await self._inspect([server for server in self._servers if self._is_due(server)])
+
+    def _notice_failed_restart(self, exited: ServerExit) -> None:
+        covering = [period for period in self._downtimes if period.covers(exited)]
+        if covering and not exited.expected and not any(period.caused(exited) for period in covering):
+            attempt = exited.node, covering[-1].healing
+            if attempt not in self._failed_restarts:
+                self._failed_restarts.add(attempt)
+                self.on_failed_restart(exited)
 
     async def _panicked(self, exited: ServerExit) -> bool:
         """Returns whether the log has a new anomaly. Each exit is examined once."""

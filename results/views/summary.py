@@ -19,6 +19,7 @@ from raftstorm.results.storage.stored_verdict import (
     AnyVerdict,
     FaultCounts,
     OperationCounts,
+    Phase,
     Served,
     StoredVerdict,
     decode_verdict,
@@ -137,7 +138,7 @@ def _statistics(verdict: StoredVerdict) -> Iterator[Field]:
     yield Field("Operations", _operations(verdict.operations), 4)
     yield Field("Faults", "" if verdict.faults is None else _faults(verdict.faults), 4)
     yield Field("Reads", "; ".join(dict.fromkeys(_read_modes(verdict))), 5)
-    yield Field("Availability", _served(details.workloads, details.groups), 5)
+    yield Field("Availability", _served(details.workloads, details.groups, verdict.phases), 5)
     if failover := availability_text.failover_text(details):
         yield Field("Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}", 6)
     if recovery := availability_text.recovery_text(details):
@@ -192,7 +193,7 @@ def _reads(mode: Mode) -> str:
     return text
 
 
-def _served(workloads: Sequence[Served], groups: Sequence[Served]) -> str:
+def _served(workloads: Sequence[Served], groups: Sequence[Served], phases: Sequence[Phase]) -> str:
     total = sum(row.operations for row in workloads)
     if not total:
         return ""
@@ -200,6 +201,9 @@ def _served(workloads: Sequence[Served], groups: Sequence[Served]) -> str:
     worst = max([*groups, *workloads], key=lambda row: row.longest_gap_s or 0)
     gap = availability_text.time_text(1000 * (worst.longest_gap_s or 0))
     where = f" in group {plain(worst.name, 40)}" if worst in groups else ""
+    main_end = next((phase.end for phase in phases if phase.name == "main"), None)
+    if main_end is not None and (worst.longest_gap_from_s or 0) + (worst.longest_gap_s or 0) > main_end / 1e9 + 1:
+        where += ", which lasted beyond the main phase"
     return f"{share} of operations served, longest gap {gap}{where}"
 
 

@@ -31,7 +31,9 @@ DECISIVE: Final = -10.0
 """The rank of damage to files and of rival leaders. Other events start at 0, and grow with their frequency."""
 ROUTINE: Final = 2.0
 """What is added to the rank of events that a correct server handles in every run, such as an election."""
-DIRECTORY_CAVEAT: Final = "POSIX lets a name be lost until its directory is synced, though ext4 usually keeps it"
+DIRECTORY_CAVEAT: Final = (
+    "POSIX lets a name be lost until its directory is synced, but ext4 would have kept some of these"
+)
 _VOLUME_NUMBER: Final = re.compile(r"(?<!\S)\d+-(?=\S+/)")
 
 
@@ -115,9 +117,8 @@ def damage_clauses(fault: Fault, node: str) -> Iterator[str]:
 
 
 def lost_a_name(fault: Fault, node: str) -> bool:
-    """Returns True if a power failure undid the creation or renaming of a file."""
-    names = listing(mapping(_evidence(fault).get(node)).get("names"))
-    return any(not str(name).startswith("removing") for name in names)
+    """Returns True if a power failure undid a change of name that ext4 would have kept."""
+    return bool(mapping(_evidence(fault).get(node)).get("names_kept_by_ext4"))
 
 
 def _file_loss(file: Mapping[str, Any]) -> str:

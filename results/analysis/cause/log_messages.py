@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import log2
 from typing import Final, NamedTuple
 
@@ -95,19 +95,19 @@ def unusual_lines(periods: Periods, evidence: Evidence) -> list[Ranked]:
     supporting = _supporting_logs([*periods], evidence)
     watched = dict.fromkeys(supporting, whole) | {**periods}
     near: dict[tuple[str, str], LogLine] = {}
-    elsewhere: dict[str, set[tuple[str, int]]] = defaultdict(set)
+    elsewhere: dict[str, dict[tuple[str, int], int]] = defaultdict(dict)
     for log in evidence.logs:
         begin, end = watched.get(log, whole)
         for line in _timed_lines(log, evidence):
             template = _template(line.text)
             if not begin <= line.time <= end:
-                elsewhere[template].add((log, line.time // NEAR_NS))  # a burst counts once
+                elsewhere[template][log, line.time // NEAR_NS] = line.time  # a burst counts once
             elif log in watched and (line.time >= 0 or end < NEAR_NS):
                 near.setdefault((log, template), line)
     found, from_supporting = [], []
     for (log, template), line in near.items():
         topic = _topic(line.text)
-        if not template or (topic and _is_routine(elsewhere[template], evidence)):
+        if not template or (topic and _is_routine(elsewhere[template].values(), evidence)):
             continue
         claim = Claim(text=log_message(line.text), time=line.time, node=log, log_line=line.number)
         ranked = Ranked(topic + log2(1 + len(elsewhere[template])), claim)
@@ -118,11 +118,10 @@ def unusual_lines(periods: Periods, evidence: Evidence) -> list[Ranked]:
     return found + sorted(from_supporting, key=lambda each: each.rank)[:MAX_SUPPORTING_LINES]
 
 
-def _is_routine(occurrences: set[tuple[str, int]], evidence: Evidence) -> bool:
+def _is_routine(times: Iterable[int], evidence: Evidence) -> bool:
     """Returns True if a message also occurs under load while no fault is or just was active."""
-    times = (interval * NEAR_NS for _, interval in occurrences)
     during_load = (time for time in times if NEAR_NS <= time <= evidence.end_ns)
-    return any(not evidence.during(time - 2 * NEAR_NS, time + NEAR_NS) for time in during_load)
+    return any(not evidence.during(time - 2 * NEAR_NS, time) for time in during_load)
 
 
 def _supporting_logs(nodes: Sequence[str], evidence: Evidence) -> list[str]:
