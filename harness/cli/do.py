@@ -12,7 +12,7 @@ from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option,
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.spinner import spinner
 from raftstorm.harness.live.control_client import ControlClient, select_run
-from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
+from raftstorm.harness.run.steering.help_text import COMMANDS, HELP_COMMANDS, REAL_COMMANDS, SIMULATOR_COMMANDS
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.sanitize import printable
 
@@ -41,7 +41,7 @@ def do(words: tuple[str, ...], run: str | None, results: Path, as_json: bool, de
         click.echo(click.get_current_context().get_help())
         return
     if len(words) == 1 and words[0] in HELP_COMMANDS:  # needs no run
-        _show({"text": help_text((), {}, simulated=True)}, as_json)
+        _show({"text": f"{COMMANDS}\n{REAL_COMMANDS}\n{SIMULATOR_COMMANDS}"}, as_json)
         return
     with ControlClient(select_run(results, run)) as client:
         if list(words) == ["status", FOLLOW]:

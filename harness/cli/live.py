@@ -3,24 +3,23 @@
 from __future__ import annotations
 
 import os
-import shlex
 import signal
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from importlib import import_module
 from pathlib import Path
-from select import select
-from typing import Any, Final, NoReturn, TextIO
+from typing import Any, Final, NoReturn
 
 import click
 
 from raftstorm.checkers.formatting.durations import format_duration
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.cli.do import follow, format_event
+from raftstorm.harness.cli.live_script import LiveScript, SimulatorScript
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option
 from raftstorm.harness.cli.output import echo
 from raftstorm.harness.cli.run_options import RunCommand, given_options, run_options
-from raftstorm.harness.errors import BadInput, CannotRun, RaftstormError
+from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.live.background_run import BackgroundRun
 from raftstorm.harness.live.control_client import ControlClient, select_run
@@ -35,8 +34,6 @@ _SHOWN_DEFAULTS: Final = {
     "rate": f"{OPTIONS['rate'].default:g}; {STEERED_SIM_DEFAULTS['rate']:g} in the simulator",
 }
 
-REDUNDANT_EVENTS: Final = ("status", "back")
-"""Events that only repeat a response."""
 REOPEN_OPTIONS: Final = {"results", "name", "unattended", "node-command", "node-source", "system"}
 """The only options allowed with a stored run, which supplies all others."""
 
@@ -51,7 +48,7 @@ def live(experiment: str | None, join: str | None, debug: bool, **given: Any) ->
 
     Accepts the options of `raftstorm run`, but injects no faults of its own unless --nemesis is given. With --cluster
     sim you can step and rewind time, and a stored simulated RUN opens just before its first anomaly. Without a
-    terminal, events are printed as lines.
+    terminal, commands are read from standard input, and events are printed as lines.
     """
     options = given_options(given)
     if join is not None:
@@ -80,9 +77,12 @@ def live(experiment: str | None, join: str | None, debug: bool, **given: Any) ->
 
 def _watch(folder: Path, session: BackgroundRun | None = None) -> NoReturn:
     """Follows a run and exits with its exit code. `session` is set if this process started the run."""
-    end = _on_screen(folder, session) if _has_terminal() else _without_screen(folder, session)
+    failed: list[str] = []
+    end = _on_screen(folder, session) if _has_terminal() else _without_screen(folder, session, failed)
     if end is not None:
         echo(end.get("summary") or end["text"])
+        if failed and end["verdict"] != Verdict.INVALID:
+            raise BadInput(f"The run did not follow its script: {plural(len(failed), 'command')} failed. {failed[0]}")
         raise click.exceptions.Exit(EXIT_CODES[Verdict(end["verdict"])])
     if session is not None and (code := session.wait()) >= 0:
         echo(session.error(), err=True)
@@ -97,11 +97,15 @@ def _has_terminal() -> bool:
     return sys.stdin.isatty() and sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
 
 
-def _without_screen(folder: Path, session: BackgroundRun | None) -> Mapping[str, Any] | None:
-    if session is not None:
-        signal.signal(signal.SIGINT, lambda number, frame: session.interrupt())
+def _without_screen(folder: Path, session: BackgroundRun | None, failed: list[str]) -> Mapping[str, Any] | None:
+    """Executes standard input. On real nodes, the commands that fail are added to `failed`."""
     with ControlClient(folder) as client:
-        return execute_lines(client, sys.stdin) if session is not None and session.is_virtual else follow(client)
+        if session is None:
+            return LiveScript(client, failed).execute(sys.stdin, stop_at_end=False)
+        signal.signal(signal.SIGINT, lambda number, frame: session.interrupt())
+        if session.is_virtual:
+            return SimulatorScript(client, []).execute(sys.stdin)
+        return LiveScript(client, failed).execute(sys.stdin)
 
 
 def _on_screen(folder: Path, session: BackgroundRun | None) -> Mapping[str, Any] | None:
@@ -117,9 +121,6 @@ def _on_screen(folder: Path, session: BackgroundRun | None) -> Mapping[str, Any]
     return screen.end
 
 
-# Drives a simulated `raftstorm live` from standard input, one command per line.
-
-
 def reopen_options(run: str, options: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the options that reopen a stored run. Raises BadInput or StoreError."""
     folder = find(Path(options.get("results", DEFAULT_ROOT)), run)
@@ -127,96 +128,3 @@ def reopen_options(run: str, options: Mapping[str, Any]) -> dict[str, Any]:
         raise BadInput(f"{folder.name} is replayed with its recorded options: remove --{OPTIONS[others[0]].name}.")
     seed = reopen_request(folder, folder, "", options).experiment.seed
     return {**options, "cluster": "sim", "opens": str(folder.path), "seed": seed}
-
-
-def execute_lines(client: ControlClient, source: TextIO) -> dict[str, Any] | None:
-    """Executes commands from standard input until the run ends, and returns its `end` event if it reached a verdict.
-
-    The end of a nonempty input and the first Ctrl-C both act as `stop`, since a paused run would never finish."""
-    previous_handler = signal.signal(signal.SIGINT, signal.default_int_handler)
-    end = None
-    try:
-        client.request(["watch"])
-        ready = next((event for event in client.events() if event.get("event") in ("still", "end")), None)
-        if ready is not None and ready["event"] == "still":
-            _show(ready)
-            end = _execute_all(client, source)
-        else:
-            end = ready
-    except KeyboardInterrupt:
-        _execute(client, "stop")
-    except CannotRun:  # the run has exited; the caller prints its error
-        return None
-    finally:
-        signal.signal(signal.SIGINT, previous_handler)
-    return end or _print_events(client)
-
-
-def _print_events(client: ControlClient) -> dict[str, Any] | None:
-    """Prints the remaining events and returns the `end` event."""
-    for event in client.events():
-        _show(event)
-        if event.get("event") == "end":
-            return event
-    return None
-
-
-def _show(event: dict[str, Any]) -> None:
-    if event.get("event") not in (*REDUNDANT_EVENTS, "end", None):  # the summary follows `end`
-        echo(format_event(event))
-
-
-def _execute_all(client: ControlClient, source: TextIO) -> dict[str, Any] | None:
-    """Executes all input lines. Returns the `end` event if another client stops the run first."""
-    has_commands = False
-    for item in _lines_and_events(client, source):
-        if isinstance(item, dict):
-            _show(item)
-            if item.get("event") == "end":
-                return item
-        elif _execute(client, item) == ["stop"]:
-            return None
-        else:
-            has_commands = has_commands or bool(item.strip())
-    if has_commands:
-        _execute(client, "stop")
-    return None
-
-
-def _lines_and_events(client: ControlClient, source: TextIO) -> Iterator[str | dict[str, Any]]:
-    """Yields input lines and events as they arrive."""
-    rest = b""
-    while True:
-        ready = (
-            [client.fileno()] if client.has_buffered_input else select([source.fileno(), client.fileno()], [], [])[0]
-        )
-        if client.fileno() in ready:
-            event = next(client.events(), None)
-            if event is None:
-                return
-            yield event
-        if source.fileno() in ready:
-            data = os.read(source.fileno(), 65536)
-            *lines, rest = (rest + data).split(b"\n")
-            yield from (line.decode("utf-8", "replace") for line in (lines if data else [rest]))
-            if not data:
-                return
-
-
-def _execute(client: ControlClient, line: str) -> list[str]:
-    """Executes one line, prints its events and response, and returns its words."""
-    try:
-        words = shlex.split(line, comments=line.split()[:1] != ["note"])  # a note may contain "#"
-        if not words:
-            return []
-        echo(f"> {line.strip()}")
-        response = client.request(words)["text"]
-    except ValueError as error:
-        words, response = [], f"Cannot parse this line ({error})."
-    except RaftstormError as error:
-        response = str(error)
-    for event in client.take_events():
-        if event["event"] not in REDUNDANT_EVENTS and event["text"] not in response:
-            echo(format_event(event))
-    echo(response)
-    return words

@@ -157,11 +157,11 @@ class Runner:
     def _phase(self, name: str, seconds: float | None = None) -> Iterator[None]:
         log.info("phase: %s", phase_label(name))
         self._progress.begin(name, seconds)
-        self._control.enter_phase(name)
         phase = {"name": name, "begin": self._clock()}
         self._phases.append(phase)
         steering = self._coordinator.steering if self._coordinator is not None and name == "main" else None
         self._control.set_handler(None if steering is None else steering.execute)
+        self._control.enter_phase(name)  # a script sends its first command as soon as it sees this
         try:
             yield
         finally:
@@ -243,6 +243,7 @@ class Runner:
         self._coordinator = Coordinator(self._plan, environment, monitor, recorder, self._phase, manual_faults)
         if self._coordinator.steering is not None:
             self._coordinator.steering.listen(self._control.publish)
+            self._coordinator.steering.read_log = partial(self._read_log, cluster)
         if self.stopped:
             self._coordinator.stop()
         with self._recording_errors():
@@ -298,14 +299,21 @@ class Runner:
         lenient = isinstance(checker, NodeLogs) and not checker.strict
         if checker is None or (lenient and any_declares(self._plan.kinds.values(), Effect.LOSES_UNSYNCED_DATA)):
             return 0  # a later power failure would excuse them
+        if (output := await self._read_log(cluster, node.name)) is None:
+            return 0
+        recording = Recording(History(nemesis), logs={node.name: output})
+        return len((await asyncio.to_thread(checker.check, recording, Budget())).anomalies)
+
+    async def _read_log(self, cluster: Cluster, name: str) -> str | None:
+        """Returns a node's log so far, or None if it cannot be read."""
+        node = next(node for node in cluster.nodes if node.name == name)
         try:
-            output = (await cluster.container_logs()).get(node.name)
+            output = (await cluster.container_logs()).get(name)
             if output is None:
                 output = await node.control.read_file(self._system.log_files(node)[LOG])
         except (CannotRun, KeyError):
-            return 0
-        recording = Recording(History(nemesis), logs={node.name: output.decode(errors="replace")})
-        return len((await asyncio.to_thread(checker.check, recording, Budget())).anomalies)
+            return None
+        return output.decode(errors="replace")
 
     async def _on_crash(self, cluster: Cluster, watcher: ExitWatcher, crash: ServerExit) -> None:
         """Reports a crash, and restarts the server once, so that the final reads can show what it has lost."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
@@ -18,7 +18,7 @@ from raftstorm.results.storage.store import list_runs
 from raftstorm.socket_address import SOCKET_NAME, socket_path
 
 RESPONSE_TIMEOUT_S: Final = 60.0
-"""Exceeds the timeout of `heal`, the slowest command."""
+"""Exceeds the timeout of `heal`, the slowest command apart from `wait`."""
 
 
 class ControlClient:
@@ -52,16 +52,20 @@ class ControlClient:
         self._lines.close()
         self._socket.close()
 
-    def request(self, words: Sequence[str]) -> dict[str, Any]:
-        """Sends a command and returns its response. Raises BadInput if the run refuses it."""
+    def request(
+        self, words: Sequence[str], on_event: Callable[[dict[str, Any]], object] | None = None
+    ) -> dict[str, Any]:
+        """Sends a command and returns its response. Raises BadInput if the run refuses it.
+
+        Events that arrive meanwhile go to `on_event`, or else are kept for `events`."""
         self._request_id += 1
         line = encode_request(self._request_id, words)
-        self._socket.settimeout(RESPONSE_TIMEOUT_S)
+        self._socket.settimeout(None if list(words[:1]) == ["wait"] else RESPONSE_TIMEOUT_S)
         try:
             self._socket.sendall(line)
             while (message := self._receive()).get("id") != self._request_id:
                 if "event" in message:  # otherwise a late response to an abandoned request
-                    self._events.append(message)
+                    (on_event or self._events.append)(message)
         except TimeoutError as error:
             raise CannotRun(f"The run {self._folder.name} did not respond within {RESPONSE_TIMEOUT_S:g} s.") from error
         except OSError as error:

@@ -33,6 +33,10 @@ MAX_UNREAD_BYTES: Final = 8 * 1024 * 1024
 MAX_PAST_EVENTS: Final = 300
 """The number of events replayed to a new subscriber."""
 
+FAILURE_LABELS: Final = {"contradiction": "anomaly", "crash": "server crashed"}
+"""The events that `status` repeats, with their labels."""
+MAX_FAILURES: Final = 5
+
 CommandHandler = Callable[[Sequence[str]], Coroutine[Any, Any, Mapping[str, Any]]]
 
 _encode: Final = msgspec.json.Encoder(enc_hook=str).encode
@@ -60,6 +64,7 @@ class ControlServer:
         self._listener: socket.socket | None = None
         self._subscribers: set[asyncio.StreamWriter] = set()
         self._past: deque[msgspec.Raw] = deque(maxlen=MAX_PAST_EVENTS)
+        self._failures: list[Mapping[str, Any]] = []
         self._client_tasks: set[asyncio.Task[None]] = set()
         self._handler: CommandHandler | None = None
         self._handler_loop: asyncio.AbstractEventLoop | None = None
@@ -103,6 +108,8 @@ class ControlServer:
 
     def publish(self, event: Mapping[str, Any]) -> None:
         """Sends an event to all subscribers. Events other than status updates are also kept for future subscribers."""
+        if event["event"] in FAILURE_LABELS and len(self._failures) < MAX_FAILURES:
+            self._failures.append(event)
         self._loop.call_soon_threadsafe(self._broadcast, _encode(event), event["event"] != "status")
 
     # Called on the server's thread.
@@ -191,6 +198,13 @@ class ControlServer:
         if list(words) == ["watch"]:
             self._subscribers.add(writer)
             return {"text": self._phase, "phase": self._phase, "run": self._folder.name, "past": list(self._past)}
+        response = await self._execute(words)
+        if list(words) == ["status"] and self._failures:
+            lines = [f"{FAILURE_LABELS[event['event']]}: {event['text']}" for event in self._failures]
+            return {**response, "text": "\n".join([response["text"], *lines]), "failures": list(self._failures)}
+        return response
+
+    async def _execute(self, words: Sequence[str]) -> Mapping[str, Any]:
         handler, loop = self._handler, self._handler_loop
         if handler is None or loop is None:
             if list(words) == ["status"]:

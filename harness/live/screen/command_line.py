@@ -21,6 +21,8 @@ _ARGUMENTS: Final[Mapping[str, Sequence[str]]] = {
     "random-faults": ("on", "off"),
     "load": ("0", "100", "500", "max"),
     "again": ("--for", "--hold"),
+    "wait": ("5s", "until"),
+    "wait until": ("healed", "serving"),
     "run": ("1s", "10s", "until"),
     "run until": ("commit", "leader", "message", "response", "violation"),
     "run until leader": ("changes",),
@@ -113,6 +115,8 @@ def _next(before: Sequence[str], vocabulary: Mapping[str, Any], faults: Sequence
         return ()
     if verb == "undo":
         return () if rest else faults
+    if verb == "logs":
+        return () if rest else vocabulary.get("nodes", ())
     if before[-1] == "--for":
         return TIMES
     if verb in _ARGUMENTS:

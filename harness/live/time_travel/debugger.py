@@ -208,7 +208,7 @@ class Debugger:
         if verb not in self._verbs and not verb.startswith("-") and not self._finished:
             if self._controller is None:
                 raise BadInput(f"{verb!r} is not available before the first leader is elected.")
-            raise parser.unknown_word(verb, self._verbs, "command")
+            raise parser.unknown_command(verb, self._verbs)
         if self._finished:
             if verb == "stop":
                 return self._end()

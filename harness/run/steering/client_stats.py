@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.operations.operation import is_read_only
 from raftstorm.harness.plugins.generator.base import NS
 
 KEPT_S: Final = 60
@@ -34,6 +35,8 @@ class ClientStats:
         self._past: deque[SecondStats] = deque(maxlen=KEPT_S)
         self.last_ok_ns: int | None = None
         """The time of the last successful operation."""
+        self.last_write_ns = -1
+        """When the most recently acknowledged write was sent."""
         self.total = 0
         self.ok = 0
 
@@ -49,6 +52,8 @@ class ClientStats:
         if event.type is EventType.OK:
             self.ok += 1
             self.last_ok_ns = event.time
+            if not is_read_only(event.f, event.value, event.read):
+                self.last_write_ns = max(self.last_write_ns, began)
             self._current.ok += 1
             self._latencies_ns.append(event.time - began)
         else:

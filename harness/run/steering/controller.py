@@ -6,7 +6,7 @@ same way. The controller runs in the run's own world, real or virtual.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -17,7 +17,8 @@ from raftstorm.checkers.fault_effects import Effects, effects_of
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Command, End, Load, Note, check_command
-from raftstorm.harness.nemesis.fault_arguments import FOLLOWER, KEY, select_group, target_names
+from raftstorm.harness.nemesis.fault_arguments import FOLLOWER, KEY, node_list, select_group, target_names
+from raftstorm.harness.nemesis.nemesis import leader_of
 from raftstorm.harness.nemesis.targets import LEADER, without_leader
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, NoTarget, all_variants
 from raftstorm.harness.plugins.generator.base import NS
@@ -29,13 +30,18 @@ from raftstorm.harness.run.steering.event_text import describe_event, group_text
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, SIMULATOR_VERBS, help_text, simulator_only
 from raftstorm.harness.world import Future, World
 from raftstorm.results.model.fault_intervals import load_text
+from raftstorm.results.storage.masking import mask
+from raftstorm.results.storage.sanitize import printable
 
 POLL_S: Final = 0.05
 FAST_POLL_PERIOD_S: Final = 5.0
 """For this long after a fault, nodes are polled faster and changes are attributed to the fault."""
 HEAL_TIMEOUT_S: Final = 30.0
-GAP_NS: Final = 200_000_000
-"""The shortest gap in responses that is reported as an outage."""
+GAP_NS: Final = NS
+"""The shortest gap in responses that is reported as an outage. Shorter ones are routine, and would fill the log."""
+SERVING_TIMEOUT_S: Final = 180.0
+LOG_LINES: Final = 15
+MAX_LOG_LINES: Final = 1000
 MAX_NOTE_LENGTH: Final = 2000
 
 MAIN_PHASE_ENDED: Final = "The command was not executed: the main phase has ended."
@@ -106,6 +112,8 @@ class Controller:
         """False if the simulator calls `observe_leader` itself, at the exact time of each election."""
         self.drawn = drawn
         """Whether randomly scheduled faults are enabled."""
+        self.read_log: Callable[[str], Awaitable[str | None]] | None = None
+        """Returns a node's log, or None if it cannot be read. Only real nodes have this."""
 
     # Commands.
 
@@ -125,7 +133,7 @@ class Controller:
                 raise simulator_only(verb)
             if verb in plugins.names("fault"):
                 raise BadInput(f"This run does not support {verb} faults. Available: {', '.join(self._kinds)}.")
-            raise parser.unknown_word(verb, self.verbs, "command")
+            raise parser.unknown_command(verb, self.verbs)
         several = self._leadership.several_leaders or bool(self._leadership.groups())
         return await self._inject(
             parser.fault(request, self._kinds, self._nodes, self._topology, several_leaders=several)
@@ -134,7 +142,8 @@ class Controller:
     @property
     def verbs(self) -> list[str]:
         """The commands available in this run."""
-        return [*self._kinds, *parser.SHORTCUTS, *_VERBS]
+        unavailable = _REAL_VERBS if self.read_log is None else ()  # the simulator has `look` and `run` instead
+        return [*self._kinds, *parser.SHORTCUTS, *(verb for verb in _VERBS if verb not in unavailable)]
 
     async def _inject(self, request: parser.FaultRequest) -> dict[str, Any]:
         self._count += 1
@@ -237,6 +246,62 @@ class Controller:
             raise BadInput(f"note takes a text of up to {MAX_NOTE_LENGTH} characters.")
         self._put(Note(text))
         return {"text": "noted"}
+
+    async def _wait(self, rest: Sequence[str]) -> dict[str, Any]:
+        began_ns = self._world.now()
+        words, timeout_s = parser.split_duration(["wait", *rest])
+        if words[1:] == ["until", "serving"]:
+            if self._load == 0:
+                raise BadInput("The load is paused, so nothing shows whether the cluster serves: use `load 100` first.")
+            timeout_s = timeout_s if parser.FOR in rest else SERVING_TIMEOUT_S
+            if not await self._wait_until(lambda: self._stats.last_write_ns >= began_ns, timeout_s):
+                raise BadInput(f"No write succeeded within {timeout_s:g} s.")
+            return {"text": f"the cluster serves, after {_seconds(self._world.now() - began_ns):.1f} s"}
+        if list(rest) == ["until", "healed"]:
+            if not await self._wait_until(self._timed_faults_ended, self._last_end_s() + HEAL_TIMEOUT_S):
+                raise BadInput(f"A fault is still active {HEAL_TIMEOUT_S:g} s after its end: `status` lists it.")
+            return {"text": "all timed faults have ended"}
+        if len(rest) != 1 or (seconds := parser.duration(rest[0])) < 0:
+            raise BadInput("wait takes a duration such as 5s, `until serving` or `until healed`.")
+        await self._wait_until(lambda: False, seconds)
+        return {"text": f"waited {seconds:g} s"}
+
+    async def _wait_until(self, is_met: Callable[[], bool], timeout_s: float | None) -> bool:
+        """Returns False on a timeout. Raises BadInput if the main phase ends first."""
+        began_ns = self._world.now()
+        while not is_met():
+            if self._closed:
+                raise BadInput("The wait was cut short: the main phase has ended.")
+            if timeout_s is not None and self._world.now() - began_ns >= timeout_s * NS:
+                return False
+            await self._world.sleep(POLL_S)
+        return True
+
+    def _timed_faults_ended(self) -> bool:
+        return all(active.until_ns is None for active in self._active.values())
+
+    def _last_end_s(self) -> float:
+        """Returns the time from now to the end of the last timed fault."""
+        now = self._world.now()
+        return max([now, *(active.until_ns or now for active in self._active.values())]) / NS - now / NS
+
+    async def _logs(self, rest: Sequence[str]) -> dict[str, Any]:
+        count = rest[1] if len(rest) == 2 else str(LOG_LINES)
+        if len(rest) not in (1, 2) or not count.isdecimal() or not 0 < int(count) <= MAX_LOG_LINES:
+            raise BadInput(f"logs takes a node, and optionally up to {MAX_LOG_LINES} lines. Example: `logs leader 40`")
+        view = ClusterView(self._nodes, leader_of(self._monitor.view()), topology=self._topology)
+        try:
+            nodes = node_list([rest[0]], "logs", self._leadership.refine(view))
+        except NoTarget as error:
+            raise BadInput(f"No log is available, because {error}.") from None
+        lines = []
+        for node in nodes:
+            log = None if self.read_log is None else await self.read_log(node)
+            if log is None:
+                raise BadInput(f"The log of {node} cannot be read at the moment.")
+            last = mask(log, foreign=True).splitlines()[-int(count) :]
+            lines += [f"{node}: {printable(line)}" for line in last or ["(the log is empty)"]]
+        return {"text": "\n".join(lines)}
 
     async def _set_random_faults(self, rest: Sequence[str]) -> dict[str, Any]:
         if list(rest) not in (["on"], ["off"]):
@@ -493,7 +558,10 @@ def _seconds(time_ns: int) -> float:
     return round(time_ns / NS, 3)
 
 
+_REAL_VERBS: Final = ("wait", "logs")
 _VERBS: Final = {
+    "wait": Controller._wait,
+    "logs": Controller._logs,
     "undo": Controller._undo,
     "heal": Controller._heal,
     "again": Controller._again,

@@ -20,6 +20,11 @@ load 500|0|max          set the operations per second
 status, note TEXT       show the cluster, add a note to the report
 help faults, help KIND  list the fault kinds, or one kind's variants
 stop                    heal, check the history, write the report"""
+REAL_COMMANDS: Final = """\
+On real nodes:
+logs NODE [LINES]       show the end of a node's log
+wait 5s                 let time pass before the next command
+wait until CONDITION    serving (writes succeed), healed (timed faults end)"""
 SIMULATOR_COMMANDS: Final = """\
 In the simulator:
 run 5s, step            advance by a duration, or by one message
@@ -39,7 +44,7 @@ def simulator_only(verb: str) -> BadInput:
 
 def help_text(arguments: Sequence[str], variants: Mapping[str, Iterable[str]], *, simulated: bool) -> str:
     """Lists the commands, the run's fault kinds, or the variants of one kind. Raises BadInput for an unknown topic."""
-    commands = f"{COMMANDS}\n{SIMULATOR_COMMANDS}" if simulated else COMMANDS
+    commands = f"{COMMANDS}\n{SIMULATOR_COMMANDS if simulated else REAL_COMMANDS}"
     topic = " ".join(arguments)
     if topic == "faults":
         return f"fault kinds: {', '.join(variants)}"

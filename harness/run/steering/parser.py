@@ -21,6 +21,9 @@ from raftstorm.harness.plugins.topology import Topology
 NO_COMMAND: Final = "No command was given: `help` lists the commands."
 EARLIER_VERBS: Final = {"drawn": "random-faults"}
 """Commands that still work under their earlier names, but are not offered."""
+HARMLESS_VERBS: Final = frozenset(
+    {"status", "logs", "help", "note", "wait", "heal", "undo", "run", "step", "look", "messages", "digest"}
+)
 FOR: Final = "--for"
 HOLD: Final = "--hold"
 DEFAULT_DURATION_S: Final = 30.0
@@ -139,11 +142,19 @@ def _exact(kind: FaultKind, words: Sequence[str], view: ClusterView) -> dict[str
     return details
 
 
-def unknown_word(word: str, known: Sequence[str], what: str = "argument") -> BadInput:
+def unknown_word(word: str, known: Sequence[str]) -> BadInput:
     """Builds the error for an unknown word, suggesting the closest known one."""
     nearest = get_close_matches(word, known, n=1, cutoff=0.5)
     hint = f"did you mean {nearest[0]!r}?" if nearest else f"expected one of {_abbreviate(known, 12)}."
-    return BadInput(f"Unknown {what} {word!r}: {hint}")
+    return BadInput(f"Unknown argument {word!r}: {hint}")
+
+
+def unknown_command(verb: str, verbs: Sequence[str]) -> BadInput:
+    """Builds the error for an unknown command. It never suggests one that would harm the cluster or end the run."""
+    nearest = get_close_matches(verb, verbs, n=1)
+    if nearest and nearest[0] in HARMLESS_VERBS:
+        return BadInput(f"Unknown command {verb!r}: did you mean {nearest[0]!r}?")
+    return BadInput(f"Unknown command {verb!r}: `help` lists the commands.")
 
 
 def _value(name: str, text: str) -> Any:

@@ -63,6 +63,13 @@ def test_malformed_requests_get_errors(server: ControlServer, folder: Path) -> N
     assert responses[-1] == {"id": "last", "text": "starting", "status": None}
 
 
+def test_status_repeats_the_anomaly(server: ControlServer, folder: Path) -> None:
+    server.publish({"event": "leader", "text": "n1 leads"})
+    server.publish({"event": "contradiction", "text": "stale-read of r1"})
+    with ControlClient(folder) as client:
+        assert client.request(["status"])["text"] == "starting\nanomaly: stale-read of r1"
+
+
 def test_an_oversized_request_is_refused(server: ControlServer, folder: Path) -> None:
     assert "exceeds 64 KiB" in exchange(folder, b"x" * (MAX_REQUEST_BYTES + 10))[0]["error"]
     assert exchange(folder, b'{"id": 1, "do": ["status"]}')[0]["id"] == 1

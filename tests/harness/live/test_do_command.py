@@ -90,7 +90,7 @@ def test_a_manual_run_is_checked_and_exported(session: Session) -> None:
     session.done("clock", "n3", "-30s", "--for", "1s")
     session.done("heal")
     code, output = session.do("kil", "leader")
-    assert (code, "did you mean 'kill'?" in output) == (3, True), output
+    assert (code, "`help` lists" in output) == (3, True), output
     code, output = session.do("kill", "n9")
     assert (code, "n9" in output) == (3, True), output
 

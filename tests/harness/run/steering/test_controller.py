@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.checkers.events import Event
+from raftstorm.checkers.events import Event, EventType
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import Nemesis, Stop, load_kinds
 from raftstorm.harness.nemesis.leadership import Leadership
@@ -190,7 +190,15 @@ def test_a_fault_on_an_unreachable_node_counts_as_active() -> None:
     ("words", "message"),
     [
         ("", "No command was given"),
-        ("klil leader", "did you mean 'kill'"),
+        ("stauts", "did you mean 'status'"),
+        *((words, "'.*': `help` lists the commands") for words in ("klil leader", "save", "verdict", "top")),
+        ("wait", "wait takes a duration"),
+        ("wait -1s", "wait takes a duration"),
+        ("wait until serving --for 2s", "No write succeeded within 2 s"),
+        ("logs", "logs takes a node"),
+        ("logs n1 0", "logs takes a node"),
+        ("logs n9", "there is no node 'n9'"),
+        ("logs n1", "The log of n1 cannot be read"),
         ("power n1", "does not support power faults"),
         *((words, "works only in the simulator") for words in ("run 1s", "step", "back", "drop 3", "help look")),
         ("load", "load takes operations per second"),
@@ -211,6 +219,66 @@ def test_invalid_commands(words: str, message: str) -> None:
             await steering.execute(words.split())
 
     assert run_controller(body).events == []
+
+
+def request(steering: Controller, cluster: FakeCluster, f: str, type: EventType) -> None:
+    steering.observe(Event(index=0, time=cluster.world.now(), process=0, type=type, f=f, value=None))
+
+
+def test_waiting_for_a_time_and_for_timed_faults() -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        for line in ("kill n1 --for 50s", "pause n2 --hold", "wait 40s"):
+            await steering.execute(line.split())
+        assert (cluster.world.now() // 10**9, cluster.down) == (40, {"n1"})
+        await steering.execute(["wait", "until", "healed"])
+        assert (cluster.world.now() // 10**9, cluster.down, cluster.healthy) == (50, set(), False)
+
+    run_controller(body)
+
+
+def test_only_a_write_that_was_sent_afterwards_shows_that_the_cluster_serves() -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        request(steering, cluster, "write", EventType.INVOKE)
+        await cluster.world.sleep(1)
+        waiting = cluster.world.spawn(steering.execute(["wait", "until", "serving"]), name="wait")
+        await cluster.world.sleep(1)
+        request(steering, cluster, "write", EventType.OK)
+        for f, outcome in (("read", EventType.OK), ("write", EventType.INFO), ("write", EventType.OK)):
+            await cluster.world.sleep(1)
+            assert not waiting.done()
+            request(steering, cluster, f, EventType.INVOKE)
+            request(steering, cluster, f, outcome)
+        assert (await waiting)["text"].startswith("the cluster serves, after 4.")
+
+    run_controller(body)
+
+
+def test_logs_shows_the_last_lines_as_text() -> None:
+    async def read_log(node: str) -> str:
+        return f"old\nstarted {node}\n\x1b[2Jelected\n"
+
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        steering.read_log = read_log
+        first, second = (await steering.execute(["logs", "leader", "2"]))["text"].splitlines()
+        assert (first, "\x1b" in second, second.endswith("elected")) == ("n1: started n1", False, True)
+
+    run_controller(body)
+
+
+def test_a_brief_gap_is_not_an_event() -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        events: list[dict[str, Any]] = []
+        steering.listen(events.append)
+        quiet_since = None
+        for gap_s in (0.1, 0.6, 0.3, 2.0, 0.1):
+            request(steering, cluster, "write", EventType.INVOKE)
+            await cluster.world.sleep(gap_s)
+            quiet_since = steering._check_clients(quiet_since)
+            request(steering, cluster, "write", EventType.OK)
+            quiet_since = steering._check_clients(quiet_since)
+        assert [event["text"] for event in events][1:] == ["responses resume after a gap of 2000 ms"]
+
+    run_controller(body)
 
 
 def test_pending_commands_fail_when_the_main_phase_ends() -> None:
