@@ -35,6 +35,7 @@ from raftstorm.harness.execution.log_collection import (
     collect_logs,
     logs_notice,
 )
+from raftstorm.harness.execution.startup import complete_startup, startup_timeout_s
 from raftstorm.harness.execution.tcpdump import PacketCapture
 from raftstorm.harness.live.control_server import ControlServer, wait_until_idle
 from raftstorm.harness.live.online_checker_process import run_online_checker
@@ -43,12 +44,12 @@ from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.fault import any_declares
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import ReportsVersion, traits
+from raftstorm.harness.plugins.system import ReportsVersion
 from raftstorm.harness.run.checking.missing_files import HISTORY, file_sizes
 from raftstorm.harness.run.checking.recorded_system import record_system
 from raftstorm.harness.run.config.clock_drift import verify_drift
 from raftstorm.harness.run.config.plan import Plan, supported_variants
-from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, Coordinator, Environment, wait_leader
+from raftstorm.harness.run.driver.coordinator import Coordinator, Environment, wait_leader
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
@@ -208,10 +209,7 @@ class Runner:
         watcher = ExitWatcher(world, self._system, cluster.nodes, monitor, partial(self._count_failures, cluster))
         monitor.start()
         try:
-            deadline_s = max(traits(self._system).startup_timeout_s, LEADER_DEADLINE_S)
-            with self._phase("waiting for a leader", deadline_s):
-                await watcher.guard_startup(partial(wait_leader, world, monitor, deadline_s))
-            await cluster.finish_startup()
+            await self._start_up(world, cluster, monitor, watcher)
             await self._record_version(world, cluster)
             with closing(Recorder(self._folder.history_path, world.now)) as recorder:
                 recorder.subscribe(self._progress.observe)
@@ -225,6 +223,17 @@ class Runner:
             self._save_run(exits=msgspec.to_builtins(watcher.exits))
             evidence = file_sizes(self._folder, [HISTORY, *files])
             self._save_run(phases=self._phases, run_seconds=world.now() / 1e9, evidence=evidence)
+
+    async def _start_up(self, world: RealWorld, cluster: Cluster, monitor: Monitor, watcher: ExitWatcher) -> None:
+        """Raises StartFailed if the cluster does not serve. One that serves without some node is tested as it is."""
+        timeout_s = startup_timeout_s(self._system)
+        with self._phase("waiting for a leader", timeout_s):
+            await watcher.guard_startup(partial(wait_leader, world, monitor, timeout_s))
+            problem = await complete_startup(world, self._system, cluster, monitor, watcher)
+        if problem is not None:
+            warning = f"the run begins although the cluster is not whole after {timeout_s:g} s: {problem}"
+            log.warning("%s", warning)
+            self._display.echo(f"warning: {warning}")
 
     async def _record_version(self, world: RealWorld, cluster: Cluster) -> None:
         if isinstance(self._system, ReportsVersion) and self.run["tested"]["version"] is None:
