@@ -65,11 +65,25 @@ MIN_GAP_S: Final = 1.0
 
 
 @dataclass(frozen=True)
+class Condition:
+    """What a scripted fault waits for before it begins or ends. harness/run/driver/conditions.py does the waiting."""
+
+    writes: int = 0
+    """This many writes were sent and acknowledged since a fault was last injected or healed."""
+    new_leader: bool = False
+    """A node leads that did not when the fault began. It is true of a system without leaders."""
+    all_nodes: bool = False
+    """Every node that served at the start does again, and has applied what was committed before the last healing."""
+    timeout_s: float | None = None
+
+
+@dataclass(frozen=True)
 class ScheduledCommand:
     """A command and its time, in seconds since the main phase began."""
 
     at_s: float
     command: Command
+    condition: Condition | None = None
 
 
 class Pace(NamedTuple):

@@ -20,6 +20,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Load, Note, check_command
 from raftstorm.harness.nemesis.fault_arguments import check_names
+from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.client import READ_MODES, Invocation
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, NoTarget
 from raftstorm.harness.plugins.generator.base import NS
@@ -32,6 +33,8 @@ MAX_MB: Final = 64
 """The size limit is generous because a schedule may contain every operation of a long run."""
 _TABLES: Final = ("fault", "operation", "load", "note")
 _TIMES: Final = ("at", "for", "until")
+_DURATIONS: Final = (*_TIMES, "after", "age", "timeout")
+_CONDITIONS: Final = ("begin_when", "end_when")
 _OPERATION: Final = ("at", "process", "f", "key", "value", "value_json", "read")
 
 FORMAT: Final = 1
@@ -119,7 +122,9 @@ def _in_seconds(table: Mapping[str, Any]) -> dict[str, Any]:
     for key, value in table.items():
         if key == "steps" and isinstance(value, list):
             converted[key] = [_in_seconds(step) if isinstance(step, dict) else step for step in value]
-        elif isinstance(value, str) and (key in (*_TIMES, "after", "age") or re.search(r"(?<!_per)_s$", key)):
+        elif key in _CONDITIONS and isinstance(value, dict):
+            converted[key] = _in_seconds(value)
+        elif isinstance(value, str) and (key in _DURATIONS or re.search(r"(?<!_per)_s$", key)):
             with suppress(ValueError):
                 converted[key] = to_seconds(value)
     return converted
@@ -135,10 +140,30 @@ def _fault(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> Scrip
             raise BadInput("it has no 'kind'")
         kind = bounds.load_kind(name)
         at_s, until_s = _span(table, bounds)
-        details = {key: value for key, value in table.items() if key not in (*_TIMES, "kind", "variant")}
+        details = {key: value for key, value in table.items() if key not in (*_TIMES, *_CONDITIONS, "kind", "variant")}
         variant, exact = _variant_or_details(table.get("variant"), details, kind)
         check_command(Begin("it", name, variant, exact=exact), {name: kind}, bounds.nodes)
-    return ScriptedFault(at_s, until_s, name, variant, exact)
+        begin_when, end_when = (_condition(table, key) for key in _CONDITIONS)
+        if begin_when is not None and begin_when.new_leader:
+            raise BadInput("'new_leader' belongs in 'end_when', because it is about the leader before the fault")
+    return ScriptedFault(at_s, until_s, name, variant, exact, begin_when=begin_when, end_when=end_when)
+
+
+def _condition(fault: Mapping[str, Any], key: str) -> Condition | None:
+    if key not in fault:
+        return None
+    table = fault[key]
+    if not isinstance(table, dict):
+        raise BadInput(f"{key!r} takes a table, like {{writes = 20, timeout = 10}}, not {table!r}")
+    check_names(table, ("writes", "new_leader", "all_nodes", "timeout"), repr(key))
+    writes = table.get("writes", 0)
+    if isinstance(writes, bool) or not isinstance(writes, int) or writes < 0:
+        raise BadInput(f"'writes' takes a whole number, 0 or more, not {writes!r}")
+    for name in ("new_leader", "all_nodes"):
+        if not isinstance(table.get(name, False), bool):
+            raise BadInput(f"{name!r} takes true or false, not {table[name]!r}")
+    timeout_s = _time(table, "timeout") if "timeout" in table else None
+    return Condition(writes, table.get("new_leader", False), table.get("all_nodes", False), timeout_s)
 
 
 def _variant_or_details(

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from raftstorm.harness.nemesis.commands import Begin, End, Load, Note
-from raftstorm.harness.nemesis.schedule import ScheduledCommand
+from raftstorm.harness.nemesis.schedule import Condition, ScheduledCommand
 from raftstorm.harness.plugins.client import Invocation
 
 
@@ -25,6 +25,13 @@ class ScriptedFault:
     exact: Mapping[str, Any] | None = None
     note: str = ""
     """Written to the file as a comment."""
+    begin_when: Condition | None = None
+    end_when: Condition | None = None
+    """With either condition, all later times of the schedule are postponed by the waits."""
+
+    @property
+    def has_conditions(self) -> bool:
+        return self.begin_when is not None or self.end_when is not None
 
 
 MAX: Final = "max"
@@ -55,6 +62,11 @@ class Script:
         """The fault kinds in the script, sorted."""
         return tuple(sorted({fault.kind for fault in self.faults}))
 
+    @property
+    def has_conditions(self) -> bool:
+        """True if the main phase ends with the schedule, and the time limit is only an upper bound."""
+        return any(fault.has_conditions for fault in self.faults)
+
     def commands(self) -> list[ScheduledCommand]:
         """Returns the commands for the nemesis, sorted by time. At the same instant, ends come first."""
         ordered = sorted(self.faults, key=lambda fault: fault.at_s)
@@ -62,13 +74,16 @@ class Script:
             timed
             for number, fault in enumerate(ordered, start=1)
             for timed in (
-                ScheduledCommand(fault.at_s, _begin(f"f{number}", fault)),
-                ScheduledCommand(fault.until_s, End(f"f{number}")),
+                _begin(f"f{number}", fault),
+                ScheduledCommand(fault.until_s, End(f"f{number}"), fault.end_when),
             )
         ]
         commands += [ScheduledCommand(entry.at_s, entry.command) for entry in self.timed_commands]
         return sorted(commands, key=lambda timed: (timed.at_s, isinstance(timed.command, Begin)))
 
 
-def _begin(name: str, fault: ScriptedFault) -> Begin:
-    return Begin(name, fault.kind, fault.variant, insist=True, exact=fault.exact)
+def _begin(name: str, fault: ScriptedFault) -> ScheduledCommand:
+    """A fault with any condition has one at its beginning, so that its duration counts from when it took effect."""
+    condition = (fault.begin_when or Condition()) if fault.has_conditions else None
+    command = Begin(name, fault.kind, fault.variant, insist=True, exact=fault.exact)
+    return ScheduledCommand(fault.at_s, command, condition)

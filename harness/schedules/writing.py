@@ -11,6 +11,7 @@ import msgspec
 
 from raftstorm.harness.nemesis.commands import Load, Note
 from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.schedules.reading import format_comment
@@ -36,6 +37,17 @@ def _fault_lines(fault: ScriptedFault) -> Iterator[str]:
     for name, value in (fault.exact or {}).items():
         is_steps = name == STEPS and isinstance(value, list) and all(isinstance(step, dict) for step in value)
         yield f"{name} = {_step_list(value) if is_steps else toml(value)}\n"
+    for name, condition in (("begin_when", fault.begin_when), ("end_when", fault.end_when)):
+        if condition is not None:
+            yield f"{name} = {_condition_table(condition)}\n"
+
+
+def _condition_table(condition: Condition) -> str:
+    parts = {"new_leader": condition.new_leader, "all_nodes": condition.all_nodes, "writes": condition.writes}
+    given: dict[str, float] = {name: value for name, value in parts.items() if value}
+    if condition.timeout_s is not None:
+        given["timeout"] = condition.timeout_s
+    return "{" + ", ".join(f"{name} = {toml(value)}" for name, value in given.items()) + "}"
 
 
 def _step_list(steps: Iterable[Mapping[str, Any]]) -> str:

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.history import History
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.execution.replay.recorded_timing import fault_period, roles_in
@@ -38,6 +39,7 @@ from raftstorm.results.storage.store import RunFolder, write_atomically
 from raftstorm.results.storage.untrusted_values import mapping
 
 SCHEDULE: Final = "schedule.toml"
+SLOWER_MACHINE_FACTOR: Final = 4
 _SIMULATOR_OPTIONS: Final = frozenset({"steered", *SIMULATOR_OPTIONS})
 _RANDOM_FAULT_OPTIONS: Final = frozenset({"nemesis-interval", "schedule-shape"})
 _STOP: Final = ("stop",)
@@ -178,7 +180,7 @@ def _recorded_timeline(
     length_s = max(1.0, ceil((ends_ns - begins_ns) / 1e6) / 1000)
     stored = Script() if experiment.schedule is None else _stored_schedule(folder, experiment, metadata)
     if experiment.schedule is not None and not _is_interactive(run) and not metadata.manual_faults:
-        return stored, length_s
+        return _as_far_as_played(stored, history, length_s) if stored.has_conditions else (stored, length_s)
     scripted = [timed.command for timed in stored.commands() if isinstance(timed.command, Begin)]
     script = script_from_history(
         history,
@@ -189,6 +191,18 @@ def _recorded_timeline(
         start_at_request=True,
     )
     return replace(script, operations=stored.operations), length_s
+
+
+def _as_far_as_played(script: Script, history: History, length_s: float) -> tuple[Script, float]:
+    """Returns the faults that a schedule with conditions got to, and a time limit that lets a slower machine finish."""
+    requested = {event.fault for event in history.nemesis}
+    ordered = sorted(script.faults, key=lambda fault: fault.at_s)
+    faults = tuple(fault for number, fault in enumerate(ordered, start=1) if f"f{number}" in requested)
+    if not any(fault.has_conditions for fault in faults):
+        return replace(script, faults=faults), length_s
+    end_s = max(fault.until_s for fault in faults)
+    timed = tuple(each for each in script.timed_commands if each.at_s <= end_s)
+    return replace(script, faults=faults, timed_commands=timed), max(end_s, SLOWER_MACHINE_FACTOR * length_s)
 
 
 def _truncate(script: Script, length_s: float) -> Script:

@@ -11,7 +11,7 @@ harness/execution/ and harness/simulation/.
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from random import Random
@@ -35,6 +35,7 @@ from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.system import PreparesFinalReads, ReportsState, Status, System, traits
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver import final_restart
+from raftstorm.harness.run.driver.conditions import ConditionalSchedule
 from raftstorm.harness.run.driver.convergence import Convergence, convergent_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.read_back import ReadBack
@@ -290,9 +291,7 @@ class Coordinator:
 
     async def _run_main_phase(self) -> None:
         nemesis_task = self._world.spawn(self._nemesis.run(self._commands), name="nemesis")
-        schedule_task = self._world.spawn(
-            play_schedule(self._world, self._schedule(), self._put_scheduled), name="schedule"
-        )
+        schedule_task = self._world.spawn(self._play_schedule(), name="schedule")
         try:
             await self.interpreter.run(self._operations())
         finally:
@@ -301,6 +300,18 @@ class Coordinator:
             await nemesis_task
             if self.steering is not None:
                 self.steering.over()
+
+    def _play_schedule(self) -> Coroutine[Any, Any, None]:
+        if self._plan.script is not None and self._plan.script.has_conditions:
+            return self._play_with_conditions()
+        return play_schedule(self._world, self._schedule(), self._put_scheduled)
+
+    async def _play_with_conditions(self) -> None:
+        player = ConditionalSchedule(self._world, self._monitor, self._put_scheduled)
+        self._recorder.subscribe(player.observe)
+        await player.play(self._schedule())
+        if not self._experiment.steered:
+            self.interpreter.stop()
 
     def _put_manual(self, command: Command) -> None:
         if isinstance(command, Begin):

@@ -1,0 +1,187 @@
+"""Plays a schedule whose faults wait for the cluster: to serve again before they begin, or to react before they end.
+
+The schedule has a clock of its own, which stands still during each wait. Its times are therefore the shortest ones, and
+its order never changes, whatever the speed of the machine. What the faults and the clients have done is read from the
+events of the history as they are recorded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from math import inf
+from typing import Final
+
+from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
+from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.invariants.outages import NS, REJECTIONS
+from raftstorm.checkers.operations.operation import is_read_only
+from raftstorm.harness.nemesis.commands import Begin, Command, End
+from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.leadership import LEADER
+from raftstorm.harness.nemesis.schedule import Condition, ScheduledCommand
+from raftstorm.harness.plugins.system import SUPPORTING, UNAVAILABLE
+from raftstorm.harness.run.driver.status_monitor import FAST_INTERVAL_S, Monitor
+from raftstorm.harness.world import World
+
+POLL_INTERVAL_S: Final = 0.02
+RETRY_WAIT_S: Final = 1.5
+"""How long the schedule waits for another attempt at a fault that found no target or had no effect."""
+SERVING: Final = Condition(writes=1)
+FINAL_LOAD_S: Final = 1.0
+"""How long the clients continue after the last entry, once the cluster serves."""
+
+
+@dataclass
+class _Progress:
+    """What has happened since a fault was last injected or healed."""
+
+    since_ns: int
+    committed: int = 0
+    """The highest commit index at that time."""
+    writers: set[int | str] = field(default_factory=set)
+    """The processes that are waiting for a write that they sent since then."""
+    writes: dict[str | None, int] = field(default_factory=dict)
+    """The number of those writes that each node has served."""
+
+
+class ConditionalSchedule:
+    def __init__(self, world: World, monitor: Monitor, put: Callable[[Command], object]) -> None:
+        self._world, self._monitor, self._put = world, monitor, put
+        self._progress = _Progress(world.now())
+        self._injecting: set[str] = set()
+        self._active: dict[str, list[str]] = {}
+        """The targets of each active fault."""
+        self._ending: set[str] = set()
+        """The faults that were asked to end, and the actions of triggers, which end by themselves."""
+        self._leaders_before: dict[str, set[tuple[str, str]]] = {}
+        self._members: list[str] = []
+
+    async def play(self, schedule: Iterable[ScheduledCommand]) -> None:
+        """Returns once the schedule is over and the cluster serves again."""
+        self._members = [name for name in self._monitor.view() if self._serves(name, since_ns=0)]
+        clock_s = 0.0
+        for scheduled in schedule:
+            await self._world.sleep(scheduled.at_s - clock_s)
+            clock_s = scheduled.at_s
+            command, condition = scheduled.command, scheduled.condition
+            if condition is None:
+                self._send(command)
+            elif isinstance(command, Begin):
+                await self._begin(command, condition)
+            elif isinstance(command, End):
+                await self._end(command, condition)
+        await self._wait_for(SERVING)
+        await self._world.sleep(FINAL_LOAD_S)
+
+    def _send(self, command: Command) -> None:
+        if isinstance(command, End):
+            self._ending.add(command.fault)
+        self._put(command)
+
+    async def _begin(self, command: Begin, condition: Condition) -> None:
+        if not await self._wait_for(condition) and condition.writes:
+            await self._wait_for(SERVING)  # one more fault would only prolong the outage
+        self._send(command)
+        if STEPS in (command.exact or {}):  # a trigger takes effect later, if at all
+            return
+        self._leaders_before[command.fault] = self._leaders()
+        while await self._wait_until(lambda: command.fault in {*self._injecting, *self._active}, RETRY_WAIT_S):
+            await self._wait_until(lambda: command.fault not in self._injecting)
+            if command.fault in self._active:
+                break
+        await self._world.sleep(POLL_INTERVAL_S)
+
+    async def _end(self, command: End, condition: Condition) -> None:
+        has_failed = command.fault in self._leaders_before and command.fault not in self._active
+        if not has_failed:
+            await self._wait_for(condition, command.fault)
+        self._send(command)
+
+    async def _wait_for(self, condition: Condition, fault: str = "") -> bool:
+        """Waits until no fault is being injected or healed and the condition holds. Returns False on a timeout."""
+        return await self._wait_until(lambda: self._holds(condition, fault), condition.timeout_s)
+
+    async def _wait_until(self, is_true: Callable[[], bool], timeout_s: float | None = None) -> bool:
+        deadline_ns = inf if timeout_s is None else self._world.now() + timeout_s * NS
+        while not is_true():
+            if self._world.now() >= deadline_ns:
+                return False
+            await self._world.sleep(POLL_INTERVAL_S)
+        return True
+
+    def _holds(self, condition: Condition, fault: str) -> bool:
+        if self._injecting or not self._ending.isdisjoint(self._active):
+            return False
+        before = self._leaders_before.get(fault, set()) if condition.new_leader else set()
+        # A system that replicates asynchronously acknowledges writes on a leader that is cut off.
+        deposed = {node for _, node in before}.intersection(self._active.get(fault, ()))
+        if sum(count for node, count in self._progress.writes.items() if node not in deposed) < condition.writes:
+            return False
+        has_failed_over = not before or bool(self._leaders() - before)
+        if has_failed_over and (not condition.all_nodes or self._is_whole()):
+            return True
+        self._monitor.poll_faster(2 * FAST_INTERVAL_S)
+        return False
+
+    def _leaders(self) -> set[tuple[str, str]]:
+        """Returns each claim to lead, as a replication group and a node."""
+        groups = self._monitor.leadership.group_statuses() or {"": self._monitor.view()}
+        return {
+            (group, node)
+            for group, members in groups.items()
+            for node, status in members.items()
+            if status is not None and status.role == LEADER
+        }
+
+    def _is_whole(self) -> bool:
+        since_ns = self._progress.since_ns
+        if not all(self._serves(name, since_ns) for name in self._members) or not self._monitor.is_ready():
+            return False
+        leadership = self._monitor.leadership
+        if leadership.group_statuses() or leadership.several_leaders:  # their indexes cannot be compared
+            return True
+        replicas = [status for status in self._monitor.view().values() if status and status.role != SUPPORTING]
+        reports_applied = any(status.applied for status in replicas)
+        return not reports_applied or all(status.applied >= self._progress.committed for status in replicas)
+
+    def _serves(self, name: str, since_ns: int) -> bool:
+        sample = self._monitor.samples.get(name)
+        if sample is None or sample.status is None:
+            return False
+        return sample.sent >= since_ns and sample.status.role != UNAVAILABLE
+
+    def observe(self, event: Event) -> None:
+        if event.process != NEMESIS:
+            self._observe_operation(event)
+        elif event.fault is not None and isinstance(event.value, dict) and STEPS not in event.value:
+            self._observe_fault(event.fault.partition(".")[0], event)  # retries have the ids f1.2, f1.3, ...
+
+    def _observe_operation(self, event: Event) -> None:
+        progress = self._progress
+        if event.type is EventType.INVOKE:
+            if not is_read_only(event.f, event.value, event.read):
+                progress.writers.add(event.process)
+        elif event.process in progress.writers:
+            progress.writers.remove(event.process)
+            if event.type is EventType.OK or (event.error or "").partition(":")[0] in REJECTIONS:
+                node = event.served_by or event.node
+                progress.writes[node] = progress.writes.get(node, 0) + 1
+
+    def _observe_fault(self, fault: str, event: Event) -> None:
+        action = event.value.get("action")
+        if event.type is EventType.INVOKE:
+            if action == "begin":
+                self._injecting.add(fault)
+            return
+        if action == "begin":
+            self._injecting.discard(fault)
+            if event.type is not EventType.FAIL:
+                self._active[fault] = event.value.get("targets", [])
+            if TRIGGERED_BY in event.value:
+                self._ending.add(fault)
+        elif action == "end":
+            self._active.pop(fault, None)
+        if event.effects:
+            commits = [status.commit for status in self._monitor.view().values() if status is not None]
+            self._progress = _Progress(event.time, max(commits, default=0))

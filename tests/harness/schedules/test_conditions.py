@@ -1,0 +1,85 @@
+"""Faults that wait for the cluster, in simulated runs whose every moment is known."""
+
+from pathlib import Path
+
+import pytest
+
+from raftstorm.checkers.cluster.fault_intervals import FaultInterval, fault_intervals
+from raftstorm.checkers.events import EventType
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.execution.replay.planning import _as_far_as_played
+from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.schedules import Bounds, Script, ScriptedFault, read_script, write_script
+from raftstorm.results.storage.store import RunFolder
+from tests.command import command
+
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
+NS = 10**9
+BOUNDS = Bounds(("n1", "n2", "n3"), 60)
+
+
+def outage(at_s, variant="isolate-leader", kind="partition", **conditions):
+    return ScriptedFault(at_s, at_s + 0.25, kind, variant, **conditions)
+
+
+def simulate(*faults, rate=50, time_limit=60):
+    Path("schedule.toml").write_text(write_script(Script(faults)))
+    options = f"--cluster sim --nodes 3 --workload set --seed 1 --rate {rate} --time-limit {time_limit} --name run"
+    command("run", "--schedule", "schedule.toml", *options.split())
+    folder = RunFolder(Path("results/runs/run"))
+    history = folder.history()
+    [main] = [phase for phase in folder.run()["phases"] if phase["name"] == "main"]
+    return history, fault_intervals(history.nemesis, FaultInterval), (main["end"] - main["begin"]) / NS
+
+
+def writes(history, begin_ns, end_ns):
+    adds = [op for op in history.operations if op.f == "add" and op.outcome is EventType.OK]
+    return [op for op in adds if begin_ns <= op.invoke.time and op.done_ns <= end_ns]
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("rate", [10, 60])
+def test_a_slower_cluster_gets_the_same_outages(rate):
+    conditions = {"begin_when": Condition(8, all_nodes=True), "end_when": Condition(12, new_leader=True)}
+    history, (first, second), length_s = simulate(outage(0.25, **conditions), outage(0.75, **conditions), rate=rate)
+    for fault in (first, second):
+        assert 12 <= len(writes(history, fault.begun.time, fault.end.time)) < 40
+    assert len(writes(history, first.ended.time, second.begin.time)) >= 8
+    assert length_s < 30
+
+
+@pytest.mark.heavy
+def test_a_condition_that_cannot_hold_ends_at_its_timeout():
+    _, [fault], _ = simulate(outage(0.25, "all", "pause", end_when=Condition(writes=1, timeout_s=2)))
+    assert (fault.end.time - fault.begun.time) / NS == pytest.approx(2.25, abs=0.1)
+
+
+@pytest.mark.heavy
+def test_a_replay_repeats_only_the_faults_that_began_and_allows_more_time():
+    faults = (outage(0.25, end_when=Condition(writes=10**6)), outage(1, begin_when=Condition(writes=1)))
+    history, intervals, length_s = simulate(*faults, time_limit=3)
+    assert len(intervals) == 1
+    assert _as_far_as_played(Script(faults), history, length_s) == (Script(faults[:1]), 4 * length_s)
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("end_when = 3", "takes a table"),
+        ("end_when = {write = 3}", "writes"),
+        ("end_when = {writes = -1}", "whole number"),
+        ("end_when = {new_leader = 1}", "true or false"),
+        ('end_when = {timeout = "soon"}', "takes seconds"),
+        ("begin_when = {new_leader = true}", "belongs in 'end_when'"),
+    ],
+)
+def test_invalid_conditions(line, message):
+    Path("schedule.toml").write_text(f'[[fault]]\nat = 1\nfor = 1\nkind = "kill"\nvariant = "one"\n{line}\n')
+    with pytest.raises(BadInput, match=message):
+        read_script("schedule.toml", BOUNDS)
+
+
+def test_conditions_are_read_back_as_they_were():
+    script = Script((outage(1, begin_when=Condition(), end_when=Condition(3, True, True, 2.5)),))
+    Path("schedule.toml").write_text(write_script(script))
+    assert read_script("schedule.toml", BOUNDS) == script
