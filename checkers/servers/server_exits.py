@@ -114,11 +114,19 @@ class Downtime:
 
     def caused(self, exited: ServerExit) -> bool:
         """Returns whether this fault accounts for an exit that it covers."""
-        if self.effects & MAKES_SERVERS_QUIT or exited.code in (None, _KILLED):
+        if exited.code in (None, _KILLED):
             return True
+        if self.effects & MAKES_SERVERS_QUIT:
+            return not self._fails_on_healthy_disk(exited)
         if self.graceful and exited.code in _PROGRAM_ERRORS:
             return False
         return self.healing is None or exited.started <= self.healing
+
+    def _fails_on_healthy_disk(self, exited: ServerExit) -> bool:
+        """A server may exit at a disk error, but must be able to start again if its files were not damaged."""
+        if self.effects & MAKES_SERVERS_QUIT != {Effect.IMPAIRS_DISK} or self.healing is None:
+            return False
+        return self.heal_failed and exited.started > self.healing
 
 
 def _stops(event: Event) -> dict[str, dict[str, Any]]:

@@ -272,11 +272,13 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
             self.syncs.count += 1
             self.syncs.slowest_s = max(self.syncs.slowest_s, time.monotonic() - began)
 
-    def _fail_sync(self, inode: Inode, is_probe: bool) -> None:
+    def _fail_sync(self, inode: Inode, is_probe: bool, error: int = errno.EIO) -> None:
         if not is_probe:
             self.syncs.failed += 1
-            self.volume.fail_sync(inode)
-        raise pyfuse3.FUSEError(errno.EIO)
+            # No kernel takes back the names in a directory while it stays writable.
+            if not self.volume.node(inode).is_folder:
+                self.volume.fail_sync(inode)
+        raise pyfuse3.FUSEError(error)
 
     async def _make_durable(self, inode: Inode) -> None:
         if self.volume.node(inode).is_folder:
@@ -309,11 +311,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
 
     async def _before_sync(self, inode: Inode) -> None:
         if error := await self._admit("sync", inode):
-            self.syncs.failed += 1
-            # No kernel takes back the names in a directory while it stays writable.
-            if not self.volume.node(inode).is_folder:
-                self.volume.fail_sync(inode)
-            raise pyfuse3.FUSEError(error)
+            self._fail_sync(inode, is_probe=False, error=error)
         await self._advance_trigger(syncing=True)
 
     async def _admit(self, name: str, inode: Inode, entry: bytes | None = None) -> int | None:

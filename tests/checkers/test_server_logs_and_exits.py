@@ -134,6 +134,10 @@ def terminated(*, forced):
 UNHEALED = fault("kill", 10, 20, 30, outcome=EventType.FAIL)
 
 
+def after_failed_healing(*effects):
+    return [msgspec.structs.replace(event, effects=list(effects)) for event in UNHEALED]
+
+
 @pytest.mark.parametrize(
     ("nemesis", "code", "started", "time", "expected"),
     [
@@ -159,6 +163,9 @@ UNHEALED = fault("kill", 10, 20, 30, outcome=EventType.FAIL)
         (fault("disk", 10, 20, 30), 74, 12, 13, "valid"),
         (fault("disk", 10, 20, 30), 134, 0, 32, "valid"),
         (fault("disk", 10, 20, 30), 134, 0, 50, "invalid"),
+        (after_failed_healing("impairs-disk"), 74, 0, 13, "valid"),
+        (after_failed_healing("impairs-disk"), 1, 21, 22, "invalid"),  # it cannot start on the healthy disk
+        (after_failed_healing("impairs-disk", "damages-files"), 1, 21, 22, "valid"),
         (fault("membership", 10, 20, 30), 0, 21, 22, "valid"),
         (fault("failpoint", 10, 20, 30), 2, 0, 15, "warning"),  # a plug-in that declares no effects
     ],
