@@ -26,10 +26,11 @@ _NATIVE_FRAME: Final = re.compile(
 )
 _REPORTING_FRAME: Final = re.compile(
     r"(?:^|/)runtime/|go\.uber\.org/zap|(?:^|/)log/log\.go|logger\.go|capnslog|logrus"
+    r"|^(?:__libc_start|_start$|start_thread|_*clone)"
     r"|stacktrace|backtrace|fatal_signal|signal_?handler|__restore_rt|__interceptor|__assert|\b(?:abort|raise|gsignal)\b",
     re.IGNORECASE,
 )
-"""Frames that report a crash, and so are the same for every bug."""
+"""Frames that start a thread or report a crash, and so are the same for every bug."""
 _REASONS: Final = (
     re.compile(r"^(?:panic: |fatal error: ).*"),
     re.compile(r"(?:Guru Meditation: |\bPANIC:  |==> '.*' is not true|\b[Aa]ssertion .*\bfailed\b|^what\(\): ).*"),
@@ -64,6 +65,7 @@ class Crash(NamedTuple):
     def site(self) -> str:
         """Identifies the crash across runs and commits: it has no addresses, numbers or line numbers."""
         error = _VARIABLE.sub("#", self.error.removesuffix(" [recovered]")).strip()
+        error = re.sub(r'"[^"]*"', lambda quoted: "#" if quoted[0].count("#") > 2 else quoted[0], error)  # quoted data
         while len(error) > MAX_SITE_CHARACTERS:
             error = error[:MAX_SITE_CHARACTERS].rpartition(" ")[0]
         location = re.sub(r":\d+|@v[\w.+-]+|\.func[\d.]+", "", self.location)

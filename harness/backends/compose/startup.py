@@ -81,7 +81,7 @@ class Startup:
         container, announced = self._containers[name], False
         while (code := await container.exit_code()) is None and not await container.is_idle():
             if time.monotonic() - began > timeout_s:
-                self._notify(f"{name} still runs after {timeout_s:g} s, so it is no job; --services=-{name} omits it")
+                self._notify(f"{name} still runs after {timeout_s:g} s, so it is treated as a service, not a job")
                 self.still_running.add(name)
                 return
             if not announced and time.monotonic() - began > _MAX_POLL_INTERVAL_S:

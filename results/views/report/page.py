@@ -237,7 +237,9 @@ def _facts(data: RunData, faults: Sequence[Fault]) -> list[tuple[str, str]]:
     """Returns the key figures of the run, counted from the history."""
     outcomes = [operation.outcome for operation in data.model.operations]
     counts = {outcome: outcomes.count(outcome) for outcome in (EventType.OK, EventType.FAIL, EventType.INFO)}
-    effective = sum(fault.effective for fault in faults)
+    # The verdict does not count a fault that met no traffic, and the banner shows its figure.
+    counted = data.verdict is not None and data.verdict.faults is not None
+    effective = data.verdict.effective_faults if data.verdict and counted else sum(each.effective for each in faults)
     run_facts = [
         (f"{effective:,} of {len(faults):,}", "faults took effect"),
         (f"{len(mappings(data.model.run.get('nodes'))) or '–'}", "nodes"),
