@@ -231,10 +231,9 @@ def _exit_not_reproduced_on_nodes(
             folder.discard()
         raise CannotRun(str(shrinker.errors[-1].error))
     folder.discard()
-    found = (
-        f"its failure did not recur in {plural(shrinker.runs, 'run')}" if shrinker.runs else "no trial was completed"
+    reason = f"{source.name} was not shrunk: {shrinker.attempts}" + (
+        f"; {shrinker.caveat}." if shrinker.caveat else "."
     )
-    reason = f"{source.name} was not shrunk: {found}" + (f"; {shrinker.caveat}." if shrinker.caveat else ".")
     echo(reason, err=True)
     if as_json:
         echo_json({"verdict": Verdict.UNKNOWN.value, "source": str(source.path), "reason": reason})
@@ -247,6 +246,10 @@ def _summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: R
     for fault in shrunk.schedule.script.faults:
         details = ", ".join(f"{name} = {toml(value)}" for name, value in (fault.exact or {}).items())
         yield f"     {fault.at_s:g} s to {fault.until_s:g} s: {fault.kind}, {details}"
+    if kept := [each.flags for each in shrinker.recording.settings if each not in shrunk.schedule.removed]:
+        yield f"     with {', '.join(kept)}"
+    if shrunk.schedule.removed:
+        yield f"     also fails without {', '.join(sorted(each.flags for each in shrunk.schedule.removed))}"
     if shrinker.caveat:
         yield f"  may not be minimal: {shrinker.caveat}"
     yield f"{shrunk.example.title}: {shrunk.example.text}"

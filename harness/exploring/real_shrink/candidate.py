@@ -15,6 +15,7 @@ from typing import Final
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
+from raftstorm.harness.exploring.real_shrink.settings import Setting
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.schedules import Script, ScriptedFault
 
@@ -48,6 +49,7 @@ class Candidate:
     """The recorded time at which the main phase ends."""
     final_restart: bool = False
     by_name: bool = False
+    removed: frozenset[Setting] = frozenset()
 
     def is_within(self, other: Candidate) -> bool:
         """Returns True if this has the same faults as `other`, and is in no respect longer."""
@@ -67,6 +69,8 @@ class Schedule:
     script: Script
     time_limit_s: float
     final_restart: bool
+    removed: frozenset[Setting] = frozenset()
+    """The recorded settings that the trial does without."""
 
     def __str__(self) -> str:
         restart = ", final restart" if self.final_restart else ""
@@ -88,7 +92,7 @@ def schedule_of(candidate: Candidate, recording: Recording) -> Schedule:
         tuple(operation for operation in recording.operations if operation.time < length_s * NS),
         tuple(load for load in loads if load.at_s < length_s),
     )
-    return Schedule(script, length_s, candidate.final_restart)
+    return Schedule(script, length_s, candidate.final_restart, candidate.removed)
 
 
 def _spelling(fault: RecordedFault, kept: Sequence[RecordedFault], candidate: Candidate) -> ScriptedFault:

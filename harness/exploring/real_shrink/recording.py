@@ -14,6 +14,7 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.replay.recorded_timing import fault_period, roles_in
+from raftstorm.harness.exploring.real_shrink.settings import Setting, settings_of
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.targets import LEADER
 from raftstorm.harness.plugins.client import Invocation
@@ -81,6 +82,7 @@ class Recording:
     loads: Sequence[TimedCommand] = ()
     operations: Sequence[Invocation] = ()
     """The operations of the run's schedule, if it had any."""
+    settings: Sequence[Setting] = ()
     moments_s: Sequence[float] = ()
     """When the operations of the failure's anomalies completed, starting with the clearest anomaly."""
     blamed: frozenset[str] = frozenset()
@@ -118,10 +120,8 @@ def main_failure(folder: RunFolder) -> Failure:
 
 
 def is_same_failure(symptom: Failure, target: Failure) -> bool:
-    """A side effect is not enough, as lost writes also cause stale reads. Nor is a failure that the user expects."""
-    return (symptom.may_be(target) or symptom.name_key == target.name_key) and bool(
-        target.pattern or not symptom.pattern
-    )
+    """One bug shows as related anomalies, such as a counter that is too high or too low. An expected one is another."""
+    return symptom.is_related(target) and bool(target.pattern or not symptom.pattern)
 
 
 def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recording:
@@ -144,6 +144,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recordin
     times_ns = _times_of([verdict.anomalies[position] for position in positions], history)
     moments_s = [(time_ns - begins_ns) / NS for time_ns in times_ns if begins_ns <= time_ns <= ends_ns]
     tiers = _tiers(metadata)
+    operations = replay.script.operations if replay.script else ()
     return Recording(
         faults=[
             RecordedFault(_with_tiers(first, tiers), _with_tiers(second, tiers), third)
@@ -152,7 +153,9 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recordin
         length_s=replay.experiment.time_limit,
         final_restart=bool(replay.experiment.final_restart),
         loads=[entry for entry in by_name.timed_commands if isinstance(entry.command, Load)],
-        operations=replay.script.operations if replay.script else (),
+        operations=operations,
+        # Scripted operations belong to particular workloads and clients.
+        settings=[] if operations else settings_of(replay.experiment, replay.system, target.workload),
         moments_s=moments_s,
         blamed=blamed,
         explained_without_faults=any(cause.circumstance == LAGGING_NODE for cause in causes[:1]),

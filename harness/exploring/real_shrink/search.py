@@ -1,6 +1,6 @@
 """Searches for the smallest schedule that still fails on real nodes, and measures how often it does.
 
-    guess until a candidate fails -> remove faults -> shorten -> measure on fresh runs
+    reproduce the whole run -> try guesses -> remove faults -> remove settings -> shorten -> measure on fresh runs
 
 One failure proves that a candidate can fail, but one pass proves little, so candidates get several trials. The search
 selects lucky candidates, so its own trials never count towards the rate. If the measured rate is low, the last step
@@ -10,7 +10,7 @@ probably went too far, and an earlier candidate is measured instead.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from statistics import fmean
 from typing import Final, NamedTuple
@@ -27,9 +27,11 @@ from raftstorm.harness.exploring.real_shrink.candidate import (
     guesses,
     schedule_of,
     shorter,
+    whole_run,
     with_ample_time,
 )
 from raftstorm.harness.exploring.real_shrink.recording import Recording
+from raftstorm.harness.exploring.real_shrink.settings import Setting
 from raftstorm.harness.exploring.real_shrink.trials import Outcome, Trial
 from raftstorm.harness.run.config.experiment import Experiment
 
@@ -109,7 +111,9 @@ class RealShrinker:
         """Returns the best result that time allows, or None if no candidate showed the failure."""
         try:
             if self._reproduce():
+                self._guess()
                 self._remove_faults()
+                self._remove_settings()
                 for _ in range(SHORTENING_PASSES):
                     self._shorten()
                 self._measure()
@@ -119,12 +123,52 @@ class RealShrinker:
 
     def _reproduce(self) -> bool:
         self.progress.begin("reproducing")
-        candidates = guesses(self.recording) * GUESS_ROUNDS
+        # A subset that passes means nothing until the failure is known to recur, so the whole run comes first.
+        whole = self._whole_runs
+        candidates = [*whole, *(each for each in guesses(self.recording) if each not in whole)] * GUESS_ROUNDS
         found = next((candidate for candidate in candidates if self._fails(candidate)), None)
         if found is not None:
             self._accept(found)
             self._out_of_time = False  # what was skipped so far no longer matters
         return found is not None
+
+    @property
+    def _whole_runs(self) -> list[Candidate]:
+        whole = whole_run(self.recording)
+        return [whole, replace(whole, by_name=True)]
+
+    @property
+    def attempts(self) -> str:
+        """Says what was tried, if no trial showed the failure."""
+        whole = sum(len(self._outcomes[each]) for each in self._whole_runs)
+        parts = sum(map(len, self._outcomes.values())) - whole
+        if whole:
+            others = f", or in {plural(parts, 'run')} of parts of it" if parts else ""
+            return f"its failure did not recur in {plural(whole, 'run')} of the whole schedule{others}"
+        if parts:
+            return f"the whole schedule was never run, and {plural(parts, 'run')} of parts of it did not fail alike"
+        return "no trial was completed"
+
+    def _guess(self) -> None:
+        """Tries the likeliest few faults, which saves most of the long trials of delta debugging."""
+        self.progress.begin("reducing faults")
+        for candidate in guesses(self.recording):
+            if candidate.faults < self._best.faults and not self._outcomes[candidate] and self._fails(candidate):
+                self._accept(candidate)
+                return
+
+    def _remove_settings(self) -> None:
+        self.progress.begin("reducing settings")
+
+        def first_failing(subsets: Iterable[Sequence[Setting]]) -> int | None:
+            for index, kept in enumerate(subsets):
+                candidate = replace(self._best, removed=frozenset(self.recording.settings) - frozenset(kept))
+                if all(self._fails(candidate, reserve=1) for _ in range(CONFIRMATIONS)):
+                    self._accept(candidate)
+                    return index
+            return None
+
+        minimize(self.recording.settings, lambda _, subsets: first_failing(subsets))
 
     def _remove_faults(self) -> None:
         self.progress.begin("reducing faults")

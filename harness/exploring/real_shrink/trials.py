@@ -20,6 +20,7 @@ from raftstorm.harness.execution.batch.runner import BatchRunner
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.real_shrink.candidate import Schedule
 from raftstorm.harness.exploring.real_shrink.recording import is_same_failure
+from raftstorm.harness.exploring.real_shrink.settings import without
 from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.run.config.experiment import Experiment, run_command
 from raftstorm.harness.run.config.plan import Plan
@@ -43,7 +44,8 @@ class Trial(NamedTuple):
 
     def __str__(self) -> str:
         kinds = f": {', '.join(self.schedule.script.kinds)}" if self.schedule.script.faults else ""
-        return f"trial {self.number} ({self.schedule}{kinds})"
+        removed = ", ".join(sorted(setting.flags for setting in self.schedule.removed))
+        return f"trial {self.number} ({self.schedule}{kinds}{removed and f'; without {removed}'})"
 
 
 @dataclass(frozen=True)
@@ -113,7 +115,7 @@ class RealTrials:
 
     def _experiment(self, shared: Experiment, schedule: Schedule) -> Experiment:
         return msgspec.structs.replace(
-            shared,
+            without(shared, schedule.removed),
             schedule=None if schedule.script == Script() else str(portable_path(self.result.path / SCHEDULE)),
             nemesis=schedule.script.kinds,
             nemesis_interval=None,

@@ -152,7 +152,7 @@ def test_a_signal_keeps_the_best_result(cluster, capsys, number):
 def test_nothing_is_stored_unless_the_failure_recurs(cluster, capsys, monkeypatch):
     monkeypatch.setattr(search, "GUESS_ROUNDS", 1)
     assert command(*SHRINK, "--param=bug=false") == 2
-    assert f"did not recur in {len(cluster.plans)} runs" in capsys.readouterr().err
+    assert "did not recur in 2 runs of the whole schedule" in capsys.readouterr().err
     assert command(*SHRINK, "--minutes=0.001") == 2
     assert "no trial was completed; the time limit" in capsys.readouterr().err
 
@@ -184,7 +184,7 @@ def test_refusals(cluster, capsys, monkeypatch):
     ("symptom", "same"),
     [
         (Failure("s", "set", "set-full", "lost"), True),
-        (Failure("s", "set", "set-full", "stale"), False),
+        (Failure("s", "set", "set-full", "stale"), True),
         (Failure("s", "queue", "queue", "lost"), False),
         (Failure("s", "set", "set-full", "lost", pattern="lost"), False),
     ],

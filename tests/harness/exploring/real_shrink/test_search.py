@@ -4,16 +4,19 @@ from __future__ import annotations
 
 from dataclasses import replace
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.client import parameter
 from raftstorm.harness.execution.batch.local_executors import InlineExecutor
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.batch.runner import BatchRunner
 from raftstorm.harness.exploring.real_shrink.candidate import Candidate, guesses, schedule_of
 from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
 from raftstorm.harness.exploring.real_shrink.search import INTERRUPTED, OUT_OF_TIME, Rate, RealShrinker
+from raftstorm.harness.exploring.real_shrink.settings import settings_of, without
 from raftstorm.harness.exploring.real_shrink.trials import Outcome
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.plugins.client import Invocation
@@ -64,13 +67,14 @@ class Cluster:
         return outcome
 
 
-def test_the_suspect_is_tried_first_and_then_shortened():
+def test_the_whole_run_comes_first_and_then_the_suspect():
     cluster = Cluster(lambda schedule: needs("h")(schedule) * (longest_s(schedule) > 2))
     shrunk = cluster.shrinker.shrink()
-    assert [(fault.kind, fault.at_s, fault.until_s) for fault in cluster.trials[0][1].script.faults] == [("h", 3, 8)]
+    assert len(cluster.trials[0][1].script.faults) == 12
+    assert [(fault.kind, fault.at_s, fault.until_s) for fault in cluster.trials[1][1].script.faults] == [("h", 3, 8)]
     assert (str(shrunk.schedule), longest_s(shrunk.schedule), shrunk.rate) == ("1 fault, 4 s", 2.4, Rate(5, 5))
     assert cluster.saved[-1] == shrunk.schedule
-    assert cluster.now_s < 420
+    assert cluster.now_s < 420 + 75
     assert cluster.shrinker.caveat is None
 
 
@@ -124,13 +128,33 @@ def test_what_the_failure_needs_besides_faults_is_kept():
     assert [fault.exact for fault in shrunk.schedule.script.faults] == [{"nodes": ["n2"]}]
 
 
-@pytest.mark.parametrize(("budget_s", "runs"), [(30, 0), (90, 2), (170, 5), (300, 5)])
+@pytest.mark.parametrize(("budget_s", "runs"), [(105, 0), (165, 2), (245, 5), (375, 5)])
 def test_the_budget_is_kept_and_measuring_comes_before_reducing(budget_s, runs):
     cluster = Cluster(needs("h"), budget_s=budget_s)
     shrunk = cluster.shrinker.shrink()
     assert cluster.now_s <= budget_s
     assert (shrunk.schedule.script.kinds, shrunk.rate) == (("h",), Rate(runs, runs))
     assert cluster.shrinker.caveat == OUT_OF_TIME
+
+
+def test_a_failure_is_not_called_gone_unless_the_whole_schedule_ran():
+    cluster = Cluster(lambda schedule: 0, budget_s=50)
+    assert cluster.shrinker.shrink() is None
+    assert cluster.shrinker.attempts.startswith("the whole schedule was never run")
+
+
+def test_only_the_necessary_settings_remain():
+    parameters = {"threshold": parameter(8192, safe=(20,)), "tick": parameter(9, safe=(1,)), "user": parameter("")}
+    system = SimpleNamespace(with_parameters=None, parameters=lambda: parameters)
+    recorded = Experiment(param=("threshold=20", "tick=1", "user=me"), workload=("set", "counter"), rate=400, keys=9)
+
+    def behavior(schedule):
+        experiment = without(recorded, schedule.removed)
+        return needs("h")(schedule) * ("threshold=20" in experiment.param and experiment.rate == 400)
+
+    shrunk = Cluster(behavior, replace(RUN, settings=settings_of(recorded, system, "counter"))).shrinker.shrink()
+    expected = Experiment(param=("threshold=20", "user=me"), workload=("counter",), rate=400)
+    assert without(recorded, shrunk.schedule.removed) == expected
 
 
 def abort():
@@ -146,10 +170,10 @@ def abort():
     ],
 )
 def test_a_search_that_is_stopped_keeps_its_best_result(event, trials, caveat):
-    cluster = Cluster(lambda schedule: event() if cluster.trials else 1)
+    cluster = Cluster(lambda schedule: event() if len(cluster.trials) > 1 else 1)
     shrunk = cluster.shrinker.shrink()
     assert (shrunk.schedule.script.kinds, shrunk.rate.runs) == (("h",), 0)
-    assert (len(cluster.trials), cluster.shrinker.caveat) == (trials, caveat)
+    assert (len(cluster.trials) - 1, cluster.shrinker.caveat) == (trials, caveat)
 
 
 def test_a_failure_that_never_recurs_has_no_result():
