@@ -245,11 +245,16 @@ def _comparable(current: NightlyResult, earlier: Sequence[NightlyResult]) -> lis
 # Relates failures to the results of their bisections. Failures that one commit introduced are one failure.
 
 
+def _is_about(step: Bisection, group: FailureGroup) -> bool:
+    """A crash that an earlier release bisected has no location, and stands for any crash."""
+    return step.failure.has_name_of(group.primary) and step.failure.pattern == group.primary.pattern
+
+
 def latest_bisection(group: FailureGroup, results: Sequence[NightlyResult]) -> Bisection | None:
     """Returns the last step of a failure's bisection, unless the failure has been fixed since and has come back."""
     for result in reversed(results):
         for step in reversed(result.bisections):
-            if step.failure.group_key == group.primary.group_key:
+            if _is_about(step, group):
                 episode = latest_episode(group, [each.conclusive for each in results])
                 failing = next((run for run in result.runs if run.shows(group)), None)
                 return step if episode is not None and failing in episode.affected else None
@@ -260,7 +265,7 @@ def merge_by_first_bad_commit(
     groups: Sequence[FailureGroup], results: Sequence[NightlyResult], expected: Container[FailureGroup]
 ) -> list[FailureGroup]:
     """Merges the failures that have the same first bad commit, but never an expected with an unexpected one."""
-    bisected = [step.failure.group_key for result in results for step in result.bisections]
+    bisected = [step for result in results for step in result.bisections]
     by_commit: dict[Hashable, list[FailureGroup]] = {}
     for group in groups:
         step, primary = latest_bisection(group, results), group.primary
@@ -270,6 +275,7 @@ def merge_by_first_bad_commit(
 
     def precedence(group: FailureGroup) -> tuple[bool, bool, int]:
         """A cause names the merged failure rather than a symptom. The order of bisection keeps that name stable."""
-        return not group.primary.rule, is_stall(group.primary), bisected.index(group.primary.group_key)
+        order = next(index for index, step in enumerate(bisected) if _is_about(step, group))
+        return not group.primary.rule, is_stall(group.primary), order
 
     return [same[0] if len(same) == 1 else combine_groups(sorted(same, key=precedence)) for same in by_commit.values()]

@@ -29,11 +29,12 @@ def start_mirror(api: docker.APIClient, container: str) -> None:
     copier = api.exec_create(holder, ["sh", "-c", f"exec cat >> {PATH}"], stdin=True)
     sink = api.exec_start(copier["Id"], socket=True)
     output = api.attach_socket(container, _OUTPUT)
-    arguments = (api, container, output, sink, inspected["Config"]["Tty"])
+    is_podman = any("Podman" in each["Name"] for each in api.version().get("Components") or ())
+    arguments = (api, container, output, sink, inspected["Config"]["Tty"], is_podman)
     threading.Thread(target=_mirror, args=arguments, name=f"log-{container}", daemon=True).start()
 
 
-def _mirror(api: docker.APIClient, container: str, output: Any, sink: Any, tty: bool) -> None:
+def _mirror(api: docker.APIClient, container: str, output: Any, sink: Any, tty: bool, is_podman: bool) -> None:
     with suppress(OSError), closing(_raw(sink)), closing(sink):
         while True:
             if output is not None:
@@ -42,9 +43,18 @@ def _mirror(api: docker.APIClient, container: str, output: Any, sink: Any, tty: 
             if select.select([sink], [], [], RETRY_INTERVAL_S)[0]:  # `cat` prints nothing, so it has ended
                 return
             try:
-                output = api.attach_socket(container, _OUTPUT)
+                output = _attach_again(api, container, is_podman)
             except docker.errors.DockerException:  # it is being replaced, or the cluster is being removed
                 output = None
+
+
+def _attach_again(api: docker.APIClient, container: str, is_podman: bool) -> Any:
+    """Returns None while Podman's container is stopped, because attaching would reset its exit code.
+
+    The first lines of a restart may therefore be missed there."""
+    if is_podman and not api.inspect_container(container)["State"]["Running"]:
+        return None
+    return api.attach_socket(container, _OUTPUT)
 
 
 def _forward(output: Any, sink: Any, tty: bool) -> None:
