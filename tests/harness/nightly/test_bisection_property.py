@@ -198,3 +198,11 @@ def test_a_search_record_continues_without_failures_and_stays_bounded(monkeypatc
         search_record.remove_older_records(run.result_folder)
     assert [(each.number, each.seed) for each in search_record.load_record(run)] == [(0, 22), (1, 30), (2, 32)]
     assert len([*Path("nights").glob("*/*.jsonl")]) == 1
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a repository away")
+def test_another_users_repository_is_explained(monkeypatch):
+    team = Team(monkeypatch)
+    os.chown(".", 54321, 54321)
+    team.night()
+    assert "neither recorded nor bisected: the repository belongs to another user" in team.summary
