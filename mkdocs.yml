@@ -48,6 +48,7 @@ nav:
       - guides/raft-libraries.md
   - Guides:
       - guides/one-file.md
+      - guides/client-programs.md
       - guides/topologies.md
       - guides/live.md
       - guides/testing.md

@@ -35,6 +35,8 @@ class Effect(StrEnum):
     """Nothing passes over the links that the begin event lists under `cut`, such as "n1->n2"."""
     IMPAIRS_LINKS = "impairs-links"
     """Packets are delayed, lost, duplicated or corrupted on the links that the begin event lists under `links`."""
+    CUTS_CLIENTS = "cuts-clients"
+    """Requests or responses between clients and nodes are held up or lost."""
     SKEWS_CLOCK = "skews-clock"
     """The targets' clocks are wrong."""
 

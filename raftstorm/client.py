@@ -6,6 +6,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Program, Refused, Response, Status
 from raftstorm.harness.shell.server import start_server
 from raftstorm.harness.systems.custom.client import Client, CommandFailed
+from raftstorm.harness.systems.custom.program_client import ProgramClient
 from raftstorm.harness.systems.custom.system import ClientSystem
 from raftstorm.workloads.custom import check, operation
 
@@ -18,6 +19,7 @@ __all__ = [
     "Node",
     "NotLeader",
     "Program",
+    "ProgramClient",
     "Refused",
     "Response",
     "Status",

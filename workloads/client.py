@@ -67,7 +67,7 @@ def client_factory(
 
     def open_client(world: World, process: int) -> Client:
         rotated = [nodes[(process + offset) % len(nodes)] for offset in range(len(nodes))]
-        return SessionClient(system, world, rotated, call, f"c-{process}", timeout_s, spread_reads, search)
+        return SessionClient(system, world, rotated, call, f"c-{process}", timeout_s, spread_reads, search, process)
 
     return open_client
 
@@ -85,7 +85,9 @@ class SessionClient:
         timeout_s: float,
         spread_reads: bool,
         search: LeaderSearch | None = None,
+        process: int = 0,
     ) -> None:
+        self._process = process
         self._system = system
         self._world = world
         self._nodes: Final = nodes
@@ -152,7 +154,8 @@ class SessionClient:
     async def _request(self, node: Node, invocation: Invocation, min_index: int | None) -> Response:
         session = self._sessions.get(node.name)
         if session is None:
-            session = self._system.connect(self._world, node, timeout_s=self._timeout_s, session=self._session)
+            view = node.seen_by(self._process) if getattr(node, "client_views", None) else node
+            session = self._system.connect(self._world, view, timeout_s=self._timeout_s, session=self._session)
             self._sessions[node.name] = session
         return await self._call(session, invocation, min_index or 0)
 
@@ -172,7 +175,8 @@ class SessionClient:
         """Returns the other node that the last request went to, if the session knows its address."""
         if (address := getattr(self._sessions.get(node.name), "redirected_to", None)) is None:
             return None
-        return next((each.name for each in self._nodes if each is not node and (each.host, each.port) == address), None)
+        others = (each.seen_by(self._process) for each in self._nodes if each is not node)
+        return next((each.name for each in others if (each.host, each.port) == address), None)
 
     def _completion(
         self, outcome: EventType, node: Node, min_index: int | None, error: str, back_off_s: float = 0

@@ -10,6 +10,7 @@ from typing import Final
 import click
 
 from raftstorm.harness.backends.compose import Project, read_project
+from raftstorm.harness.backends.compose.cli import resolve
 from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.topology import infer_topology
 from raftstorm.harness.cli.manual import examples_directory
@@ -104,6 +105,18 @@ class MySystem(Client):
     #             yield "the balance is negative", op
 '''
 
+PROGRAM_CLIENT: Final = '''\
+"""The settings of the client program. `raftstorm docs client-programs` has its protocol, and examples."""
+
+from raftstorm.client import ProgramClient
+
+
+class MySystem(ProgramClient):
+    {program}
+    client_ports = {ports}
+    operations = ("read", "write")  # also "cas", "status", "set_add" with "set_read", and others
+'''
+
 EXPERIMENT: Final = """\
 # Any option of `raftstorm run` can go here. Run the commands from this directory.
 compose = {compose}
@@ -144,16 +157,21 @@ NO_SERVICES: Final = "# services = []  # the nodes; `raftstorm doctor` prints th
     default="",
     help="The nodes, as [ROLE=]NAME[+NAME][:PORT] or -NAME, comma-separated.  [default: inferred]",
 )
+@click.option("--client", help="A service or a command that is the client, in any language.  [default: a Python class]")
 @debug_option
-def init(compose: str, services: str, debug: bool) -> None:
+def init(compose: str, services: str, client: str | None, debug: bool) -> None:
     """Write system.py, raftstorm.toml and night.toml, to test your own system. Existing files are never overwritten."""
     entries = services.replace(",", " ").split()
-    project = read_project(compose, entries)
+    service = client if client and client in resolve(compose)[0]["services"] else None
+    program = f"{'service' if service else 'command'} = {json.dumps(client, ensure_ascii=False)}"
+    project = read_project(compose, entries, client=service)
     topology = infer_topology(project, DeclaredPorts())
     ports = tuple(dict.fromkeys(port for node in topology for port in node.client_ports))
     system = {"compose": compose, **({"services": entries} if entries else {}), "system": "system.py"}
     files = {
-        "system.py": CLIENT.format(ports=_ports_line(ports, project, topology)),
+        "system.py": (PROGRAM_CLIENT if client else CLIENT).format(
+            program=program, ports=_ports_line(ports, project, topology)
+        ),
         "raftstorm.toml": EXPERIMENT.format(
             compose=json.dumps(compose, ensure_ascii=False),
             services=f"services = {json.dumps(entries)}" if entries else NO_SERVICES,

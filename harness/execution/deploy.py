@@ -22,7 +22,7 @@ from raftstorm.harness.execution.log_collection import collect_logs
 from raftstorm.harness.plugins.backend import Cluster, ClusterSpec
 from raftstorm.harness.plugins.fault import any_declares
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import HasStartHooks, ListsPrerequisites, System, UsesAllNodes
+from raftstorm.harness.plugins.system import HasStartHooks, ListsPrerequisites, RunsClientProgram, System, UsesAllNodes
 from raftstorm.harness.run.config import server_binary
 from raftstorm.harness.run.config.plan import Plan, optional_capabilities
 from raftstorm.harness.run.config.plugin_selection import ALL, resolve_faults
@@ -115,6 +115,10 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
                 raise
         yield cluster
     finally:
+        if isinstance(system, RunsClientProgram):
+            await system.stop_program()
+            for problem in system.take_program_problems():
+                deployment.display.echo(f"warning: {problem}")
         if plan.experiment.keep and cluster.nodes:
             cluster.detach()
             _report_kept(cluster, deployment.display)

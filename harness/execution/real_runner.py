@@ -27,6 +27,7 @@ from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, RaftstormError, ServerEnded, StartFailed
+from raftstorm.harness.execution.client_paths import client_paths
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.execution.log_collection import (
@@ -215,7 +216,10 @@ class Runner:
                 recorder.subscribe(self._progress.observe)
                 recorder.subscribe(watcher.observe)
                 recorder.subscribe(monitor.leadership.observe)
-                await self._drive(world, cluster, monitor, recorder, watcher)
+                capabilities = cluster.capabilities(world, self._system).without(self._plan.limitations)
+                async with client_paths(world, self._plan, cluster.nodes, capabilities) as (nodes, capabilities):
+                    environment = Environment(world, self._system, nodes, capabilities)
+                    await self._drive(world, environment, cluster, monitor, recorder, watcher)
         finally:
             monitor.stop()
             with self._phase("collecting logs"):
@@ -242,11 +246,16 @@ class Runner:
             self._save_run(tested={**self.run["tested"], "version": reported})
 
     async def _drive(
-        self, world: RealWorld, cluster: Cluster, monitor: Monitor, recorder: Recorder, watcher: ExitWatcher
+        self,
+        world: RealWorld,
+        environment: Environment,
+        cluster: Cluster,
+        monitor: Monitor,
+        recorder: Recorder,
+        watcher: ExitWatcher,
     ) -> None:
         """Runs the clients and the faults. Harness errors in this phase are recorded instead of raised."""
-        capabilities = cluster.capabilities(world, self._system).without(self._plan.limitations)
-        environment = Environment(world, self._system, cluster.nodes, capabilities)
+        capabilities = environment.capabilities
         shapes = supported_variants(self._plan.backend, faulty_disks=self._plan.faulty_disks)
         manual_faults = restrict_variants(kinds_for(capabilities), shapes)
         self._coordinator = Coordinator(self._plan, environment, monitor, recorder, self._phase, manual_faults)

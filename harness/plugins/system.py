@@ -333,6 +333,8 @@ class Traits:
     """The backend of `--cluster auto`, if it should not depend on whether Docker is available."""
     client_only: bool = False
     """True if the system cannot install or start servers, so that they must come from a compose file."""
+    client_service: str | None = None
+    """The service of the compose file that is the client program."""
     isolation: str | None = None
     """The isolation level that transactions promise, such as "read-committed". It is the default of `--expect`."""
     watches_changes: bool = False
@@ -372,6 +374,19 @@ class HasStartHooks(Protocol):
 
     async def after_start(self, node: Node, pid: int) -> None:
         """Runs after every start of a node, but not before `setup_cluster`. It gives up if the process exits."""
+
+
+@runtime_checkable
+class RunsClientProgram(Protocol):
+    """A system whose client may be a separate program. `setup_cluster` starts its first process."""
+
+    async def start_program(self, node: Node) -> None:
+        """Starts the process for the clients that see this view of a node. Raises CannotRun."""
+
+    async def stop_program(self) -> None: ...
+
+    def take_program_problems(self) -> list[str]:
+        """Describes the program's exits and protocol mistakes since the previous call."""
 
 
 @runtime_checkable

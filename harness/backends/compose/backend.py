@@ -48,7 +48,7 @@ class ComposeBackend(DockerBackend):
         if traits(system).source_directory is not None:
             raise BadInput("--compose needs a client for your servers: add --system NAME or --system FILE.py.")
         self.project = project = read_project(
-            options["compose"], options["services"], traits(system).server_environment
+            options["compose"], options["services"], traits(system).server_environment, traits(system).client_service
         )
         self.size = len(project.nodes)
         self._declared = DeclaredPorts(traits(system).client_ports, traits(system).peer_ports)
@@ -76,7 +76,9 @@ class ComposeBackend(DockerBackend):
         return self.project.others
 
     def inputs(self) -> Sequence[Path]:
-        services = [self.project.services[name] for name in (*self.project.nodes, *self.project.supporting)]
+        services = [
+            self.project.services[name] for name in dict.fromkeys((*self.project.nodes, *self.project.services))
+        ]
         contexts = [service.build.get("context", ".") for service in services if service.build]
         mounts = [volume.source for service in services for volume in service.volumes if volume.kind == "bind"]
         paths = map(Path, (*contexts, Path(self.project.path).absolute().parent, *mounts))

@@ -13,6 +13,7 @@ from docker.types import IPAMConfig, IPAMPool, Mount
 
 from raftstorm.harness.backends.clock_setup import NO_CLOCKS, ClockSetup
 from raftstorm.harness.backends.compose import server_process
+from raftstorm.harness.backends.compose.client_service import ComposeClientService
 from raftstorm.harness.backends.compose.container import ContainerSpec, ServiceContainer, container_spec
 from raftstorm.harness.backends.compose.images import BUILD_REPOSITORY, Image, Upgrade, image_volumes
 from raftstorm.harness.backends.compose.observation import LONG_TIMEOUT_S, Observer
@@ -133,14 +134,16 @@ class ComposeCluster(DockerCluster):
         self._containers = {
             name: ServiceContainer(self.client, self._resource_name(f"{name}.service"), service, self._images[name])
             for name, service in self._project.services.items()
+            if name != self._project.client
         }
-        await gather_all([self._seed_volumes(name) for name in self._containers])
+        await gather_all([self._seed_volumes(name) for name in self._project.services])
         if self._faulty_disks:
             await gather_all(
                 [run_checked(node, "copy volumes to the faulty disk", COPY_TO_DISK) for node in self.nodes]
             )
         await gather_all([self._create(name) for name in self._containers])
-        nodes = {node.name: replace(node, server=self._server(node)) for node in self.nodes}
+        client = ComposeClientService(self.client.api, self._create_client) if self._project.client else None
+        nodes = {node.name: replace(node, server=self._server(node), client_service=client) for node in self.nodes}
         try:
             await self._start_services(nodes)
         except Exception:
@@ -311,6 +314,19 @@ class ComposeCluster(DockerCluster):
         for node in self.nodes:
             if self._faulty_disks and node.name == name:
                 await run_checked(node, "sync the faulty disk", MARK_SEEDED)
+
+    async def _create_client(self, group: str) -> ServiceContainer:
+        """Creates a container of the client program, for one group of clients or for all."""
+        name = str(self._project.client)
+        service, image = self._project.services[name], self._images[name]
+        container = ServiceContainer(self.client, self._resource_name(f"{name}.client{group}"), service, image)
+        spec = container_spec(service, image, self._volumes.mounts(name, on_disk=True))
+        spec.attached = True
+        spec.host_options |= {**service.network_options, "network_mode": self._network}
+        spec.create_options |= {"stdin_open": True, "tty": False}
+        await container.create(spec, self._labels)
+        await container.call("copy files to", partial(self._volumes.copy_files, self.client, name, container.name))
+        return container
 
     async def _recreate(self, name: str) -> None:
         """Replaces a stopped container, as `compose up` does for a new image. Only what is mounted survives."""

@@ -43,6 +43,8 @@ class ContainerSpec:
     mounts: list[Mount]
     host_options: dict[str, Any]
     create_options: dict[str, Any] = field(default_factory=dict)
+    attached: bool = False
+    """True if the harness reads its output, so that the engine need not log it, and its input ends on detaching."""
 
 
 def container_spec(service: Service, image: Image, mounts: Sequence[Mount]) -> ContainerSpec:
@@ -87,10 +89,12 @@ class ServiceContainer:
                 entrypoint=spec.argv,
                 environment=spec.environment,
                 labels={**disowned, **labels},
-                detach=True,
+                detach=not spec.attached,
                 healthcheck={"Test": ["NONE"]},  # see `is_healthy`
                 host_config=self._api.create_host_config(
-                    mounts=spec.mounts, log_config=_WHOLE_LOG, **spec.host_options
+                    mounts=spec.mounts,
+                    log_config=LogConfig(type="none") if spec.attached else _WHOLE_LOG,
+                    **spec.host_options,
                 ),
                 **spec.create_options,
             )

@@ -115,10 +115,12 @@ class Project:
     others: Mapping[str, str] = field(default_factory=dict)
     """Why each remaining service of the file is not a node. Those that are not in `services` do not run."""
     subnet: Subnet | None = None
+    client: str | None = None
+    """The service that is the client program. It is in `services`, but starts only when a run asks for it."""
 
     @property
     def supporting(self) -> list[str]:
-        return [name for name in self.services if name not in self.nodes]
+        return [name for name in self.services if name not in (*self.nodes, self.client)]
 
     @property
     def guessed(self) -> list[str]:
@@ -171,15 +173,33 @@ class Project:
         return reasons
 
 
-def read_project(path: str, services: Sequence[str] = (), variables: Mapping[str, str] = {}) -> Project:
+def read_project(
+    path: str, services: Sequence[str] = (), variables: Mapping[str, str] = {}, client: str | None = None
+) -> Project:
     """Reads a compose file. `services` is the value of `--services`. Raises BadInput or CannotRun.
 
     The file may refer to `variables`, and they are also added to the environment of every node."""
     config, unset_variables = resolve(path, variables)
-    project = parse_project(path, config, services, unset_variables)
-    nodes = {name: project.services[name] for name in project.nodes}
+    others = {name: service for name, service in config["services"].items() if name != client}
+    project = parse_project(path, {**config, "services": others}, services, unset_variables)
+    if client is not None:
+        project = _with_client(project, config, client)
+    nodes = {name: project.services[name] for name in (*project.nodes, client) if name is not None}
     nodes = {name: replace(node, environment={**node.environment, **variables}) for name, node in nodes.items()}
     return replace(project, services={**project.services, **nodes})
+
+
+def _with_client(project: Project, config: Config, name: str) -> Project:
+    if name not in config["services"]:
+        raise unknown("service", name, list(config["services"]))
+    try:
+        service = parse_service(name, config)
+    except BadInput as error:
+        raise BadInput(f"Service {name} in {project.path}: {error}.") from error
+    if service.network_of or service.offline:
+        raise BadInput(f"Service {name} is the client program, so it needs a network of its own: remove network_mode.")
+    services, others = {**project.services, name: service}, {**project.others, name: "the client program"}
+    return replace(project, services=services, others=others, client=name)
 
 
 def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_variables: Sequence[str] = ()) -> Project:

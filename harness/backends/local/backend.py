@@ -17,7 +17,7 @@ from raftstorm.harness.plugins.backend import Backend, Cleanup, Cluster, Cluster
 class LocalBackend(Backend):
     name = "local"
     capabilities = (
-        *("network", "processes", "clocks", "packets", "resets", "power", "disks"),
+        *("network", "clients", "processes", "clocks", "packets", "resets", "power", "disks"),
         *("membership", "replacements", "shell", "shutdowns", "upgrades", "triggers"),
     )
     shares_clock = runs_on_workers = True

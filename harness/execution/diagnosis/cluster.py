@@ -13,6 +13,7 @@ from typing import Final
 from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import RaftstormError
+from raftstorm.harness.execution.client_paths import client_paths
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.diagnosis import Check
 from raftstorm.harness.execution.diagnosis.operations import check_operations
@@ -29,7 +30,7 @@ from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, FaultKind, Injection, NoTarget, has_single_target
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
-from raftstorm.harness.plugins.system import PROBE_KEY, READY, UNAVAILABLE, LocatesKeys, System
+from raftstorm.harness.plugins.system import PROBE_KEY, READY, UNAVAILABLE, LocatesKeys, RunsClientProgram, System
 from raftstorm.harness.run.config.plan import Plan, find_limitations
 from raftstorm.harness.run.driver.coordinator import describe_status
 from raftstorm.harness.run.driver.status_monitor import FAST_INTERVAL_S, Monitor
@@ -80,9 +81,13 @@ async def _check_cluster(plan: Plan, cluster: Cluster, report: Callable[[Check],
     try:
         watcher = ExitWatcher(world, system, cluster.nodes, monitor)
         diagnosis.unhealthy = await complete_startup(world, system, cluster, monitor, watcher) or ""
-        async for check in diagnosis.run(healthy=not diagnosis.unhealthy):
-            report(check)
-            passed &= check.ok is not False
+        async with client_paths(world, plan, cluster.nodes, diagnosis.capabilities) as (_, diagnosis.capabilities):
+            async for check in diagnosis.run(healthy=not diagnosis.unhealthy):
+                report(check)
+                passed &= check.ok is not False
+        for problem in system.take_program_problems() if isinstance(system, RunsClientProgram) else ():
+            report(Check("protocol", False, problem, "see `raftstorm docs client-programs`"))
+            passed = False
     finally:
         monitor.stop()
     world.raise_unretrieved()

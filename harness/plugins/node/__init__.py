@@ -9,6 +9,7 @@ from typing import NamedTuple, Protocol
 
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness.plugins.node.capabilities import Version
+from raftstorm.harness.plugins.node.client_access import CLIENT_GROUPS, ClientService
 from raftstorm.harness.plugins.node.layout import IMAGE, Layout
 
 Address = tuple[str, int]
@@ -105,6 +106,16 @@ class Node:
     server: ManagedServer | None = None
     starting: asyncio.Lock = field(default_factory=asyncio.Lock, compare=False, repr=False)
     """Held while the server is being started, which a fault and the watchdog may attempt at the same time."""
+    client_service: ClientService | None = field(default=None, compare=False, repr=False)
+    """The client program, if it runs inside the cluster's network."""
+    client_views: Mapping[str, Mapping[str, Node]] = field(default_factory=dict, compare=False, repr=False)
+    """In a run with client faults, all nodes by name as each group of clients reaches them."""
+    client_group: str = ""
+    """The group whose view this is, if it is one of `client_views`."""
+
+    def seen_by(self, process: int) -> Node:
+        """Returns the node as a workload's process reaches it."""
+        return self.client_views[CLIENT_GROUPS[process % 2]][self.name] if self.client_views else self
 
     def client_endpoint(self, port: int) -> Address:
         """Returns the address at which the harness reaches one of the system's `client_ports`. Raises LookupError."""

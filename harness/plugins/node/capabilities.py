@@ -53,6 +53,18 @@ class Network(Protocol):
         """Verifies that all nodes reach each other and that no rules are left."""
 
 
+class Clients(Protocol):
+    """Disturbs the traffic of clients. Each link leads from a group of clients (client_access.py) to a node."""
+
+    async def cut(self, fault: str, links: Collection[Link]) -> Evidence: ...
+
+    async def drop_responses(self, fault: str, links: Collection[Link], probability: float) -> Evidence:
+        """Lets requests arrive, and loses each response with this probability, together with its connection."""
+
+    async def heal(self, fault: str) -> Evidence: ...
+    async def verify_healed(self) -> Evidence: ...
+
+
 class Processes(Protocol):
     async def kill(self, names: Collection[str]) -> Evidence: ...
 
@@ -343,6 +355,7 @@ class Capabilities:
     triggers: Triggers | NodeEvents | None = None
     shutdowns: Shutdowns | None = None
     upgrades: Upgrades | None = None
+    clients: Clients | None = None
 
     @property
     def versions(self) -> Mapping[str, Version] | None:

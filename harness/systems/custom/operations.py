@@ -35,6 +35,7 @@ class BadResult(Exception):
     """A client method returned a value that cannot be recorded."""
 
     def __init__(self, method: Callable[..., Any], value: object, expected: str) -> None:
+        self.expected = expected
         super().__init__(f"{describe_method(method)} returned {value!r:.60}, but must return {expected}")
 
 

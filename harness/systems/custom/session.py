@@ -25,6 +25,8 @@ from raftstorm.results.storage.sanitize import encodable
 
 log = logging.getLogger("raftstorm.client")
 
+ON_HARNESS_LOOP: Final = "raftstorm_on_harness_loop"
+"""The attribute of a client's coroutine method that never blocks, and so needs no thread."""
 PROGRAMMING_ERRORS: Final = (
     *(AssertionError, AttributeError, ImportError, IndexError, KeyError, ModuleNotFoundError, NameError),
     *(NotImplementedError, TypeError, UnboundLocalError, ValueError, ZeroDivisionError),
@@ -159,11 +161,16 @@ class ClientSession:
         client = connection.client = self._errors.client()
         vars(client).update(node=self._node, host=self._node.host, port=self._node.port, timeout=self._timeout_s)
         client._harness_loop, client._nodes = connection.harness_loop, self._errors.nodes
+        if self._node.client_group:
+            client._nodes = self._node.client_views[self._node.client_group]
         return client
 
     async def _run(self, connection: _Connection, method: str, function: Callable[[], Any]) -> Any:
-        connection.call = connection.thread.submit(function)
-        value, error = await asyncio.wrap_future(connection.call)
+        if hasattr(getattr(self._errors.client, method, None), ON_HARNESS_LOOP):
+            value, error = await _outcome_of(function)
+        else:
+            connection.call = connection.thread.submit(function)
+            value, error = await asyncio.wrap_future(connection.call)
         if error is None:
             return value
         explicit = isinstance(error, Definite | Indefinite)
@@ -203,6 +210,14 @@ class ClientSession:
             if self._errors.is_bug(error):
                 self._errors.close_bug = error
         self._errors.closing.discard(closing)
+
+
+async def _outcome_of(function: Callable[[], Any]) -> Outcome:
+    try:
+        result = function()
+        return Outcome(await result if asyncio.iscoroutine(result) else result)
+    except Exception as error:
+        return Outcome(error=error)
 
 
 def session_class(client: type[Any]) -> type[ClientSession]:

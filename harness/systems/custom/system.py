@@ -25,6 +25,7 @@ from raftstorm.harness.systems.base_system import BaseSystem
 from raftstorm.harness.systems.custom import operations
 from raftstorm.harness.systems.custom.membership import VARIANTS, ClientMembership, changes_members
 from raftstorm.harness.systems.custom.operations import describe_method
+from raftstorm.harness.systems.custom.program_supervisor import ProgramSupervisor
 from raftstorm.harness.systems.custom.session import ClientErrors, ClientSession, session_class
 from raftstorm.harness.systems.custom.status import PROBE_TIMEOUT_S, StatusPoller
 from raftstorm.harness.systems.request_guard import NO_HELLO
@@ -56,6 +57,12 @@ class ClientSystem(BaseSystem):
             **getattr(client, "server_environment", {}),
             **{each.env: setting_text(getattr(client, name)) for name, each in self.parameters().items() if each.env},
         }
+        self._program: ProgramSupervisor | None = None
+        if hasattr(client, "_supervisor"):
+            self._program = client._supervisor(self.server_environment, self.startup_timeout_s)
+            self.client_service = client.service
+            inherited = {"_program": self._program, "_declared": self._declared, "__module__": client.__module__}
+            client = self.client = type(client.__name__, (client,), inherited)
         self.client_only = type(self).start is ClientSystem.start
         self.omitted_operations = [name for name in operations.OPTIONAL if not hasattr(client, name)]
         self.renews_leases = "renew_for" in operations.implemented(client)
@@ -101,7 +108,19 @@ class ClientSystem(BaseSystem):
             *(run_hook(self._errors, "before_final_reads", [node], self.startup_timeout_s) for node in nodes)
         )
 
+    async def start_program(self, node: Node) -> None:
+        if self._program is not None:
+            await self._program.start(node)
+
+    async def stop_program(self) -> None:
+        if self._program is not None:
+            await self._program.stop()
+
+    def take_program_problems(self) -> list[str]:
+        return [] if self._program is None else self._program.problems.take()
+
     async def setup_cluster(self, nodes: Sequence[Node]) -> None:
+        await self.start_program(nodes[0])
         await run_hook(self._errors, "setup_cluster", nodes, self.startup_timeout_s)
 
     async def after_start(self, node: Node, pid: int) -> None:
@@ -137,6 +156,8 @@ class ClientSystem(BaseSystem):
             await asyncio.wait(pending, timeout=CLOSE_TIMEOUT_S)
         if self._errors.close_bug is not None:
             raise self._errors.close_bug
+        if self._program is not None and (contradiction := self._program.problems.contradiction):
+            raise PluginError(f"The recorded outcomes cannot be trusted, because {contradiction}.")
 
     def _membership(self, world: World, nodes: Sequence[Node]) -> ClientMembership:
         self._enter(world)

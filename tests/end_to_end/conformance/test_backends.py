@@ -50,7 +50,8 @@ MARKS = {
 
 def available_capabilities(name: str) -> list[str]:
     backend = load_backend(name)
-    return [capability for capability in backend.capabilities if capability not in backend.unavailable()]
+    missing = {*backend.unavailable(), "clients"}  # a run adds that one, for its own clients
+    return [capability for capability in backend.capabilities if capability not in missing]
 
 
 def kinds_of(backend: str) -> dict[str, FaultKind]:

@@ -181,6 +181,7 @@ OMITTED_TARGETS = {
     "membership": {"all"},
     "replace": {"followers", "majority", "all"},
     **{rolling: {*WEIGHTS} - {"one"} for rolling in ("upgrade", "downgrade")},
+    "client-network split": {"followers", "majority", "all"},
     "power torn": {"followers", "majority", "all"},
     "disk bit-flip": {"followers", "majority", "all"},
     "disk truncate": {"followers", "majority", "all"},

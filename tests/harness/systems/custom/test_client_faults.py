@@ -1,0 +1,32 @@
+"""Faults between clients and servers, in whole runs of a driver that retries."""
+
+import sys
+
+import pytest
+
+from tests.end_to_end.processes import run
+from tests.harness.systems.custom import retrying
+
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux"),
+]
+SCHEDULE = """
+[[fault]]
+at = 0
+for = 2
+kind = "client-network"
+shape = "drop-responses"
+nodes = ["n1"]
+probability = 0.3
+"""
+
+
+@pytest.mark.parametrize(("request_ids", "exit_code"), [("false", 1), ("true", 0)])
+def test_lost_responses_expose_a_retry_without_a_request_id(tmp_path, request_ids, exit_code):
+    (tmp_path / "faults.toml").write_text(SCHEDULE)
+    options = ["--cluster=local", "--nodes=1", "--concurrency=4", "--time-limit=3", "--schedule=faults.toml"]
+    code, out, err = run(
+        tmp_path, "run", f"--system={retrying.__file__}", f"--param=request_ids={request_ids}", *options
+    )
+    assert code == exit_code, out + err
