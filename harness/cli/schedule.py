@@ -19,6 +19,7 @@ from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.experiment import Experiment, to_flags
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.schedules import Script, script_from_history, write_script
+from raftstorm.harness.schedules.observed_conditions import time_limit_for, with_observed_conditions
 from raftstorm.results.storage.store import find, write_atomically
 
 LEFT_OUT: Final = (
@@ -80,6 +81,9 @@ def schedule(
     )
     if script == Script():
         raise BadInput(f"No fault took effect in {folder.name}, so there is nothing to write without --operations.")
+    if metadata.manual_faults and not experiment.simulated:  # the operator waited for the cluster, not for the clock
+        script = with_observed_conditions(script, history, begins_ns)
+        experiment = msgspec.structs.replace(experiment, time_limit=time_limit_for(script, experiment.time_limit))
     head = [f"The run {folder.name}. This command replays it:", command(experiment, out)]
     text = write_script(script, head=head)
     if out is None:

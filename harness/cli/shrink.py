@@ -18,7 +18,7 @@ from raftstorm.harness.cli.options import EXIT_CODES, MINUTES, debug_option, jso
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.run_options import given_options, run_options
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.execution.batch.local_executors import local_executor
+from raftstorm.harness.execution.batch.local_executors import ProcessExecutor, local_executor
 from raftstorm.harness.execution.batch.progress import show_progress
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.candidate_runner import candidate_runner
@@ -93,7 +93,8 @@ def shrink(
         main_failure(source)  # refuse a run without a failure before asking for its options
     plan = load_plan(source, given_options({**flags, "node_command": node_command}))
     if not plan.backend.simulated:
-        shrink_real(source, plan, results, name or _unused_name(results, f"{source.name}-small"), minutes, as_json)
+        name = name or _unused_name(results, f"{source.name}-small")
+        shrink_real(source, plan, results, name, minutes, as_json, jobs)
         return
     node_loader.check(plan.experiment)
     with node_loader.use_node_source(plan.experiment):
@@ -195,14 +196,18 @@ def _report(
         )
 
 
-def shrink_real(source: RunFolder, replay: Plan, results: Path, name: str, minutes: float, as_json: bool) -> None:
+def shrink_real(
+    source: RunFolder, replay: Plan, results: Path, name: str, minutes: float, as_json: bool, jobs: int | None = None
+) -> None:
     """Shrinks `source`, which `replay` repeats, into a new run."""
     target = main_failure(source)
     recording, experiment = read_recording(source, replay, target), replay.experiment
     script = Script(tuple(fault.by_name for fault in recording.faults))
     before = Schedule(script, round(recording.length_s, 1), recording.final_restart)
     folder = create(results, name)
-    with show_progress("reproducing", minutes * 60) as progress:
+    if experiment.inventory:  # its hosts hold one cluster
+        jobs = 1
+    with show_progress("reproducing", minutes * 60) as progress, ProcessExecutor(jobs) as executor:
         progress.echo(f"shrinking {source.path} ({before}), keeping the failure: {failure_title(target)}")
         trials = RealTrials(source.run(), target, folder, progress)
 
@@ -210,7 +215,8 @@ def shrink_real(source: RunFolder, replay: Plan, results: Path, name: str, minut
             title = f"Run {source.name} ({failure_title(target)}), shrunk to {schedule}.{rate}"
             trials.save_schedule(experiment, schedule, title)
 
-        shrinker = RealShrinker(trials.runner(), recording, experiment, progress, save)
+        parallel = trials.parallel_runner(executor)
+        shrinker = RealShrinker(trials.runner(), recording, experiment, progress, save, parallel, jobs)
         shrunk = shrinker.shrink()
         if shrunk is not None:
             progress.begin("storing")

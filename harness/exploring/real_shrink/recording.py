@@ -24,6 +24,7 @@ from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.schedules import ScriptedFault, script_from_history
 from raftstorm.harness.schedules.from_history import Roles
+from raftstorm.harness.schedules.observed_conditions import with_observed_conditions
 from raftstorm.harness.schedules.timeline import TimedCommand
 from raftstorm.results.analysis.cause.circumstances import LAGGING_NODE
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
@@ -145,6 +146,8 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recordin
     moments_s = [(time_ns - begins_ns) / NS for time_ns in times_ns if begins_ns <= time_ns <= ends_ns]
     tiers = _tiers(metadata)
     operations = replay.script.operations if replay.script else ()
+    if not operations:  # the faults by name keep their fixed times, for a failure that depends on those
+        by_role, as_seen = (with_observed_conditions(each, history, begins_ns) for each in (by_role, as_seen))
     return Recording(
         faults=[
             RecordedFault(_with_tiers(first, tiers), _with_tiers(second, tiers), third)

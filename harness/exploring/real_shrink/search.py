@@ -12,12 +12,14 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from math import ceil
 from statistics import fmean
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.shrinking import minimize
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.execution.batch.machine_load import CpuMeter, affordable_jobs
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.batch.runner import BatchRunner
 from raftstorm.harness.exploring.real_shrink.candidate import (
@@ -84,7 +86,13 @@ class RealShrinker:
     """The options that all trials share."""
     progress: BatchProgress = field(default_factory=BatchProgress)
     on_improvement: Callable[[Schedule], object] = lambda schedule: None
+    parallel: BatchRunner[Trial, Outcome] | None = None
+    """Runs several trials at once. Its concurrency is the most that it can run."""
+    jobs: int | None = None
+    """How many trials run at once. By default, that follows the CPU that earlier trials have needed."""
     runs: int = field(default=0, init=False)
+    _affordable_jobs: int = field(default=1, init=False)
+    _started: int = field(default=0, init=False)
     errors: list[Outcome] = field(default_factory=list, init=False)
     """The trials that could not run since the last one that could."""
     _outcomes: dict[Candidate, list[Outcome]] = field(default_factory=lambda: defaultdict(list), init=False)
@@ -126,7 +134,7 @@ class RealShrinker:
         # A subset that passes means nothing until the failure is known to recur, so the whole run comes first.
         whole = self._whole_runs
         candidates = [*whole, *(each for each in guesses(self.recording) if each not in whole)] * GUESS_ROUNDS
-        found = next((candidate for candidate in candidates if self._fails(candidate)), None)
+        found = self._first_failure(candidates)
         if found is not None:
             self._accept(found)
             self._out_of_time = False  # what was skipped so far no longer matters
@@ -152,10 +160,9 @@ class RealShrinker:
     def _guess(self) -> None:
         """Tries the likeliest few faults, which saves most of the long trials of delta debugging."""
         self.progress.begin("reducing faults")
-        for candidate in guesses(self.recording):
-            if candidate.faults < self._best.faults and not self._outcomes[candidate] and self._fails(candidate):
-                self._accept(candidate)
-                return
+        untried = [each for each in guesses(self.recording) if not self._outcomes[each]]
+        if found := self._first_failure([each for each in untried if each.faults < self._best.faults]):
+            self._accept(found)
 
     def _remove_settings(self) -> None:
         self.progress.begin("reducing settings")
@@ -163,7 +170,7 @@ class RealShrinker:
         def first_failing(subsets: Iterable[Sequence[Setting]]) -> int | None:
             for index, kept in enumerate(subsets):
                 candidate = replace(self._best, removed=frozenset(self.recording.settings) - frozenset(kept))
-                if all(self._fails(candidate, reserve=1) for _ in range(CONFIRMATIONS)):
+                if self._always_fails(candidate, reserve=1):
                     self._accept(candidate)
                     return index
             return None
@@ -180,12 +187,12 @@ class RealShrinker:
         """Gives each subset one trial before any gets a second. A failure that was hard to get earns more of them."""
         best = self._best
         for attempt in range(min(MAX_ATTEMPTS, len(self._outcomes[best]) + 1)):
-            for index, subset in enumerate(subsets):
-                gap_s = best.gap_s if attempt else min(best.gap_s, WIDE_GAP_S)
-                candidate = replace(best, faults=frozenset(subset), gap_s=gap_s)
-                if len(self._outcomes[candidate]) <= attempt and self._fails(candidate, reserve=1):
-                    self._accept(candidate)
-                    return index
+            gap_s = best.gap_s if attempt else min(best.gap_s, WIDE_GAP_S)
+            candidates = [replace(best, faults=frozenset(subset), gap_s=gap_s) for subset in subsets]
+            due = [candidate for candidate in candidates if len(self._outcomes[candidate]) <= attempt]
+            if found := self._first_failure(due, reserve=1):
+                self._accept(found)
+                return candidates.index(found)
         return None
 
     def _shorten(self) -> None:
@@ -196,7 +203,7 @@ class RealShrinker:
         while (candidate := next(options, None)) is not None:
             if any(map(candidate.is_within, rejected)):
                 continue
-            if all(self._fails(candidate, reserve=2) for _ in range(CONFIRMATIONS)):
+            if self._always_fails(candidate, reserve=2):
                 self._accept(candidate)
                 options = shorter(candidate, self.recording)
             else:
@@ -205,10 +212,10 @@ class RealShrinker:
     def _measure(self) -> None:
         self.progress.begin("measuring")
         for number, candidate in enumerate(list(dict.fromkeys(self._finalists()))[:MAX_MEASUREMENTS]):
-            if number and not self._has_time(MEASURED_RUNS * self._cost_s(candidate)):
+            if number and not self._has_time(self._measurement_s(candidate)):
                 return
-            for _ in range(MEASURED_RUNS):
-                if (outcome := self._run(candidate)) is not None:
+            for _, outcome in self._run([candidate] * MEASURED_RUNS):
+                if outcome is not None:
                     self._measured[candidate].append(outcome)
             if self._rate(candidate).is_reliable:
                 return
@@ -248,30 +255,65 @@ class RealShrinker:
         self.progress.status = lambda: [f"smallest so far: {schedule}"]
         self.on_improvement(schedule)
 
-    def _fails(self, candidate: Candidate, *, reserve: int = 0) -> bool:
-        """Runs a trial, if that leaves time for `reserve` measurements of the best candidate."""
-        outcome = self._run(candidate, reserve * MEASURED_RUNS * self._cost_s(self._best) if reserve else 0.0)
-        return outcome is not None and outcome.reproduced
+    def _first_failure(self, candidates: Sequence[Candidate], *, reserve: int = 0) -> Candidate | None:
+        outcomes = self._run(candidates, reserve)
+        return next((candidate for candidate, outcome in outcomes if outcome and outcome.reproduced), None)
 
-    def _run(self, candidate: Candidate, reserved_s: float = 0.0) -> Outcome | None:
-        """Returns None if the trial was skipped or interrupted, or could not start."""
-        self._interrupted |= self.progress.interrupted()
-        if self._interrupted or self.cannot_run or not self._has_time(self._cost_s(candidate) + reserved_s):
-            return None
-        schedule, began_s = schedule_of(candidate, self.recording), self.progress.now_s()
-        ((trial, outcome),) = self.runner.run([Trial(self.experiment, self.runs + 1, schedule)], self.progress.refresh)
+    def _always_fails(self, candidate: Candidate, *, reserve: int) -> bool:
+        return all(outcome and outcome.reproduced for _, outcome in self._run([candidate] * CONFIRMATIONS, reserve))
+
+    def _run(self, candidates: Sequence[Candidate], reserve: int = 0) -> Iterator[tuple[Candidate, Outcome | None]]:
+        """Runs the trials that leave time for `reserve` measurements, in batches, for as long as the caller iterates.
+
+        The outcome is None if the trial was skipped or interrupted, or could not start."""
+        while candidates:
+            batch, candidates = candidates[: self._jobs], candidates[self._jobs :]
+            reserved_s = reserve * self._measurement_s(self._best) if reserve else 0.0
+            self._interrupted |= self.progress.interrupted()
+            can_run = not self._interrupted and not self.cannot_run
+            fitting = [each for each in batch if can_run and self._has_time(self._cost_s(each) + reserved_s)]
+            yield from zip(fitting, self._run_batch(fitting), strict=True)
+            yield from ((each, None) for each in batch if each not in fitting)
+
+    def _run_batch(self, candidates: Sequence[Candidate]) -> list[Outcome | None]:
+        trials = [
+            Trial(self.experiment, number, schedule_of(candidate, self.recording))
+            for number, candidate in enumerate(candidates, start=self._started + 1)
+        ]
+        self._started += len(trials)
+        runner = self.parallel if self.parallel is not None and len(trials) > 1 else self.runner
+        meter, began_s = CpuMeter(), self.progress.now_s()
+        outcomes: dict[int, Outcome | None] = {}
+        for trial, outcome in runner.run(trials, self.progress.refresh):
+            outcomes[trial.number] = outcome if self._record(trial, outcome, began_s) else None
+        if trials:
+            self._affordable_jobs = affordable_jobs(meter.read(), len(trials))
+        ordered = [outcomes[trial.number] for trial in trials]
+        for candidate, completed in zip(candidates, ordered, strict=True):
+            if completed is not None:
+                self._outcomes[candidate].append(completed)
+        return ordered
+
+    def _record(self, trial: Trial, outcome: Outcome, began_s: float) -> bool:
+        """Reports a trial, and returns whether it was completed."""
         if outcome.interrupted:
             self._interrupted = True
-            return None
+            return False
         self.runs += 1
         self.progress.echo(f"{trial}: {outcome}")
         if outcome.error is not None:
             self.errors.append(outcome)
-            return None
+            return False
         self.errors.clear()
-        self._overheads_s.append(max(0.0, self.progress.now_s() - began_s - schedule.time_limit_s))
-        self._outcomes[candidate].append(outcome)
-        return outcome
+        self._overheads_s.append(max(0.0, self.progress.now_s() - began_s - trial.schedule.time_limit_s))
+        return True
+
+    @property
+    def _jobs(self) -> int:
+        return 1 if self.parallel is None else min(self.jobs or self._affordable_jobs, self.parallel.concurrency)
+
+    def _measurement_s(self, candidate: Candidate) -> float:
+        return ceil(MEASURED_RUNS / self._jobs) * self._cost_s(candidate)
 
     def _cost_s(self, candidate: Candidate) -> float:
         return schedule_of(candidate, self.recording).time_limit_s + fmean(self._overheads_s or [0.0])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final, NamedTuple
@@ -16,7 +17,7 @@ from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.local_executors import InlineExecutor
 from raftstorm.harness.execution.batch.progress import BatchProgress, TrialDisplay
-from raftstorm.harness.execution.batch.runner import BatchRunner
+from raftstorm.harness.execution.batch.runner import BatchRunner, Executor
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.real_shrink.candidate import Schedule
 from raftstorm.harness.exploring.real_shrink.recording import is_same_failure
@@ -27,6 +28,7 @@ from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import NONE
 from raftstorm.harness.run.interrupts import abort_on_signal
 from raftstorm.harness.schedules import Script, write_script
+from raftstorm.harness.schedules.observed_conditions import time_limit_for
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.storage.store import RunFolder, create, write_atomically
@@ -82,16 +84,16 @@ class RealTrials:
     _notices: set[str] = field(default_factory=set, init=False)
 
     def runner(self) -> BatchRunner[Trial, Outcome]:
-        """Trials run one at a time, since clusters that compete for a machine change each other's timing."""
+        """Returns the runner for single trials, which show their progress and can be interrupted."""
+        return BatchRunner(InlineExecutor(), self._execute, _handle_error)
 
-        def handle_error(trial: Trial, error: RaftstormError) -> Outcome:
-            return Outcome(error=str(error))
-
-        return BatchRunner(InlineExecutor(), self._execute, handle_error)
+    def parallel_runner(self, executor: Executor) -> BatchRunner[Trial, Outcome]:
+        return BatchRunner(executor, partial(_execute_in_worker, self.source, self.target, self.result), _handle_error)
 
     def _execute(self, trial: Trial) -> Outcome:
         plan = self._plan(trial)
-        folder = create(self.result.path / TRIALS / str(trial.number), self.result.name)
+        # Clusters are named after their runs, and several may exist at once.
+        folder = create(self.result.path / TRIALS / str(trial.number), f"{self.result.name}-{trial.number}")
         display = TrialDisplay(str(trial), self.progress, self._notices)
         # A run installs its own signal handlers, and this puts those of the search back afterwards.
         with abort_on_signal(), display:
@@ -120,7 +122,7 @@ class RealTrials:
             nemesis=schedule.script.kinds,
             nemesis_interval=None,
             schedule_shape=Experiment().schedule_shape,
-            time_limit=schedule.time_limit_s,
+            time_limit=time_limit_for(schedule.script, schedule.time_limit_s),
             final_restart=schedule.final_restart or None,
         )
 
@@ -153,5 +155,16 @@ class RealTrials:
             if path.name != SCHEDULE:
                 path.replace(self.result.path / path.name)
         shutil.rmtree(self.result.path / TRIALS, ignore_errors=True)
-        self.result.save_run(self.result.run() | {"command": command})
+        self.result.save_run(self.result.run() | {"command": command, "name": self.result.name})
         return check_run(self.result)  # the verdict and the report contain the run's path
+
+
+def _handle_error(trial: Trial, error: RaftstormError) -> Outcome:
+    return Outcome(error=str(error))
+
+
+def _execute_in_worker(source: Mapping[str, Any], target: Failure, result: RunFolder, trial: Trial) -> Outcome:
+    try:
+        return RealTrials(source, target, result, BatchProgress())._execute(trial)
+    except KeyboardInterrupt:
+        return Outcome(interrupted=True)

@@ -34,7 +34,7 @@ pytestmark = [
 ]
 RUNS = Path("results/runs")
 RUN = ["run", "--system=system.py", "--cluster=local", "--param=bug=true", "--schedule=story.toml", "--seed=1"]
-SHRINK = ["shrink", "it", "--system=system.py"]
+SHRINK = ["shrink", "it", "--system=system.py", "--jobs=1"]
 CHECKER = """
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -237,7 +237,7 @@ def test_of_two_leaders_without_terms_the_role_goes_to_the_one_that_faults_targe
 @pytest.mark.processes
 def test_on_local_processes(capsys):
     assert command(*RUN, "--nodes=1", "--concurrency=4", "--time-limit=12", f"--name={RUN_NAME}") == 1
-    assert command("shrink", RUN_NAME, "--system=system.py", "--json") == 0
+    assert command("shrink", RUN_NAME, "--system=system.py", "--jobs=2", "--json") == 0
     result = json.loads(capsys.readouterr().out.splitlines()[-1])
     assert (result["after"]["faults"], result["rate"]["failed"]) == (1, 5)
     assert result["after"]["time_limit_s"] < 6

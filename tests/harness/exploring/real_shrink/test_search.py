@@ -157,6 +157,16 @@ def test_only_the_necessary_settings_remain():
     assert without(recorded, shrunk.schedule.removed) == expected
 
 
+def test_parallel_trials_give_the_same_result():
+    alone, cluster = Cluster(needs("gh")), Cluster(needs("gh"))
+    in_parallel = []
+    runner = BatchRunner(InlineExecutor(), lambda trial: in_parallel.append(trial.number) or cluster.execute(trial))
+    cluster.shrinker.parallel, cluster.shrinker.jobs, runner.concurrency = runner, 3, 3
+    cluster.progress.budget_s = 100_000
+    assert cluster.shrinker.shrink()[:2] == alone.shrinker.shrink()[:2]
+    assert len(set(in_parallel)) == len(in_parallel) > len(cluster.trials) / 2
+
+
 def abort():
     raise KeyboardInterrupt
 

@@ -1,0 +1,56 @@
+"""Adds conditions to recorded faults, so that a replay waits for the cluster wherever the recorded one was serving.
+
+At fixed times, a slower replay reaches a fault before there is a leader to hit, or heals it before the failover.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from dataclasses import replace
+from typing import Final
+
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.history import History
+from raftstorm.checkers.operations.operation import is_read_only
+from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.harness.schedules.timeline import Script, ScriptedFault
+
+ENOUGH_WRITES: Final = 20
+TIMEOUT_S: Final = 15.0
+MARGIN_NS: Final = 1000
+"""A fault's own event must not count as the change before it, although its time was converted to seconds."""
+
+
+def with_observed_conditions(script: Script, history: History, begins_ns: int) -> Script:
+    """`script` holds the faults of `history`, whose main phase began at `begins_ns`."""
+    if script.operations:  # they were written for particular times
+        return script
+    changes_ns = [begins_ns, *(event.time for event in history.nemesis if event.effects and event.type is EventType.OK)]
+    writes = [
+        (operation.invoke.time, operation.completion.time)
+        for operation in history.operations
+        if operation.completion is not None
+        and operation.completion.type is EventType.OK
+        and not is_read_only(operation.invoke.f, operation.invoke.value, operation.invoke.read)
+    ]
+
+    def condition_at(time_s: float) -> Condition | None:
+        time_ns = begins_ns + round(time_s * NS)
+        since_ns = changes_ns[max(0, bisect_left(changes_ns, time_ns - MARGIN_NS) - 1)]
+        sent = writes[bisect_left(writes, (since_ns,)) : bisect_right(writes, (time_ns,))]
+        served = sum(completed_ns <= time_ns for _, completed_ns in sent)
+        return Condition(writes=min(served, ENOUGH_WRITES), timeout_s=TIMEOUT_S) if served else None
+
+    def with_conditions(fault: ScriptedFault) -> ScriptedFault:
+        if STEPS in (fault.exact or {}):  # a trigger has its own
+            return fault
+        return replace(fault, begin_when=condition_at(fault.at_s), end_when=condition_at(fault.until_s))
+
+    return replace(script, faults=tuple(map(with_conditions, script.faults)))
+
+
+def time_limit_for(script: Script, length_s: float) -> float:
+    """Returns a time limit that leaves room for the waits. A script with conditions ends the main phase by itself."""
+    return length_s + TIMEOUT_S * sum(fault.has_conditions for fault in script.faults)
