@@ -305,8 +305,15 @@ def export(
 @results_option
 @debug_option
 def report(run: str, results: Path, debug: bool) -> None:
-    """Render a stored run's report.html again."""
+    """Render the report.html of a stored run or search again."""
+    from raftstorm.harness.exploring.search_store import ROOT, SETTINGS_FILE, open_search
     from raftstorm.results.views.report import render
 
+    for search in (Path(run), results.parent / ROOT.name / run):
+        if (search / SETTINGS_FILE).exists() and not is_run(results / run):
+            from raftstorm.harness.exploring.search_page import write_search_page
+
+            echo(str(write_search_page(open_search(search))))
+            return
     folder: RunFolder = find(results, run)
     echo(str(render(folder.path)))

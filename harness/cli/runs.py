@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,6 +22,7 @@ from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.formatting import interrupted_text
 
 _DATE: Final = re.compile(r"\d{4}(-\d\d(-\d\d(T\d\d(:\d\d(:\d\dZ?)?)?)?)?)?")
+MAX_SEARCHES: Final = 5
 COLUMNS: Final = ("run", "created", "verdict", "workload", "bug", "seed", "operations")
 
 
@@ -65,12 +66,23 @@ def runs(text: tuple[str, ...], results: Path, as_json: bool, debug: bool, **fil
     rows = [describe(_with_progress(entry, results)) for entry in _find_runs(results, wanted)]
     if as_json:
         echo_json(rows)
-    elif rows:
-        echo(tabulate([[_cell(row, name) for name in COLUMNS] for row in rows], headers=COLUMNS))
-    elif wanted == Filters():
+        return
+    searches = sorted({path.parent.parent for path in results.parent.glob("explore/*/runs/*/verdict.json")})
+    if rows:
+        echo(_table(rows))
+    elif wanted == Filters() and not searches:
         echo(f"There are no runs in {results} yet. `raftstorm run` starts one.")
-    else:
+    elif wanted != Filters():
         echo(f"No run in {results} matches the filters.")
+    for folder in searches[-MAX_SEARCHES:]:
+        found = [_with_progress(entry, folder) for entry in _find_runs(folder, wanted)]
+        if found:
+            echo(f"\nThe search {folder.parent.name} has kept these runs in {folder}:")
+            echo(_table(map(describe, found)))
+
+
+def _table(rows: Iterable[Mapping[str, Any]]) -> str:
+    return tabulate([[_cell(row, name) for name in COLUMNS] for row in rows], headers=COLUMNS)
 
 
 def _find_runs(results: Path, filters: Filters) -> list[Entry]:

@@ -51,12 +51,12 @@ def serve(
     from raftstorm.results.index import Index
 
     nights = nights or results.parent / "nights"
-    if not results.is_dir() and not nights.is_dir():
+    store = RunStore(results, nights)
+    if not any(folder.is_dir() for folder in (results, nights, store.searches)):
         raise CannotRun(f"{results} does not exist: start a run first, or pass another directory with --results.")
     with listen(host, port) as listening:
         with Index(results, nightly=nights) as index:  # the first indexing is slow
             index.update(
                 lambda done, of: echo(f"reading run {done:,} of {of:,}", err=True) if of > PROGRESS_THRESHOLD else None
             )
-        store = RunStore(results, nights)
         serve_pages(listening, store, host=host, names=names, token=token, echo=echo)

@@ -2,6 +2,7 @@
 
 explore.json   the experiment options and the first seed
 trials.jsonl   the outcome of every finished trial
+report.html    the page of the search, and warnings.json for rendering it again
 runs/          the failing runs, and on real nodes the inconclusive ones
 """
 
@@ -69,6 +70,12 @@ def create_search(folder: Path, settings: SearchSettings) -> SearchStore:
     settings = msgspec.structs.replace(settings, signatures=sign(normalize(settings.options)))
     write_atomically(folder / SETTINGS_FILE, msgspec.json.format(msgspec.json.encode(settings), indent=1) + b"\n")
     return SearchStore(folder, settings)
+
+
+def list_searches(root: Path) -> list[Path]:
+    """Returns the search directories in `root`, newest first."""
+    files = [file for file in root.glob(f"*/{SETTINGS_FILE}") if file.is_file() and not file.parent.is_symlink()]
+    return [file.parent for file in sorted(files, key=lambda file: file.stat().st_mtime, reverse=True)]
 
 
 def open_search(folder: Path) -> SearchStore:

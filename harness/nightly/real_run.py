@@ -18,10 +18,12 @@ from typing import IO, Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.machine_load import CpuMeter
 from raftstorm.harness.execution.batch.runner import IS_CANCELLED
 from raftstorm.harness.exploring import trial
 from raftstorm.harness.exploring.explorer import SearchTotals
+from raftstorm.harness.exploring.search_page import render_search_page
 from raftstorm.harness.exploring.search_store import SearchSettings, create_search, open_search
 from raftstorm.harness.nightly.journal_entries import (
     MAX_REASON_LENGTH,
@@ -121,8 +123,8 @@ def _new_outcomes(run: PlannedRun, search: Search) -> tuple[trial.Outcome, ...]:
 
 
 def _search_page(run: PlannedRun) -> bytes:
-    with suppress(OSError):
-        return (_search_folder(run) / "report.html").read_bytes()
+    with suppress(BadInput):  # the night does not keep the search's runs, so the page has no links to them
+        return render_search_page(open_search(_search_folder(run)), run_page=None).encode()
     return b""
 
 

@@ -35,6 +35,8 @@ def requested_run(request: Request) -> RunFolder:
     """Returns the run named in the URL. Raises NotFound."""
     store: RunStore = request.app.state.store
     name, nightly = request.path_params["run"], request.path_params.get("night")
+    if "search" in request.path_params:
+        return store.search_run(request.path_params["search"], name)
     return store.run(name) if nightly is None else store.nightly_run(nightly, request.path_params["directory"], name)
 
 
@@ -60,6 +62,8 @@ async def post_comment(request: Request) -> Response:
 def _page(request: Request, run: RunFolder, template: str) -> Response:
     pinned_comments = [(one, request_params.pin_fragment(one)) for one in read_comments(run.path)]
     parents = [request.path_params[name] for name in ("night", "directory") if name in request.path_params]
+    if "search" in request.path_params:
+        parents = ["", request.path_params["search"]]
     return render(
         request,
         template,

@@ -9,6 +9,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from raftstorm.harness.exploring.search_store import ROOT
 from raftstorm.results.index import Index
 from raftstorm.results.index.update import NIGHTLY_RUN_DIRECTORIES
 from raftstorm.results.nightly.reader import JOURNAL, PAIRS, SHRUNK, NightlyResult, read_result
@@ -28,6 +29,7 @@ class RunStore:
     def __init__(self, runs: Path, nights: Path) -> None:
         self.runs = runs
         self.nights = nights
+        self.searches = runs.parent / ROOT.name
         self._reader = ThreadPoolExecutor(1, thread_name_prefix="index")
         self._reading: Future[None] | None = None
         self._read_at = 0.0
@@ -56,8 +58,10 @@ class RunStore:
         return _run(self.runs, name)
 
     def locate(self, location: str) -> RunFolder:
-        """Finds a run by NAME, or a nightly run by RESULT/SUBDIRECTORY/NAME. Raises NotFound."""
+        """Finds a run by NAME, RESULT/SUBDIRECTORY/NAME in a night, or /SEARCH/NAME. Raises NotFound."""
         nightly, _, rest = location.partition("/")
+        if not nightly and "/" in rest:
+            return self.search_run(*rest.split("/", 1))
         return self.nightly_run(nightly, *rest.split("/", 1)) if "/" in rest else self.run(location)
 
     def nightly_run(self, nightly: str, directory: str, name: str) -> RunFolder:
@@ -84,6 +88,16 @@ class RunStore:
                     read[folder] = known if known and known[0] == stamps else (stamps, read_result(folder))
         self._nights = read
         return sorted((nightly for _, nightly in read.values() if nightly.runs), key=lambda nightly: nightly.began)
+
+    def search_folder(self, name: str) -> Path:
+        if (folder := _subdirectory(self.searches, name)) is None:
+            raise NotFound(f"There is no search {name!r}.")
+        return folder
+
+    def search_run(self, search: str, name: str) -> RunFolder:
+        if (runs := _subdirectory(self.search_folder(search), "runs")) is None:
+            raise NotFound(f"The search {search} has no stored runs.")
+        return _run(runs, name)
 
     def nightly_folder(self, name: str) -> Path:
         if (folder := _subdirectory(self.nights, name)) is None:

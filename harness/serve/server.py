@@ -21,7 +21,7 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.serve import live_page, run_page
+from raftstorm.harness.serve import live_page, run_page, search_pages
 from raftstorm.harness.serve.access_control import Guard
 from raftstorm.harness.serve.failure_pages import (
     failure_list,
@@ -107,6 +107,10 @@ def application(
             Route("/nights/", nightly_list),
             Route("/nights/{night}/", nightly_result),
             Route("/nights/{night}/index.html", nightly_summary),
+            Route("/nights/{night}/{page}.html", search_pages.nightly_search_page),
+            Route("/searches/", search_pages.search_list),
+            Route("/searches/{search}/", search_pages.search_page),
+            *_run_routes("/searches/{search}/runs/{run}"),
             *_run_routes("/nights/{night}/{directory}/{run}"),
             Mount("/static/shared", StaticFiles(directory=SHARED)),
             Mount("/static", StaticFiles(directory=HERE / "static")),

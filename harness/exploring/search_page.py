@@ -1,0 +1,133 @@
+"""The page of a search: its failures and warnings, what it tried and reached, and whether it still finds anything new.
+
+It is rendered from the journal, so it also works for a search that is in progress or was stored by an earlier release.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+from jinja2 import Environment, FileSystemLoader, StrictUndefined
+
+from raftstorm.checkers.formatting.plural import plural
+from raftstorm.harness.exploring.explorer import SearchTotals
+from raftstorm.harness.exploring.real_search.summary import add_up
+from raftstorm.harness.exploring.search_store import SearchStore
+from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.results.analysis.failure_signature import FailureGroup, failure_groups, merge_groups
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.replay_command import replay_command
+from raftstorm.results.storage.sanitize import printable
+from raftstorm.results.storage.store import RunFolder, write_atomically
+from raftstorm.results.views import report
+from raftstorm.results.views.template_cache import TemplateCache
+
+PAGE: Final = "report.html"
+WARNINGS: Final = "warnings.json"
+"""The warnings need the system's code, which opening a search must not load."""
+MAX_BARS: Final = 40
+MAX_ROWS: Final = 200
+
+
+class SearchFailure(NamedTuple):
+    group: FailureGroup
+    runs: int
+    cause: str
+    path: Path | None
+    """Its first run that is still stored."""
+
+
+def write_search_page(store: SearchStore, warnings: Sequence[str] | None = None) -> Path:
+    """Without `warnings`, those of the last session are kept. Raises BadInput or StoreError."""
+    if warnings is not None:
+        write_atomically(store.folder / WARNINGS, msgspec.json.encode(warnings))
+    write_atomically(store.folder / PAGE, render_search_page(store).encode())
+    return store.folder / PAGE
+
+
+def totals_of(outcomes: Sequence[Outcome]) -> SearchTotals:
+    totals = SearchTotals()
+    for outcome in outcomes:
+        totals.add(outcome)
+    return totals
+
+
+def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
+    """Returns a self-contained page. Links lead to `run_page` in a run's directory; None leaves them out."""
+    outcomes = [*store.journal.read()]
+    totals, novelty = totals_of(outcomes), _novelty(outcomes)
+    environment = Environment(
+        loader=FileSystemLoader([Path(__file__).parent, Path(report.__file__).parent / "shared"]),
+        bytecode_cache=TemplateCache(),
+        autoescape=True,
+        undefined=StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
+    )
+    environment.filters["text"] = lambda value: printable(str(value))
+    rows = sorted(zip(outcomes, novelty, strict=True), key=lambda row: not row[0].findings)
+    runs_per_bar = -(-len(novelty) // MAX_BARS) or 1
+    return environment.get_template("search_page.html.j2").render(
+        store=store,
+        totals=totals,
+        failures=[*_failures(store, totals.failures)],
+        expected=Counter(
+            title for outcome in totals.expected for title in {each.expected for each in outcome.expected}
+        ),
+        warnings=_stored_warnings(store),
+        reached=add_up(totals.real) if totals.real else None,
+        tried=_tried(outcomes),
+        bars=[sum(novelty[start : start + runs_per_bar]) for start in range(0, len(novelty), runs_per_bar)],
+        runs_per_bar=runs_per_bar,
+        last_new=max((position for position, new in enumerate(novelty, start=1) if new), default=0),
+        rows=rows[:MAX_ROWS],
+        run_page=run_page,
+        plural=plural,
+        replay_command=replay_command,
+    )
+
+
+def _failures(store: SearchStore, failed: Sequence[Outcome]) -> Iterator[SearchFailure]:
+    for group in merge_groups(group for outcome in failed for group in outcome.groups):
+        outcomes = [outcome for outcome in failed if any(map(group.matches, outcome.groups))]
+        path = next((path for path in map(store.run_path, outcomes) if (path / "verdict.json").exists()), None)
+        yield SearchFailure(group, len(outcomes), "" if path is None else _cause(path, group), path)
+
+
+def _cause(path: Path, group: FailureGroup) -> str:
+    with suppress(StoreError):
+        stored = failure_groups({}, RunFolder(path).verdict() or {})
+        return next((each.cause for each in stored if each.text == group.text), "")
+    return ""
+
+
+def _stored_warnings(store: SearchStore) -> list[str]:
+    with suppress(OSError, msgspec.MsgspecError):
+        return msgspec.json.decode((store.folder / WARNINGS).read_bytes(), type=list[str])
+    return []
+
+
+def _tried(outcomes: Sequence[Outcome]) -> dict[str, Counter[str]]:
+    """Counts the runs that used each workload and each setting that the search chose."""
+    tried = {}
+    for title, key in (("Workloads", "workload"), ("Server settings", "param")):
+        choices = (outcome.choices.get(key) for outcome in outcomes)
+        if counts := Counter(str(each) for chosen in choices if isinstance(chosen, list) for each in chosen):
+            tried[title] = counts
+    return tried
+
+
+def _novelty(outcomes: Sequence[Outcome]) -> list[int]:
+    """Returns how many events each run was the first to see. In the simulator, cluster states take their place."""
+    seen: set[object] = set()
+    counts = []
+    for outcome in outcomes:
+        before = len(seen)
+        seen.update(outcome.reach.events if outcome.reach else (state for state, _ in outcome.states))
+        counts.append(len(seen) - before)
+    return counts
