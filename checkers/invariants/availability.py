@@ -19,6 +19,7 @@ from raftstorm.checkers.invariants.failover_time import measure_failovers, summa
 from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.invariants.outages import (
     NS,
+    Gap,
     is_write,
     served_row,
     width_s,
@@ -52,12 +53,15 @@ class Availability:
         end_ns = max((op.done_ns for op in operations), default=0)
         width = width_s(end_ns)
         groups = {name: list(filter(owns, operations)) for name, owns in self.workloads.items()}
-        rows = [served_row(name, own, width, end_ns) for name, own in (groups or {ALL: list(operations)}).items()]
-        budget.spend()
-        nodes = [served_row(node, own, width, end_ns) for node, own in sorted(_by_node(operations).items())]
         recovery = Recovery(operations, recording.history.nemesis)
+        pauses = [Gap(pause.begin_ns, pause.end_ns) for pause in recovery.pauses]
+        rows = [
+            served_row(name, own, width, end_ns, pauses) for name, own in (groups or {ALL: list(operations)}).items()
+        ]
+        budget.spend()
+        nodes = [served_row(node, own, width, end_ns, pauses) for node, own in sorted(_by_node(operations).items())]
         by_group = operations_by_group(operations, recording.statuses)
-        group_rows = [served_row(name, own, width, end_ns) for name, own in by_group.items()]
+        group_rows = [served_row(name, own, width, end_ns, pauses) for name, own in by_group.items()]
         recovered = recovery.rows()
         for own in by_group.values():
             _keep_slower(recovered, Recovery(own, recording.history.nemesis).rows(), own)

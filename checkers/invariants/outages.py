@@ -95,14 +95,16 @@ def width_s(end_ns: int) -> int:
     return next((width for width in WIDTHS_S if end_ns / NS / width <= MAX_BUCKETS), WIDTHS_S[-1])
 
 
-def served_row(name: str, operations: Sequence[Operation], width: int, end_ns: int) -> dict[str, Any]:
+def served_row(
+    name: str, operations: Sequence[Operation], width: int, end_ns: int, pauses: Sequence[Gap] = ()
+) -> dict[str, Any]:
     """Returns the share served, overall and per bucket of `width` seconds (None if empty), and the longest gap."""
     done = np.array([op.done_ns for op in operations], dtype=np.int64)
     served = np.array([is_served(op) for op in operations], dtype=bool)
     buckets = end_ns // (width * NS) + 1
     ended = np.bincount(done // (width * NS), minlength=buckets)
     good = np.bincount(done[served] // (width * NS), minlength=buckets)
-    gap = longest_gap(operations)
+    gap = longest_gap(operations, pauses)
     return {
         "name": name,
         "operations": len(operations),
@@ -126,7 +128,8 @@ def idle_periods(operations: Sequence[Operation]) -> list[Gap]:
     return [Gap(int(done[k]), int(called[k + 1])) for k in idle]
 
 
-def longest_gap(operations: Sequence[Operation]) -> Gap:
+def longest_gap(operations: Sequence[Operation], pauses: Sequence[Gap] = ()) -> Gap:
+    """Returns the longest outage. It is shortened by the `pauses` of the load, in which nobody could be served."""
     if not operations:
         return Gap(0, 0)
     called = np.sort(np.array([op.invoke.time for op in operations], dtype=np.int64))
@@ -138,5 +141,7 @@ def longest_gap(operations: Sequence[Operation]) -> Gap:
     waiting = np.searchsorted(called, begins, "right") > np.searchsorted(done, begins, "right")
     next_call = np.append(called, done[-1])[np.searchsorted(called, begins, "right")]
     begins = np.minimum(np.where(waiting, begins, next_call), ends)
+    paused = sum(np.clip(np.minimum(ends, pause.end) - np.maximum(begins, pause.begin), 0, None) for pause in pauses)
+    ends = ends - paused
     longest = int(np.argmax(ends - begins))
     return Gap(int(begins[longest]), int(ends[longest]))

@@ -22,6 +22,7 @@ from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.harness.world import World
 
 TIMEOUT_S: Final = 10.0
+MAX_SHOWN: Final = 80
 WEAK_READ_DELAY_S: Final = 0.2
 """Weak reads may lag behind a write, so they wait this long."""
 ANY, REFUSED, TOKEN = "any value", "a rejection", "an integer token"
@@ -90,7 +91,20 @@ def _scripts(system: System) -> Mapping[type, list[Step]]:
     """A system whose transactions only append need not implement the step that overwrites."""
     workloads = traits(system).workloads
     only_appends = "append" in workloads and "rw-register" not in workloads
-    return {**SCRIPTS, session.Transactions: APPEND_SCRIPT} if only_appends else SCRIPTS
+    scripts = {**SCRIPTS, Registers: [*_optional_register_steps(system), *SCRIPTS[Registers]]}
+    if only_appends:
+        scripts[session.Transactions] = APPEND_SCRIPT
+    return scripts
+
+
+def _optional_register_steps(system: System) -> list[Step]:
+    steps = []
+    if size := traits(system).max_value_bytes:
+        steps += [Step("write", ("rc0", "x" * size)), Step("read", ("rc0",), "x" * size)]
+    if traits(system).deletes_keys:
+        steps += [Step("write", ("rc1", 1)), Step("delete", ("rc1",)), Step("read", ("rc1",), None)]
+        steps.append(Step("delete", ("rc1",)))  # the key may be missing
+    return steps
 
 
 async def check_operations(world: World, system: System, node: Node) -> AsyncIterator[Check]:
@@ -152,7 +166,7 @@ async def _run_script(world: World, system: System, client: Any, script: list[St
             if keywords.get("mode") in ("sequential", "stale", "eventual"):
                 await world.sleep(WEAK_READ_DELAY_S)
             mode = [f"mode={keywords['mode']!r}"] if "mode" in keywords and len(system.read_modes) > 1 else []
-            item = f"{step.method}({', '.join([*map(repr, arguments), *mode])})"
+            item = f"{step.method}({', '.join([*map(_show_argument, arguments), *mode])})"
             try:
                 response = await getattr(client, step.method)(*arguments, **keywords)
                 value = response.value if response.matched else REFUSED
@@ -181,7 +195,11 @@ def _matches(value: Any, expected: Any) -> bool:
 
 
 def _show(value: Any) -> str:
-    return str(value) if value in (REFUSED, TOKEN) else f"{value!r:.80}"
+    return str(value) if value in (REFUSED, TOKEN) else _show_argument(value)[:MAX_SHOWN]
+
+
+def _show_argument(value: Any) -> str:
+    return f"<{len(value):,} characters>" if isinstance(value, str) and len(value) > MAX_SHOWN else repr(value)
 
 
 def describe_failure(error: Exception) -> str:

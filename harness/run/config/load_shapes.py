@@ -15,7 +15,7 @@ REREADS: Final = "rereads"
 DELETES: Final = "deletes"
 LARGE_VALUES: Final = "large-values"
 BURSTS: Final = "bursts"
-LOAD_SHAPES: Final = (REREADS, DELETES, LARGE_VALUES)
+LOAD_SHAPES: Final = (REREADS, DELETES, LARGE_VALUES, BURSTS)
 
 BURST_CYCLE: Final = ((5.0, 1), (0.5, 5), (4.0, 1), (0.5, 5), (1.5, 0))
 """Periods, as their seconds and their multiple of the rate. The pause follows a burst, because the nodes then differ

@@ -33,6 +33,7 @@ from raftstorm.harness.plugins.generator import Generator
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.system import PreparesFinalReads, ReportsState, Status, System, traits
+from raftstorm.harness.run.config.load_shapes import BURSTS, burst_schedule
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.conditions import ConditionalSchedule
@@ -291,15 +292,24 @@ class Coordinator:
 
     async def _run_main_phase(self) -> None:
         nemesis_task = self._world.spawn(self._nemesis.run(self._commands), name="nemesis")
-        schedule_task = self._world.spawn(self._play_schedule(), name="schedule")
+        schedules = [self._world.spawn(self._play_schedule(), name="schedule")]
+        if self._has_bursts():
+            bursts = play_schedule(self._world, burst_schedule(self._experiment.rate), self._put_scheduled)
+            schedules.append(self._world.spawn(bursts, name="bursts"))
         try:
             await self.interpreter.run(self._operations())
         finally:
-            schedule_task.cancel()
+            for task in schedules:
+                task.cancel()
             self._commands.put(Stop())
             await nemesis_task
             if self.steering is not None:
                 self.steering.over()
+
+    def _has_bursts(self) -> bool:
+        """A script's own changes of the load replace the bursts. One that was made from a history lists them."""
+        scripted = () if self._plan.script is None else self._plan.script.timed_commands
+        return BURSTS in self._experiment.load_shape and not any(isinstance(each.command, Load) for each in scripted)
 
     def _play_schedule(self) -> Coroutine[Any, Any, None]:
         if self._plan.script is not None and self._plan.script.has_conditions:

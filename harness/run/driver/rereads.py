@@ -54,7 +54,7 @@ class Traffic:
         """When the first write after the latest acknowledged one was invoked."""
         self._known: set[Key] = set()
         self._invocations: dict[int | str, Event] = {}
-        self._median_ns = {True: float(MIN_WAIT_NS), False: float(MIN_WAIT_NS)}
+        self._median_ns: dict[bool, float] = {}
         """Running estimates of the median latency, for reads (True) and writes (False)."""
 
     def observe(self, event: Event) -> None:
@@ -64,7 +64,7 @@ class Traffic:
             self._succeeded(invocation, event)
 
     def overdue_ns(self, *, read: bool) -> int:
-        return max(MIN_WAIT_NS, round(LATENCY_FACTOR * self._median_ns[read]))
+        return max(MIN_WAIT_NS, round(LATENCY_FACTOR * self._median_ns.get(read, NS)))
 
     def _invoked(self, event: Event) -> None:
         self._invocations[event.process] = event
@@ -76,7 +76,8 @@ class Traffic:
 
     def _succeeded(self, invocation: Event, completion: Event) -> None:
         read = is_read_only(invocation.f, invocation.value, invocation.read)
-        slower = completion.time - invocation.time > self._median_ns[read]
+        latency_ns = max(1, completion.time - invocation.time)
+        slower = latency_ns > self._median_ns.setdefault(read, latency_ns)
         self._median_ns[read] *= MEDIAN_STEP if slower else 1 / MEDIAN_STEP
         if read:
             return

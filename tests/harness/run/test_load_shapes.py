@@ -6,6 +6,9 @@ import json
 import pytest
 
 import raftstorm
+from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.history import History
+from raftstorm.checkers.invariants.outages import Gap, longest_gap
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator import Context, Rng
@@ -71,3 +74,29 @@ def test_a_damaged_large_value_is_not_recorded_as_intact():
     for stored, intact in ((text, True), (text[:-1], False), (text[:-1] + "z", False)):
         response = asyncio.run(cold_registers.call("rc", Store(rc1=stored), read, 0))
         assert (response.value == 2000) is intact
+
+
+@pytest.mark.heavy
+def test_a_pause_follows_a_burst_and_is_no_outage(tmp_path):
+    options = OPTIONS | {"time_limit": 13, "rate": 40, "nemesis": "none", "max_outage": 1}
+    run = raftstorm.run(**options, load_shape="bursts", results=str(tmp_path))
+    events = [json.loads(line) for line in (run.path / "history.jsonl").read_text().splitlines()]
+    loads = [event for event in events if event["f"] == "load"]
+    assert [event["value"]["per_second"] for event in loads] == [200, 40, 200, 0, 40]
+    assert not [
+        event
+        for event in events
+        if loads[3]["index"] < event["index"] < loads[4]["index"] and event["type"] == "invoke"
+    ]
+    assert json.loads((run.path / "verdict.json").read_text())["verdict"] == "valid"
+
+
+def test_a_client_that_waits_through_a_pause_does_not_make_it_an_outage():
+    steps = [(0, 0, "invoke"), (1, 1, "invoke"), (2, 1, "ok"), (30, 1, "invoke"), (31, 1, "ok"), (32, 0, "info")]
+    events = [
+        Event(index=index, time=tenths * 10**8, process=process, type=EventType(kind), f="write", key="r0", value=1)
+        for index, (tenths, process, kind) in enumerate(steps)
+    ]
+    operations = History(events).operations
+    assert longest_gap(operations).length == 29 * 10**8
+    assert longest_gap(operations, [Gap(3 * 10**8, 30 * 10**8)]).length == 2 * 10**8
