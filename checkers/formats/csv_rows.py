@@ -27,6 +27,7 @@ from raftstorm.checkers.formats.timestamps import are_digits
 from raftstorm.checkers.history import HistoryError
 
 MAX_TITLE_LINES: Final = 20
+CHUNK_ROWS: Final = 1 << 12
 DELIMITERS: Final = ",;\t|"
 _LITERALS: Final = {"nil": None, "null": None, "none": None, "true": True, "false": False}
 _NUMBER: Final = re.compile(r"[\s\"]*[0-9][0-9.,:TZ+ -]*[\s\"]*")
@@ -96,6 +97,7 @@ def _table(rows: Iterator[tuple[int, list[str]]], has_header: bool) -> Table:
     if len({*names}) < len(names):
         raise HistoryError(line, "two columns have the same name")
     lines, kept = ([], []) if has_header else ([line], [first])
+    columns: dict[str, list[Any]] = {name: [] for name in names}
     for line, cells in rows:
         if len(cells) != len(first):
             if "".join(cells[len(first) :] + first[len(cells) :]).strip():
@@ -104,11 +106,19 @@ def _table(rows: Iterator[tuple[int, list[str]]], has_header: bool) -> Table:
         if (cells != first or not has_header) and not cells[0].startswith(("# ", "// ")):
             lines.append(line)
             kept.append(cells)
-    columns = {name: [*map(itemgetter(at), kept)] for at, name in enumerate(names)}
-    for name, column in columns.items():
-        if not all(map(str.strip, column)):
-            columns[name] = [cell if cell.strip() else UNSET for cell in column]
+        if len(kept) == CHUNK_ROWS:
+            _move_to_columns(kept, columns)
+    _move_to_columns(kept, columns)
     return Table(lines, columns, untyped=True)
+
+
+def _move_to_columns(rows: list[list[str]], columns: dict[str, list[Any]]) -> None:
+    """Empties `rows` into the columns. Equal cells share one string, which saves most of the memory."""
+    for at, column in enumerate(columns.values()):
+        cells = [*map(itemgetter(at), rows)]
+        shared = {cell: cell if cell.strip() else UNSET for cell in {*cells}}
+        column += map(shared.__getitem__, cells)
+    rows.clear()
 
 
 def _convert_decimal_commas(table: Table, mapping: FieldMap) -> None:

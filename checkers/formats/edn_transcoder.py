@@ -47,15 +47,15 @@ def transcode_lines(source: Bytes, at: int, end: int, target: Bytes, max_line_by
             continue
         in_map, odd = brackets[depth] == BRACE, items[depth] & 1
         if kind == CLOSE:
-            if byte != brackets[depth] + 2 or (in_map and odd):  # in ASCII, a closing bracket is two after its opener
+            if not _may_close(byte, brackets[depth], items[depth]):
                 break
             target[size] = byte
             depth, size = depth - 1, size + 1
             continue
-        if not depth and (byte != BRACE or items[0]):
+        if not _may_start_item(byte, depth, items[0]):
             break
         if items[depth]:
-            target[size] = COLON if in_map and odd else COMMA
+            target[size] = _separator(brackets[depth], items[depth])
             size += 1
         items[depth] += 1
         first, length, word, digits = size, 1, _to_int64(byte), int(ZERO <= byte <= NINE)
@@ -64,7 +64,7 @@ def transcode_lines(source: Bytes, at: int, end: int, target: Bytes, max_line_by
             depth += 1
             brackets[depth], items[depth] = byte, 0
         elif byte == QUOTE:
-            while at < end and source[at] >= SPACE and source[at] != QUOTE and source[at] != BACKSLASH:
+            while at < end and _is_plain_text(source[at]):
                 target[size + length] = source[at]
                 at, length = at + 1, length + 1
             if at == end or source[at] != QUOTE:
@@ -90,6 +90,28 @@ def transcode_lines(source: Bytes, at: int, end: int, target: Bytes, max_line_by
         elif in_map and not odd:  # JSON keys must be strings
             break
     return line, line_size
+
+
+@compiled
+def _may_close(byte: int, opener: int, items: int) -> bool:
+    """In ASCII, a closing bracket is two after its opener. A map needs a value for each key."""
+    return byte == opener + 2 and not (opener == BRACE and items & 1)
+
+
+@compiled
+def _may_start_item(byte: int, depth: int, items_on_line: int) -> bool:
+    """A line holds exactly one map."""
+    return depth > 0 or (byte == BRACE and items_on_line == 0)
+
+
+@compiled
+def _separator(opener: int, items: int) -> int:
+    return COLON if opener == BRACE and items & 1 else COMMA
+
+
+@compiled
+def _is_plain_text(byte: int) -> bool:
+    return byte >= SPACE and byte != QUOTE and byte != BACKSLASH
 
 
 @compiled

@@ -275,16 +275,19 @@ def likely_values(table: Table, guess: FieldMap, candidates: Iterable[str] = ())
         return
     fields = {name: columns.field(name)[:SAMPLE_SIZE] for name in (*free, *filter(None, [guess.fields.get("output")]))}
     uses = {name: _Use.of(values, columns.is_update) for name, values in fields.items()}
-    uses = {name: use for name, use in uses.items() if not use.is_flag}
+    yield from _value_fields({name: use for name, use in uses.items() if not use.is_flag}, free, guess)
+
+
+def _value_fields(uses: dict[str, _Use], free: Sequence[str], guess: FieldMap) -> Iterator[str]:
+    """Finds the argument and the result among the fields: two separate ones, or one that holds both."""
     arguments = [name for name in uses if uses[name].written and not uses[name].read]
     pairs = [(a, b) for a in arguments for b in uses if uses[b].returns(uses[a])]
     shared = {name: use for name, use in uses.items() if name in free and use.returns(use) and len(use.written) > 1}
-    if pairs:
+    most_shared = max((len(each.written) for each in shared.values()), default=0)
+    if pairs := [(argument, result) for argument, result in pairs if len(uses[argument].written) >= most_shared]:
         yield from _separate_values(pairs, uses, free)
     elif shared:
-        if max(len(each.written) for each in shared.values()) >= max(
-            (len(uses[a].written) for a in arguments), default=0
-        ):
+        if all(len(uses[name].written) <= most_shared for name in arguments):
             yield from _shared_value(shared, has_key="key" in guess.fields)
     else:
         named = [name for name in arguments if name in free and role_of(name.rpartition(".")[2]) == "value"]

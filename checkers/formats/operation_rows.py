@@ -17,7 +17,7 @@ from raftstorm.checkers.operations.timestamp_order import Interval, Timeline, in
 def row_records(
     table: Table, mapping: FieldMap, *, keyed: bool, doubt_order: bool
 ) -> tuple[list[Record], Timeline, str]:
-    """Returns the events in order, their timeline, and a remark. Raises HistoryError for an invalid row.
+    """Returns the events in order, their timeline without its endpoints, and a remark. Raises HistoryError.
 
     With `doubt_order`, the process field may be unset rather than name one sequential client."""
     rows = to_records(table, mapping)
@@ -48,7 +48,7 @@ def row_records(
     for endpoint in timeline.endpoints:
         records.append(pairs[endpoint.interval][endpoint.is_end])
         records[-1].process = endpoint.process
-    return sorted(records, key=attrgetter("time")), timeline, remark
+    return sorted(records, key=attrgetter("time")), timeline._replace(endpoints=[]), remark
 
 
 def _split_off_invocation(row: Record, argument: Any, start: int, keyed: bool, has_output: bool) -> Record:

@@ -42,7 +42,7 @@ class Table:
             for name in names:
                 if name not in columns:
                     columns[name] = [UNSET] * len(table.lines)
-                columns[name] += map(dict.get, maps, repeat(name), repeat(UNSET))
+                columns[name] += _sharing_strings([*map(dict.get, maps, repeat(name), repeat(UNSET))])
             table.lines += lines
         table.columns = {str(name): column for name, column in columns.items()}
         return table
@@ -89,6 +89,12 @@ class Table:
         columns = {name: [*compress(column, keep)] for name, column in self.columns.items()}
         present = {name: column for name, column in columns.items() if any(each is not UNSET for each in column)}
         return Table([*compress(self.lines, keep)], columns if self.untyped else present, self.untyped)
+
+
+def _sharing_strings(values: list[Any]) -> Iterable[Any]:
+    """Makes equal strings one object, to save memory."""
+    shared: dict[str, str] = {}
+    return map(shared.setdefault, values, values) if {*map(type, values)} == {str} else values
 
 
 def short_repr(value: Any) -> str:

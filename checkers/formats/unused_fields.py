@@ -130,7 +130,8 @@ class UnusedFields(Choices):
             # All operations of the kind have this value. It describes the kind, unless they may all have failed.
             if group.f in RETURNING:
                 return len(on_updates) > 1 and group.text in on_updates
-            return not seen[group] and not self._names_kind(group) and (len(on_updates) > 1 or group.text in FLAGS)
+            may_be_answer = len(on_updates) > 1 or group.text in FLAGS or (group.f == "cas" and bool(group.text))
+            return may_be_answer and not seen[group] and not self._names_kind(group)
 
         return sorted(filter(is_suspect, sizes))
 

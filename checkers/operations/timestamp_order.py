@@ -84,8 +84,7 @@ def interleave(
     """Returns the endpoints of closed intervals in history order. Concurrent ones get different process numbers.
 
     With a `tiebreak`, all handovers are kept in that order. Otherwise one per instant is, preferably `favored`'s."""
-    keys = [(start, inf if end is None else end) for _, start, end in intervals]
-    order = sorted(range(len(intervals)), key=keys.__getitem__)
+    order = _by_start_and_end(intervals)
     handovers = _handovers(intervals, order)
     if tiebreak is not None:
         latest: dict[tuple[int, int], int] = {}
@@ -103,6 +102,11 @@ def interleave(
     points = [(intervals[at].start, start_ranks[at], at, False) for at in order]
     points += [(end, end_ranks[at], at, True) for at in order if (end := intervals[at].end) is not None]
     return Timeline(*_number_processes(intervals, sorted(points)), len(kept) == len(handovers))
+
+
+def _by_start_and_end(intervals: Sequence[Interval]) -> list[int]:
+    keys = [(start, inf if end is None else end) for _, start, end in intervals]
+    return sorted(range(len(intervals)), key=keys.__getitem__)
 
 
 def _handovers(intervals: Sequence[Interval], order: Sequence[int]) -> list[Handover]:

@@ -124,7 +124,8 @@ def _belongs_to_workloads(history: History) -> bool:
     from raftstorm.harness import plugins
 
     workloads = [plugins.load("workload", name) for name in plugins.names("workload")]
-    for op in history.operations:
+    operations = history.operations
+    for op in map(operations.__getitem__, range(len(operations))):  # iterating would keep them all in memory
         if not workloads[0].owns(op):  # try the latest owner first
             workloads.sort(key=lambda workload: not workload.owns(op))
             if not workloads[0].owns(op):

@@ -33,6 +33,9 @@ def record(rng, operations):
     share = rng.choice([0, 0, 0.2, 1])
     names = {name: fresh.pop() if name in questions or rng.random() < share else name for name in [*fields, *questions]}
     flags = {name: rng.choice(SPELLINGS)[:: rng.choice([1, -1])] for name in questions}
+    for name, ask in questions.items():
+        if flags[name][True] is None and False not in map(ask, operations):  # the file would not have the field
+            flags[name] = flags[name][::-1]
     rows = []
     for op in operations:
         row = dict(zip(fields, (op.client, op.f, op.key, op.value, op.expected, op.start, op.end), strict=True))
