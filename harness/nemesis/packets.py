@@ -1,4 +1,4 @@
-"""Packet faults: loss, duplication, corruption, delay, reordering, bandwidth limits and clogged links.
+"""Packet faults: loss, duplication, corruption, delay, reordering, bandwidth limits, clogs and held connections.
 
 A variant names an effect and a scope: all links, one node's links, a single link, or the links between two groups.
 """
@@ -92,6 +92,8 @@ def _random_impairment(shape: str, rng: Random) -> Impairment:
 _WEIGHTS: Final = {LOSSY: 2, DUPLICATING: 2, REORDERING: 2, SLOW: 3, CLOGGED: 2}
 _REAL_WEIGHTS: Final = {UNSTEADY: 2, CORRUPTING: 1, NARROW: 2}
 """Not scheduled in simulations, where loss, delay and reordering already have the same effects on the protocol."""
+_HOLD_LIMITS: Final = {"connection": 100, "port": 65535, "min_bytes": 1000}
+"""The largest values. The packet agent sees one packet at a time, so `min_bytes` must fit into one."""
 _SCOPE_WEIGHTS: Final = {EVERYWHERE: 2, NODE: 2, LINK: 2, GROUPS: 2}
 
 
@@ -132,14 +134,29 @@ class PacketFault:
         }
         bandwidth = {"bytes_per_s": bytes_per_s(details)} if "bytes_per_s" in details else {}
         impairment = Impairment(**probabilities, **delays, **bandwidth, clogged=clogged)
+        if hold := _parse_hold(details):
+            if impairment != Impairment():
+                raise BadInput("a packets fault that holds a 'connection' has no other effect: add a second fault")
+            impairment = Impairment(**hold)
         if impairment == Impairment():
             raise BadInput(
-                "a packets fault takes 'loss', 'duplicate', 'corrupt', 'slow', 'delay_s', 'bytes_per_s' or 'clogged'"
+                "a packets fault takes 'loss', 'duplicate', 'corrupt', 'slow', 'delay_s', 'bytes_per_s' or 'clogged', "
+                "or a 'connection' to hold"
             )
         return ImpairedLinks(links(details, view), impairment)
 
     def to_schedule(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
         return link_details(value, *FIELD_NAMES)
+
+
+def _parse_hold(details: Mapping[str, Any]) -> dict[str, Any]:
+    hold = {name: details[name] for name in _HOLD_LIMITS if name in details}
+    for name, value in hold.items():
+        if isinstance(value, bool) or not isinstance(value, int) or not 0 < value <= _HOLD_LIMITS[name]:
+            raise BadInput(f"{name!r} takes a whole number from 1 to {_HOLD_LIMITS[name]}, not {value!r}")
+    if hold and "connection" not in hold:
+        raise BadInput("'port' and 'min_bytes' select the connection to hold: add connection = 1")
+    return hold
 
 
 def choose_links(scope: str, view: ClusterView, rng: Random) -> frozenset[Link]:

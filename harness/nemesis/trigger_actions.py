@@ -25,6 +25,7 @@ from raftstorm.harness.plugins.node.trigger_steps import (
 _KINDS: Final = {
     **{name: name for name in ("kill", "power", "pause", "terminate", "replace")},
     "isolate": "partition",
+    "hold": "packets",
     "remove": "membership",
     "transfer": "membership",
     **dict.fromkeys(CALL_ACTIONS, "disk"),
@@ -45,6 +46,9 @@ def action_details(step: Step, targets: Sequence[str], nodes: Sequence[str]) -> 
     if step.do == "isolate":
         rest = [name for name in nodes if name not in targets]
         details = {"groups": [*([name] for name in targets), *([rest] if rest else [])]}
+    elif step.do == "hold":
+        pairs = [[other, name] for name in targets for other in nodes if other != name]
+        details = {"links": pairs if step.direction == "in" else [pair[::-1] for pair in pairs], "connection": 1}
     elif step.do == "transfer":
         details = {"to": targets[0]}
     elif step.do in CALL_ACTIONS:
@@ -103,4 +107,6 @@ def _check_real(step: Step) -> None:
         raise BadInput(
             f"Only the simulator has the action {step.do!r}. On real nodes, use {', '.join(_KINDS)} or a kind of fault."
         )
+    if step.only is not None:
+        raise BadInput("Only the simulator knows the kinds of message, so a step on real nodes takes no 'only'.")
     _check_arguments(step)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, fields
 from math import prod
 from typing import Any, Final
@@ -27,6 +27,17 @@ class Impairment:
     """The link's bandwidth."""
     clogged: bool = False
     """Packets wait until the fault ends."""
+    connection: int = 0
+    """Holds one TCP connection until the fault ends: 1 is the first that sends data, 2 the second, and so on."""
+    port: int = 0
+    """Only connections with this port at either end count for `connection`."""
+    min_bytes: int = 0
+    """A connection counts once it sends this much at a time, which heartbeats do not."""
+
+    @property
+    def hold(self) -> tuple[int, int, int]:
+        """The fields that select the connection to hold."""
+        return self.connection, self.port, self.min_bytes
 
     def as_dict(self) -> dict[str, Any]:
         """Returns the fields that differ from their defaults."""
@@ -39,15 +50,43 @@ FIRST_PROBE_PORT: Final = 61440
 """The start of the port range for reachability probes, which packet faults never affect."""
 
 
+class ConnectionSelector:
+    """Picks the connection that an impairment holds, from the traffic in one direction of a link."""
+
+    def __init__(self, impairment: Impairment = NO_IMPAIRMENT) -> None:
+        self.impairment = impairment
+        self._counted: list[Hashable] = []
+
+    def observe(self, connection: Hashable, size: int, ports: tuple[int, ...] = ()) -> None:
+        wanted = self.impairment
+        if len(self._counted) == wanted.connection or connection in self._counted:
+            return
+        if size >= max(1, wanted.min_bytes) and wanted.port in (0, *ports):
+            self._counted.append(connection)
+
+    def holds(self, connection: Hashable) -> bool:
+        return len(self._counted) == self.impairment.connection > 0 and self._counted[-1] == connection
+
+    def following(self, impairment: Impairment) -> ConnectionSelector:
+        """Returns the selector for a link's new impairment. It keeps its connection if other effects change."""
+        return self if impairment.hold == self.impairment.hold else ConnectionSelector(impairment)
+
+
 def combine(impairments: Iterable[Impairment]) -> Impairment:
-    """Combines impairments: probabilities are independent, delays add up, and the lowest bandwidth wins."""
+    """Combines impairments: probabilities are independent, delays add up, and the lowest bandwidth wins.
+
+    A link holds one connection at a time, that of the first impairment which selects one."""
     listed = list(impairments)
     if not listed:
         return NO_IMPAIRMENT
     if len(listed) == 1:
         return listed[0]
     bandwidths = [one.bytes_per_s for one in listed if one.bytes_per_s]
+    holding = next((one for one in listed if one.connection), NO_IMPAIRMENT)
     return Impairment(
+        connection=holding.connection,
+        port=holding.port,
+        min_bytes=holding.min_bytes,
         loss=_any_of(one.loss for one in listed),
         duplicate=_any_of(one.duplicate for one in listed),
         corrupt=_any_of(one.corrupt for one in listed),

@@ -138,6 +138,11 @@ class Queueing:
         return any(line.split()[:1] == [str(self._number)] for line in listing.splitlines())
 
 
+def held_count(removed: Details, peer: str) -> int:
+    """Returns how many packets of a peer's connection were held, given the result of `remove_fault`."""
+    return int(removed["packets"].get(peer, {}).get("held", 0))
+
+
 def _socket(node: Node) -> str:
     return f"{node.layout.state}/packets.sock"
 

@@ -4,7 +4,8 @@ Faults on the same link are combined and heal independently. Pings from the sour
 corruption is verified by the receiver's checksum errors. After healing, pings must return once, in order and as fast as
 before. Links on which another fault hides these effects are not measured.
 
-The evidence of both steps also counts the packets other than pings that the fault has affected so far.
+The evidence of both steps also counts the packets other than pings that the fault has affected so far. Pings
+cannot show a held connection, so its evidence is the agent's count of the packets that it has held.
 """
 
 from __future__ import annotations
@@ -13,11 +14,12 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, 
 from contextlib import suppress
 from typing import Any, Final
 
+from raftstorm.checkers.coverage.fault_coverage import AFFECTED
 from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT, Impairment, combine
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import IN_FORCE, Evidence, Link
 from raftstorm.harness.shell.execution import Details, FaultError, by_name, evidence, on_each, run, run_program
-from raftstorm.harness.shell.nfqueue_rules import PROGRAM, Queueing
+from raftstorm.harness.shell.nfqueue_rules import PROGRAM, Queueing, held_count
 from raftstorm.harness.shell.partitions import affected_evidence, by_link
 from raftstorm.harness.shell.reachability_probe import SILENT, peer_host_and_port, probe
 from raftstorm.harness.world import World
@@ -75,13 +77,16 @@ class ShellPackets:
         return await self._on_targets(fault, lambda name: self._intact(name, fault), "verify")
 
     async def heal(self, fault: str) -> Evidence:
-        with suppress(FaultError):  # the rules are gone if adding them failed, or if this is not the first attempt
-            self._affected[fault] = await self._count_affected(fault)
+        if not self._holds_connection(fault):
+            with suppress(FaultError):  # the rules are gone if adding them failed, or if this is not the first attempt
+                self._affected[fault] = await self._count_affected(fault)
         self._healing.add(fault)
         removed = await self._on_targets(fault, lambda name: self._remove(name, fault), "heal")
         if not removed.effective:
             return removed
         links = self._active.get(fault, {})
+        if self._holds_connection(fault):
+            self._affected.setdefault(fault, {AFFECTED: _held_packets(links, removed.details["nodes"])})
         try:
             measured, errors = await self._verify_unimpaired(
                 link for link in links if self._total_impairment(link) is NO_IMPAIRMENT
@@ -104,6 +109,9 @@ class ShellPackets:
 
     # Adding, removing
 
+    def _holds_connection(self, fault: str) -> bool:
+        return any(impairment.connection for impairment in self._active.get(fault, {}).values())
+
     def _forget(self, fault: str) -> None:
         for by_fault in (self._active, self._kernels, self._initial_checksum_errors, self._affected):
             by_fault.pop(fault, None)
@@ -117,6 +125,8 @@ class ShellPackets:
         if not applied.effective:
             return applied
         after = {IN_FORCE: round((self._world.now() - start_ns) / 1e9, 3)}
+        if self._holds_connection(fault):
+            return evidence(applied.details | after | {AFFECTED: by_link(dict.fromkeys(links, 0))}, [])
         deadline_ns = self._world.now() + int(VERIFY_TIMEOUT_S * 1e9)
         result = await self._verify(fault, links)
         while not result.effective and self._world.now() < deadline_ns:
@@ -258,6 +268,10 @@ class ShellPackets:
 
     def _all_links(self) -> list[Link]:
         return [Link(source, target) for source in self._nodes for target in self._nodes if source != target]
+
+
+def _held_packets(links: Iterable[Link], responses: Mapping[str, Details]) -> Details:
+    return by_link({link: held_count(responses[link.target], link.source) for link in sorted(links)})
 
 
 def _sources(links: Iterable[Link], target: str) -> list[str]:

@@ -175,6 +175,8 @@ class SimulatedPackets:
     _active: dict[str, tuple[list[Link], Impairment]] = field(default_factory=dict)
 
     async def impair(self, fault: str, links: Collection[Link], impairment: Impairment) -> Evidence:
+        if impairment.connection:
+            return Evidence(effective=False, reason="simulated links have no connections: use a trigger's hold")
         listed = sorted(links)
         self._active[fault] = (listed, impairment)
         for link in listed:

@@ -22,7 +22,7 @@ from raftstorm.harness.shell.partitions import by_link
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import gather
 
-UNSUPPORTED: Final = ("loss", "duplicate", "corrupt", "slow")
+UNSUPPORTED: Final = ("loss", "duplicate", "corrupt", "slow", "port")
 SILENT_S: Final = 0.3
 """How long a clogged link must stay silent."""
 MAX_HEALTHY_S: Final = 0.25
@@ -52,6 +52,8 @@ class LocalPackets:
         if unsupported:
             return evidence({}, [f"local links are byte streams and do not support {' and '.join(unsupported)}"])
         await self._relay.execute(Impair(fault, sorted(links), impairment))
+        if impairment.connection:  # test data cannot show it, so the evidence is what has been held in the end
+            return _with_counts(await self.verify_active(fault), await self._count_affected(fault))
         verified = await self._verify(links)
         return _with_counts(verified, await self._count_affected(fault))
 
@@ -122,7 +124,7 @@ def _mismatch(link: Link, expected: Impairment, seconds: float | None, reverse_i
     traffic = f"traffic from {link.source} to {link.target}"
     if expected.clogged:
         return "" if seconds is None else f"{traffic} arrives after {seconds:.3f} s"
-    if expected == NO_IMPAIRMENT:
+    if replace(expected, connection=0, min_bytes=0) == NO_IMPAIRMENT:
         slow = (seconds is None or seconds > MAX_HEALTHY_S) and not reverse_impaired
         return f"{traffic} is still delayed: {seconds} s" if slow else ""
     if seconds is None:

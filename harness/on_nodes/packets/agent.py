@@ -18,7 +18,7 @@ from time import monotonic_ns
 from typing import Any, Final, NamedTuple, Protocol
 
 from raftstorm.harness.on_nodes.link_impairment import Impairment
-from raftstorm.harness.on_nodes.packets.link_model import Delivery, LinkModel, flip_bit
+from raftstorm.harness.on_nodes.packets.link_model import Delivery, LinkModel, flip_bit, tcp_ports
 from raftstorm.harness.on_nodes.packets.nfqueue import DEFAULT_QUEUE_NUMBER, Packet, Queue
 
 REQUEST_TIMEOUT_S: Final = 3.0
@@ -65,6 +65,7 @@ class PacketScheduler:
         """The link models, by packed source address."""
         self._due: list[Arrival] = []
         self._clogged: list[Arrival] = []
+        self._held: list[Packet] = []
         self._order = 0
 
     @property
@@ -80,17 +81,31 @@ class PacketScheduler:
         """Replaces the impairments, releases packets that are no longer affected, and returns each peer's counters."""
         by_source = {socket.inet_aton(source): Impairment(**fields) for source, fields in impairments.items()}
         for source, impairment in by_source.items():
-            self._links.setdefault(source, LinkModel(self._rng)).impairment = impairment
+            link = self._links.setdefault(source, LinkModel(self._rng))
+            link.impairment, link.selector = impairment, link.selector.following(impairment)
         counts = {socket.inet_ntoa(source): link.counts.as_dict() for source, link in self._links.items()}
         self._links = {source: self._links[source] for source in by_source}
         self._release_unimpaired(now_ns)
+        held, self._held = self._held, []
+        for packet in held:
+            self._hold_again(packet, now_ns)
         return counts
+
+    def _hold_again(self, packet: Packet, now_ns: int) -> None:
+        link = self._links.get(packet.data[12:16])
+        if link is not None and link.selector.holds(tcp_ports(packet.data)):
+            self._held.append(packet)
+        else:
+            self.enqueue(packet, now_ns)
 
     def enqueue(self, packet: Packet, now_ns: int) -> None:
         if self._due:
             self.release(now_ns)
         source = packet.data[12:16]
         link = self._links.get(source)
+        if link is not None and link.holds(packet.data):
+            self._held.append(packet)
+            return
         copies = [Delivery(now_ns, False)] if link is None else link.deliveries(len(packet.data), now_ns)
         if copies == [(now_ns, False)]:  # the common case, which needs no bookkeeping
             self._queue.accept(packet.number)

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import socket
+import struct
 from dataclasses import asdict, dataclass
 from random import Random
 from typing import Final, NamedTuple
 
-from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT
+from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT, ConnectionSelector
 
 NS: Final = 1_000_000_000
 MAX_BACKLOG_NS: Final = NS
 """Packets that would wait longer than this for a narrow link are dropped, as by a router whose buffer is full."""
+MIN_TCP_HEADER_BYTES: Final = 20
 
 
 class Delivery(NamedTuple):
@@ -34,6 +37,8 @@ class Counts:
     """Packets released late, including reordered ones."""
     slow: int = 0
     clogged: int = 0
+    held: int = 0
+    """Packets of the one connection that is held."""
 
     def as_dict(self) -> dict[str, int]:
         return asdict(self)
@@ -44,12 +49,26 @@ class LinkModel:
 
     def __init__(self, rng: Random) -> None:
         self.impairment = NO_IMPAIRMENT
+        self.selector = ConnectionSelector()
         self.counts = Counts()
         self._rng = rng
         self._last_ns = 0
         """The due time of the latest in-order packet."""
         self._free_ns = 0
         """The time at which a bandwidth-limited link finishes its backlog."""
+
+    def holds(self, packet: bytes) -> bool:
+        """Returns whether an IPv4 packet belongs to the connection that is held."""
+        if not self.impairment.connection or packet[9] != socket.IPPROTO_TCP:
+            return False
+        segment = packet[(packet[0] & 0x0F) * 4 :]
+        if len(segment) < MIN_TCP_HEADER_BYTES:
+            return False
+        ports = tcp_ports(packet)
+        self.selector.observe(ports, len(segment) - (segment[12] >> 4) * 4, ports)
+        held = self.selector.holds(ports)
+        self.counts.held += held
+        return held
 
     def deliveries(self, size: int, now_ns: int) -> list[Delivery]:
         """Returns zero, one or two deliveries for a packet of `size` bytes."""
@@ -100,6 +119,11 @@ class LinkModel:
             return due_ns + round(self._rng.random() * impairment.slow_s * NS)
         self._last_ns = max(self._last_ns, due_ns)
         return self._last_ns
+
+
+def tcp_ports(packet: bytes) -> tuple[int, ...]:
+    """Returns the source and destination ports, which identify a connection between two given nodes."""
+    return struct.unpack_from("!HH", packet, (packet[0] & 0x0F) * 4)
 
 
 def flip_bit(packet: bytes, rng: Random) -> bytes:

@@ -183,5 +183,6 @@ def test_a_step_that_cannot_run_is_refused(tmp_path, arguments, message):
 
 def test_real_nodes_have_no_random_triggers(tmp_path):
     assert set(plan_for(tmp_path, "local", "elected", "isolate").kinds) == {"trigger", "partition"}
+    assert set(plan_for(tmp_path, "local", "elected", "hold").kinds) == {"trigger", "packets"}
     with pytest.raises(BadInput, match="give a trigger its 'steps'"):
         read_plan({"cluster": "local", "nemesis": "trigger"})

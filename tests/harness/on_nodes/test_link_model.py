@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import socket
+import struct
 from random import Random
 from typing import Any
 
@@ -171,3 +173,36 @@ def test_healing_releases_only_that_peers_packets() -> None:
     bench.impair(2 * MS)
     assert bench.kernel.let_go == [first, second]
     assert not bench.holder.has_impairments
+
+
+class Accepted(list):
+    def accept(self, number, data=None):
+        self.append(number)
+
+
+def segment(port: int, size: int) -> bytes:
+    header = bytes([0x45, *[0] * 8, socket.IPPROTO_TCP, 0, 0]) + socket.inet_aton(PEER) + socket.inet_aton(OTHER)
+    return header + struct.pack("!HH8xB7x", port, 7000, 0x50) + bytes(size)
+
+
+@pytest.mark.parametrize(
+    ("hold", "held"),
+    [
+        ({"connection": 1}, [1, 4]),  # packet 0 has no data
+        ({"connection": 2}, [2, 5]),
+        ({"connection": 1, "min_bytes": 500}, [3, 6]),
+        ({"connection": 1, "port": 2}, [2, 5]),
+        ({"connection": 4}, []),
+    ],
+)
+def test_one_connection_is_held_and_then_delivered_in_order(hold: dict[str, int], held: list[int]) -> None:
+    accepted = Accepted()
+    scheduler = PacketScheduler(accepted, None)
+    scheduler.impair({PEER: hold}, 0)
+    for number, (port, size) in enumerate([(3, 0), (1, 10), (2, 10), (3, 900), (1, 0), (2, 10), (3, 10)]):
+        scheduler.enqueue(Packet(number, segment(port, size)), 0)
+    passed = [number for number in range(7) if number not in held]
+    scheduler.impair({PEER: hold | {"duplicate": 0.5}}, 0)  # another fault begins
+    assert accepted == passed
+    assert scheduler.impair({}, 0)[PEER]["held"] == len(held)
+    assert accepted == passed + held

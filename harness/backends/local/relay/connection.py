@@ -168,7 +168,8 @@ class Flow:
             return
         size = len(item) if isinstance(item, bytes) else 0
         if not self._probes and not self._connection.measures:
-            self._path.count_affected()
+            self._path.selector.observe(self, size)
+            self._path.count_affected(held=self._path.selector.holds(self))
         if self._path.cuts:
             self._path.hold(size, dial=item is Signal.DIAL)
         self._queue.append((now() if self._probes else self._path.arrives_at(size), item))
@@ -200,7 +201,7 @@ class Flow:
         self._apply_backpressure()
 
     def _is_open(self) -> bool:
-        return not self._path.cuts if self._probes else self._path.open
+        return not self._path.cuts if self._probes else self._path.open and not self._path.selector.holds(self)
 
     def close(self) -> None:
         self.ended = True

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.harness.on_nodes.link_impairment import Impairment, combine
+from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT, ConnectionSelector, Impairment, combine
 
 now: Final = time.monotonic
 
@@ -41,6 +41,7 @@ class Path:
     """The ids of the active reset faults."""
     delayed_bytes: int = 0
     """The number of bytes that impairments have delayed."""
+    selector: ConnectionSelector = field(default_factory=ConnectionSelector)
     _free_at: float = 0.0
     """The time at which a bandwidth-limited path finishes sending its backlog."""
 
@@ -79,9 +80,10 @@ class Path:
         self.delayed_bytes += size
         return at + max(0.0, impairment.delay_s + impairment.jitter_s * self.random.uniform(-1.0, 1.0))
 
-    def count_affected(self) -> None:
+    def count_affected(self, *, held: bool) -> None:
         for fault in self.affected:
-            self.affected[fault] += 1
+            if held or not self.impairments.get(fault, NO_IMPAIRMENT).connection:
+                self.affected[fault] += 1
 
     def hold(self, size: int, *, dial: bool) -> None:
         for held in self.cuts.values():
@@ -89,5 +91,6 @@ class Path:
             held.bytes += size
 
     def _changed(self) -> None:
+        self.selector = self.selector.following(combine(self.impairments.values()))
         for wake in [*self.waiting]:
             wake()

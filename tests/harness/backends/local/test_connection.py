@@ -12,6 +12,7 @@ import pytest
 
 from raftstorm.harness.backends.local.relay.connection import Connection, SendTimeout, Side
 from raftstorm.harness.backends.local.relay.link_state import Path
+from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.node_image.runtime.outbound_connections import USER_TIMEOUT_S
 
@@ -95,6 +96,28 @@ def test_held_data_arrives_after_healing() -> None:
             assert await reader.read() == b"one, two"
             server.close()
             client.close()
+
+    asyncio.run(main())
+
+
+def test_one_connection_is_held_while_another_continues() -> None:
+    async def main() -> None:
+        async with wire(SendTimeout()) as created:
+            created.forward.impair("f1", Impairment(connection=1, min_bytes=5))
+            _, large = await created.dial()
+            late, first = await created.accepted.get()
+            _, small = await created.dial()
+            prompt, second = await created.accepted.get()
+            large.write(b"snapshot")
+            while not created.forward.affected["f1"]:  # noqa: ASYNC110
+                await asyncio.sleep(0.001)
+            small.write(b"heartbeat")
+            assert await prompt.readexactly(9) == b"heartbeat"
+            assert (created.forward.passed_bytes, created.forward.affected["f1"]) == (9, 1)
+            created.forward.remove_impairment("f1")
+            assert await late.readexactly(8) == b"snapshot"
+            for writer in (large, small, first, second):
+                writer.close()
 
     asyncio.run(main())
 
