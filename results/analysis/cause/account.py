@@ -88,6 +88,9 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> Iterator[str]:
         peers = sorted({name for link in own for name in link} - {node})
         one_way = "" if len(own) == 2 * len(peers) else ", partly in one direction,"
         yield f"was cut off from {plain(join_and(peers), 400)}{one_way} {until}"
+    elif Effect.CUTS_CLIENTS in fault.effects:
+        lossy = "probability" in fault.details
+        yield f"{'had its responses to clients dropped' if lossy else 'was cut off from clients'} {until}"
     elif Effect.SKEWS_CLOCK in fault.effects and offset_s is not None and "period_s" not in fault.details:
         yield f"had its clock {abs(offset_s):.1f} s {'ahead' if offset_s > 0 else 'behind'} {until}"
     elif line := _evidence(fault).get("line"):

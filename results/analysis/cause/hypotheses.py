@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.checker import Budget, Checker, Recording
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.operations.operation import is_read_only
@@ -42,6 +43,9 @@ VERBS: Final = {
     REFUSED_BUT_APPLIED: "applied",
     NEVER_APPLIED: "never applied",
 }
+_MAYBE_REPEATED: Final = "maybe-repeated"
+"""Assumes a further, indeterminate request for each time that a write is listed."""
+MAX_RETRIES: Final = 4
 _NOT_SENT: Final = ("connect", "connection-refused", "no-hello")
 MAX_KEYS: Final = 6
 MAX_CANDIDATES: Final = 40
@@ -57,7 +61,7 @@ class Hypothesis(NamedTuple):
     write: Operation
     is_slow: bool = False
     further: Sequence[Operation] = ()
-    """Other refused writes that must have been applied too."""
+    """Other writes that must have been applied too, or repeated too."""
 
 
 class Explanation(NamedTuple):
@@ -98,6 +102,7 @@ class _Key:
     def __init__(self, key: str | None, anomaly: StoredAnomaly, evidence: Evidence, budget: Budget) -> None:
         self._operations = evidence.on_key(key)
         self._budget = budget
+        self._client_faults = [fault for fault in evidence.faults if Effect.CUTS_CLIENTS in fault.effects]
         self._checkers: Sequence[Checker] = evidence.checkers.get(anomaly.checker.rpartition(": ")[0], ())
         self._mentioned = {*anomaly.operations, *map(int, listing(anomaly.details.get("also_told_of")))}
         self._end = max(op.done_ns for op in evidence.operations_at(anomaly.operations))
@@ -118,7 +123,7 @@ class _Key:
         acknowledged = [op for op in possible if op.outcome is EventType.OK]
         found = (
             self._first(REFUSED_BUT_APPLIED, refused) or self._several_refused(refused),
-            self._first(APPLIED_TWICE, possible),
+            self._first(APPLIED_TWICE, possible) or self._several_repeated(),
             self._first(NEVER_APPLIED, acknowledged),
         )
         return [*filter(None, found)]
@@ -142,13 +147,29 @@ class _Key:
         needed = [*refused[:MAX_CANDIDATES]]
         if not any(op.invoked in self._mentioned for op in needed) or not self._is_valid(REFUSED_BUT_APPLIED, needed):
             return None
-        for write in needed[::-1]:
-            fewer = [op for op in needed if op is not write]
-            if self._is_valid(REFUSED_BUT_APPLIED, fewer):
+        return self._minimal(REFUSED_BUT_APPLIED, REFUSED_BUT_APPLIED, needed)
+
+    def _several_repeated(self) -> Hypothesis | None:
+        """A driver that retries does so with many writes while a fault hits its connections, and with some again."""
+        exposed = [op for op in self._operations if op.outcome is not EventType.FAIL and self._met_client_fault(op)]
+        for retries in range(1, MAX_RETRIES + 1):
+            if exposed and self._is_valid(_MAYBE_REPEATED, exposed * retries):
+                return self._minimal(APPLIED_TWICE, _MAYBE_REPEATED, exposed * retries)
+        return None
+
+    def _met_client_fault(self, op: Operation) -> bool:
+        is_write = not is_read_only(op.f, op.invoke.value, op.invoke.read)
+        return is_write and any(fault.overlaps(op.invoke.time, op.done_ns) for fault in self._client_faults)
+
+    def _minimal(self, kind: str, assumption: str, needed: list[Operation]) -> Hypothesis | None:
+        """Drops the writes without which the key stays valid."""
+        for position in reversed(range(len(needed))):
+            fewer = needed[:position] + needed[position + 1 :]
+            if self._is_valid(assumption, fewer):
                 needed = fewer
         if self._budget.seconds_left() <= 0:
             return None
-        return Hypothesis(REFUSED_BUT_APPLIED, needed[0], _duration(needed[0]) > self._slow_ns, needed[1:])
+        return Hypothesis(kind, needed[0], _duration(needed[0]) > self._slow_ns, needed[1:])
 
     def _is_valid(self, kind: str, writes: Sequence[Operation]) -> bool:
         if self._budget.seconds_left() <= 0:
@@ -162,7 +183,7 @@ class _Key:
 
 def _history(operations: Sequence[Operation], kind: str, writes: Sequence[Operation]) -> History:
     """Returns the history that a hypothesis assumes. It has no log indexes, since a second application has none."""
-    changed = {write.invoked for write in writes}
+    changed = Counter(write.invoked for write in writes)
     spare_process = max(op.process for op in operations)
     events: list[Event] = []
     for op in operations:
@@ -170,14 +191,15 @@ def _history(operations: Sequence[Operation], kind: str, writes: Sequence[Operat
         if op.invoked not in changed:
             events += own
             continue
-        if kind == APPLIED_TWICE:
+        if kind in (APPLIED_TWICE, _MAYBE_REPEATED):
             events += own
-        outcome = {APPLIED_TWICE: op.outcome, REFUSED_BUT_APPLIED: EventType.INFO, NEVER_APPLIED: EventType.FAIL}[kind]
-        spare_process += 1
-        events.append(replace(op.invoke, process=spare_process))
-        if op.completion is not None:
-            assumed = replace(op.completion, process=spare_process, type=outcome, actual=msgspec.UNSET)
-            events.append(assumed if outcome is EventType.OK else replace(assumed, value=op.invoke.value))
+        outcome = {APPLIED_TWICE: op.outcome, NEVER_APPLIED: EventType.FAIL}.get(kind, EventType.INFO)
+        for _ in range(changed[op.invoked]):
+            spare_process += 1
+            events.append(replace(op.invoke, process=spare_process))
+            if op.completion is not None:
+                assumed = replace(op.completion, process=spare_process, type=outcome, actual=msgspec.UNSET)
+                events.append(assumed if outcome is EventType.OK else replace(assumed, value=op.invoke.value))
     events.sort(key=lambda event: event.index)
     return History([replace(event, index=index, log_index=None, min_index=None) for index, event in enumerate(events)])
 
@@ -197,7 +219,9 @@ def hypothesis_claims(explanation: Explanation) -> Iterator[Claim]:
     subject = "the key's history" if write.key is not None else "the history"
     yield operation_claim(f"{describe_operation(write)} {describe_response(write, best.is_slow)}", write)
     yield operation_claim(f", and {subject} is valid if it was {VERBS[best.kind]}", write, best.kind)
-    if best.further:
+    if best.further and best.kind == APPLIED_TWICE:
+        yield Claim(text=f", with {plural(len(best.further), 'further repetition')} of writes during client faults")
+    elif best.further:
         yield Claim(text=f" together with {plural(len(best.further), 'other refused write')}")
     for rival in explanation.rivals:
         what = f"{describe_operation(rival.write)} at {format_time(rival.write.done_ns)}"

@@ -30,3 +30,5 @@ def test_lost_responses_expose_a_retry_without_a_request_id(tmp_path, request_id
         tmp_path, "run", f"--system={retrying.__file__}", f"--param=request_ids={request_ids}", *options
     )
     assert code == exit_code, out + err
+    (verdict,) = tmp_path.glob("results/runs/2*/verdict.json")
+    assert ("applied-twice" in verdict.read_text()) == (exit_code == 1)
