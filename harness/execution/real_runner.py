@@ -208,6 +208,7 @@ class Runner:
         )
         self._progress.leader = lambda: _describe_leader(monitor)
         watcher = ExitWatcher(world, self._system, cluster.nodes, monitor, partial(self._count_failures, cluster))
+        watcher.on_failed_restart = self._on_failed_restart
         monitor.start()
         try:
             await self._start_up(world, cluster, monitor, watcher)
@@ -332,6 +333,11 @@ class Runner:
         except (CannotRun, KeyError):
             return None
         return output.decode(errors="replace")
+
+    def _on_failed_restart(self, exited: ServerExit) -> None:
+        text = f"{exited.describe()} (a restart failed, and will be tried again)"
+        self._display.echo(f"server exited {text}")
+        self._control.publish({"event": "crash", "at_s": round(exited.time / 1e9, 3), "text": text})
 
     async def _on_crash(self, cluster: Cluster, watcher: ExitWatcher, crash: ServerExit) -> None:
         """Reports a crash, and restarts the server once, so that the final reads can show what it has lost."""

@@ -52,7 +52,7 @@ class Fault(FaultInterval):
     @property
     def name(self) -> str:
         """A short label such as "#3 partition isolate-leader n2"."""
-        return shorten(" ".join(part for part in (self.label, self.kind, self.variant, self.targets) if part), 60)
+        return shorten(" ".join(part for part in (self.label, self.kind, self.variant, self.targets) if part), 400)
 
 
 def pair(nemesis: Iterable[Event]) -> list[Fault]:

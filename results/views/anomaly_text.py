@@ -23,7 +23,7 @@ from raftstorm.results.storage.stored_verdict import (
     StoredAnomaly,
     decode_verdict,
 )
-from raftstorm.results.storage.untrusted_values import plain, shorten
+from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.formatting import label, seconds_text
 
 MAX_EXPLAINED: Final = 3
@@ -86,12 +86,12 @@ def _table(operations: Sequence[Operation], history: History, versions: bool) ->
 def _row(operation: Operation, history: History, versions: bool) -> list[str]:
     completion = operation.completion if operation.returned < PENDING else None
     version = completion.log_index if versions and completion is not None else None
-    description = shorten(label(operation), 40) + ("" if version is None else f" (version {version})")
+    description = label(operation) + ("" if version is None else f" (version {version})")
     return [
         str(history.line_of(operation.invoked)),
         str(operation.invoked),
         str(operation.process),
-        "" if operation.key is None else plain(operation.key, 20),
+        "" if operation.key is None else plain(operation.key),
         description,
         f"{seconds_text(operation.invoke.time)} s" if history.timed else "",
         ("never" if completion is None else f"{seconds_text(completion.time)} s") if history.timed else "",

@@ -14,6 +14,8 @@ import pytest
 
 from raftstorm.checkers.events import FINAL_RESTART, EventType
 from raftstorm.checkers.history import decode
+from raftstorm.checkers.invariants import SetFull
+from raftstorm.checkers.objects import ObjectLinearizability
 from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.harness.execution.in_memory_check import check_simulated, traces_of
 from raftstorm.harness.exploring.trial import DEFAULTS
@@ -42,6 +44,7 @@ SCENARIOS = {
     "restarts": STALE_READS | {"nemesis": "kill"},
     "deposed leader": {"workload": "register", "nemesis": "partition,pause", "bug": "read-without-confirming"},
     "early response": {"workload": "set", "nemesis": "partition,kill", "bug": "answer-on-append"},
+    "refused write": {"workload": "set", "nemesis": "partition,pause", "bug": "deny-what-may-come"},
     "no sync": {"workload": "set", "nemesis": "kill", "bug": "never-sync"},
     "small quorum": {"workload": "register,set", "nemesis": "partition", "bug": "short-majority"},
 }
@@ -98,6 +101,7 @@ class Run:
         withheld = replace(simulated, traces={}, logs={}, findings=[], states=None)
         withheld.statuses = [*map(msgspec.json.encode, polls)]
         self.model = Evidence.of(history, {}, {"nodes": [{"name": node} for node in self.traces]}, polls)
+        self.model = replace(self.model, checkers={"set": [ObjectLinearizability("set"), SetFull()]})
         verdict = verdict_object(check_simulated(withheld, history), history, ())
         self.verdict = decode_verdict(with_causes(verdict, self.model))
 
@@ -134,6 +138,16 @@ class Run:
         return later or self.is_visibly_stale(read)
 
 
+def is_hypothesis_true(fact, write, run):
+    """Every element of a set is added by one write, so the reads show whether that write was applied."""
+    seen = any(read.key == write.key and write.value in read.value for read in run.done("read"))
+    if fact == "refused-but-applied":
+        return write.outcome is EventType.FAIL and (seen or write.f == "remove")
+    if fact == "never-applied":
+        return write.outcome is EventType.OK and seen == (write.f == "remove")
+    return write.outcome is not EventType.FAIL
+
+
 def is_true(claim, run):
     begin, end = claim.time, claim.until or claim.time
     operation = run.operations.get(claim.operation)
@@ -142,8 +156,7 @@ def is_true(claim, run):
         led = claim.fact != "served-by-leader" or run.led(claim.node, begin, end)
         return led and recorded == (claim.node, begin, end)
     if claim.fact in ("applied-twice", "refused-but-applied", "never-applied"):
-        outcomes = [EventType.FAIL] if claim.fact == "refused-but-applied" else [EventType.OK, EventType.INFO]
-        return operation.outcome in outcomes and operation.f != "read"
+        return is_hypothesis_true(claim.fact, operation, run)
     if claim.fact == "leader":
         return run.led(claim.node, begin - RESPONSE_NS, end)
     if claim.fact == "cut-off":  # the network is sampled whenever a message is sent
@@ -202,6 +215,12 @@ def test_claims_agree_with_the_simulator():
     facts = checked_facts("stale reads", 1, indexes=False) + checked_facts("early response", 1, indexes=True)
     assert {"operation", "leader", "cut-off", "fault", "no-fault", "stale-reads", "failover", "gap"} <= {*facts}
     assert facts["account"]
+
+
+def test_a_hypothesis_names_what_the_deliberate_bug_did():
+    facts = checked_facts("refused write", 2, indexes=False)
+    assert facts["refused-but-applied"]
+    assert not facts["applied-twice"] + facts["never-applied"]
 
 
 def test_a_write_between_two_polls_is_not_attributed_to_the_earlier_leader():

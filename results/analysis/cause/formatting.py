@@ -25,10 +25,10 @@ def describe_operation(operation: Operation) -> str:
     """Returns a label such as "write 51 of r8" or "compare-and-set 3→4 of r8"."""
     value = operation.invoke.value
     if operation.f == "cas" and isinstance(value, list) and len(value) == 2:
-        what = f"compare-and-set {show(value[0], 40)}→{show(value[1], 40)}"
+        what = f"compare-and-set {show(value[0])}→{show(value[1])}"
     else:
-        what = plain(operation.f, 20) + ("" if value is None else f" {show(value, 40)}")
-    return f"{what}{'' if operation.key is None else f' of {plain(operation.key, 40)}'}"
+        what = plain(operation.f) + ("" if value is None else f" {show(value)}")
+    return f"{what}{'' if operation.key is None else f' of {plain(operation.key)}'}"
 
 
 def operation_claim(text: str, operation: Operation, fact: str = "operation") -> Claim:
