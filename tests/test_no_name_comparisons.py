@@ -47,7 +47,7 @@ RULES = {
             "harness/simulation/external/": {"membership"},
             # The actions of a trigger's steps:
             "harness/simulation/triggers/": {"kill", "pause", "power", "replace"},
-            "harness/exploring/real_search/": {"kill", "pause", "power", "membership"},  # and a topic of log lines
+            "harness/exploring/real_search/": {"kill", "pause", "power", "terminate", "membership"},
             # Keys in compose files, in evidence and in message traces:
             "harness/backends/compose/service_definition.py": {"memory", "restart"},
             "harness/shell/nfqueue_rules.py": {"packets"},

@@ -12,7 +12,9 @@ if TYPE_CHECKING:
     from raftstorm.harness.execution.batch.dask.executor import DaskCluster
 
 jobs_option: Final = click.option(
-    "--jobs", type=int, help="Number of simulation processes.  [default: one per available CPU]"
+    "--jobs",
+    type=int,
+    help="Number of runs at once.  [default: one simulation per CPU, or as many clusters as there is CPU for]",
 )
 workers_option: Final = click.option(
     "--workers",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
 from importlib.metadata import version
 from pathlib import Path
@@ -22,18 +23,21 @@ from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.run_options import RunCommand, given_options, run_options
 from raftstorm.harness.cli.search_session import RealSession, Session, SimulatedSession
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.execution.batch.local_executors import local_executor
+from raftstorm.harness.execution.batch.local_executors import ProcessExecutor, local_executor
 from raftstorm.harness.execution.dispatch import MAX_SEED
 from raftstorm.harness.exploring.explorer import Explorer
 from raftstorm.harness.exploring.real_search.space import read_space
+from raftstorm.harness.exploring.search_page import write_search_page
 from raftstorm.harness.exploring.search_store import ROOT, SearchSettings, SearchStore, create_search, open_search
 from raftstorm.harness.exploring.strategy import SHOWN_DEFAULTS, varied_options
 from raftstorm.harness.exploring.trial import DEFAULTS
+from raftstorm.harness.run.checking.time_budgets import available_cpus
 from raftstorm.harness.run.config.experiment import OPTIONS, STORED_DEFAULTS, Experiment
 from raftstorm.harness.run.config.loading import build_experiment, load_file, normalize, override
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.run.config.validation import check_expected
 from raftstorm.harness.run.stored_code import require_trusted
+from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import explicit_options
 
 DEFAULT_MINUTES: Final = 10.0
@@ -109,12 +113,13 @@ def explore(
     if learns:
         echo("--learn has no effect: searches always use consecutive seeds.", err=True)
     if store.settings.real if store else _selects_real_nodes(given, from_file=experiment is not None):
-        _reject({"jobs": jobs, "workers": workers}, "real nodes, where runs take turns so as not to slow each other")
-        session: Session = _real_session(given, store, own, keep_going)
+        session: Session = _real_session(given, store, own, keep_going, jobs, workers)
     else:
         session = _simulated_session(given, store, own, keep_going, jobs, workers)
     session.run(None if minutes is None and runs is not None else 60 * (minutes or DEFAULT_MINUTES), runs)
     echo("\n".join(session.summary()), err=as_json)
+    with suppress(StoreError):  # the verdict stands without its page
+        echo(f"report: {write_search_page(session.store, session.to_json().get('warnings', []))}", err=True)
     if as_json:
         echo_json(session.to_json())
     if session.verdict is not Verdict.INVALID:
@@ -148,14 +153,29 @@ def _resumed_options(store: SearchStore, given: Mapping[str, Any], *, from_file:
 
 
 def _real_session(
-    given: Mapping[str, Any], store: SearchStore | None, own: Mapping[str, Any], keep_going: bool
+    given: Mapping[str, Any],
+    store: SearchStore | None,
+    own: Mapping[str, Any],
+    keep_going: bool,
+    jobs: int | None,
+    workers: str | None,
 ) -> Session:
     space, notice = read_space(given)
     if notice:
         echo(notice, err=True)
+    backend = type(space.plan.backend)
+    if cluster := connect_workers(workers):
+        cluster.check_backend(backend, "This search")
+    capacity = 2 * (jobs or available_cpus())  # each cluster's run may still be checked while the next one starts
+    if not backend.runs_on_workers:  # it has one set of hosts
+        _reject(
+            {"jobs": None if jobs == 1 else jobs}, f"the {backend.name} backend, whose hosts serve one run at a time"
+        )
+        capacity = 1
+    executor = cluster.real_executor() if cluster else ProcessExecutor(capacity)
     store = store or _create_store(space.options, own, real=True)
-    experiment = space.plan.experiment
-    return RealSession(experiment, store, Explorer(experiment, store, keep_going=keep_going), space)
+    explorer = Explorer(space.plan.experiment, store, keep_going=keep_going)
+    return RealSession(space.plan.experiment, store, explorer, space, executor, jobs, is_remote=cluster is not None)
 
 
 def _simulated_session(

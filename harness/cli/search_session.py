@@ -5,10 +5,10 @@ from __future__ import annotations
 import shlex
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import msgspec
@@ -23,17 +23,18 @@ from raftstorm.harness.exploring.expected_counts import ExpectedCount, count_exp
 from raftstorm.harness.exploring.explorer import Explorer
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
-from raftstorm.harness.exploring.real_search.summary import add_up, warnings
-from raftstorm.harness.exploring.real_search.trials import Interrupted, RealTrials
+from raftstorm.harness.exploring.real_search.summary import add_up, version_notice, warnings
+from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.strategy import with_choices
 from raftstorm.harness.exploring.trial import Outcome, Trial, store_simulation, trial_runner
 from raftstorm.harness.plugins.node.trigger_steps import FOCUSES, PROTOCOLS
 from raftstorm.harness.run.config.experiment import Experiment, run_command
 from raftstorm.harness.run.config.plan import create_plan
-from raftstorm.results.analysis.failure_signature import merge_groups
+from raftstorm.results.analysis.failure_signature import FailureGroup, failure_groups, merge_groups
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
+from raftstorm.results.storage.store import RunFolder
 
 
 @dataclass
@@ -111,6 +112,8 @@ class Session(ABC):
                 outcomes = [outcome for outcome in totals.failures if any(map(group.matches, outcome.groups))]
                 path = self._first_stored(outcomes)
                 yield f"  {group.title}, in {len(outcomes)} of {conclusive}: {group.text}"
+                if path and (cause := _stored_cause(path, group)):
+                    yield f"    cause: {cause}"
                 yield f"    {replay_command(path) if path else self._run_command(outcomes[0]) or 'its run is gone'}"
             if totals.errors:
                 yield f"warning: {totals.inconclusive_reason}"
@@ -244,26 +247,39 @@ class SimulatedSession(Session):
 @dataclass
 class RealSession(Session):
     space: SearchSpace
+    executor: Executor
+    jobs: int | None
+    is_remote: bool
     tested: Mapping[str, Any] | None = field(default=None, init=False)
     """The version that the latest run recorded."""
 
     def _explore(self, progress: BatchProgress, max_runs: int | None) -> None:
-        progress.status = lambda: self._statistics()[:1]
         progress.line_every_s *= 3  # each run prints its own lines
-        trials = RealTrials(self.store, self.space.options, progress)
+        with TemporaryDirectory(prefix="raftstorm-explore-") as mailbox:
+            trials = RealTrials(
+                self.store, progress, self.executor, self.jobs, None if self.is_remote else Path(mailbox)
+            )
+            progress.status = lambda: [*trials.status(), *self._statistics()[:1]]
+            try:
+                self._search(trials, progress, max_runs)
+            except KeyboardInterrupt:
+                trials.stop(abort=True)
+                raise
+            finally:
+                trials.stop()
+                self.executor.close(abort=self.is_remote)  # runs on this machine remove their clusters first
+        self.tested = trials.tested
+
+    def _search(self, trials: RealTrials, progress: BatchProgress, max_runs: int | None) -> None:
         try:
-            with suppress(Interrupted):
-                for _, outcome in self.explorer.explore(
-                    trials.runner(), progress, max_runs, partial(RealStrategy, self.space)
-                ):
-                    progress.echo(
-                        f"  {'; '.join(group.title for group in outcome.groups)}: {self.store.run_path(outcome)}"
-                    )
+            for _, outcome in self.explorer.explore(trials, progress, max_runs, partial(RealStrategy, self.space)):
+                progress.echo(f"  {'; '.join(group.title for group in outcome.groups)}: {self.store.run_path(outcome)}")
+                if self.explorer.has_its_result:
+                    trials.stop()
         except (CannotRun, StoreError) as error:
             if not self.explorer.totals.runs:
                 raise
             self.explorer.journal_error = str(error)
-        self.tested = trials.tested
 
     def _reached(self) -> list[str]:
         return add_up(self.explorer.totals.real).facts()
@@ -272,6 +288,8 @@ class RealSession(Session):
         totals = self.explorer.totals
         yield from (f"unknown: {path}" for path in filter(None, map(self._stored_path, totals.undecided)))
         yield from (f"warning: {text}" for text in self._warnings())
+        if notice := version_notice(totals.real):
+            yield notice
 
     def _warnings(self) -> list[str]:
         return [] if self.verdict is Verdict.INVALID else [*warnings(self.explorer.totals.real, self.space)]
@@ -285,3 +303,11 @@ class RealSession(Session):
     def to_json(self) -> dict[str, Any]:
         reached = msgspec.to_builtins(add_up(self.explorer.totals.real))
         return super().to_json() | {"tested": self.tested, "reached": reached, "warnings": self._warnings()}
+
+
+def _stored_cause(path: Path, group: FailureGroup) -> str:
+    try:
+        stored = failure_groups({}, RunFolder(path).verdict() or {})
+    except StoreError:
+        return ""
+    return next((each.cause for each in stored if each.matches(group)), "")

@@ -13,7 +13,7 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution.batch.progress import BatchProgress
-from raftstorm.harness.execution.batch.runner import BatchRunner, T
+from raftstorm.harness.execution.batch.runner import T
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.strategy import Strategy
 from raftstorm.harness.exploring.trial import Outcome
@@ -101,10 +101,14 @@ class SearchTotals:
         return f"{self.unknown} of {plural(self.runs, 'run')} could not be fully checked{example}"
 
 
+class Runner(Protocol[T]):
+    def run(self, tasks: Iterable[T], tick: Callable[[], object], /) -> Iterator[tuple[T, Outcome]]: ...
+
+
 class SearchStrategy(Protocol):
     def run(
         self,
-        runner: BatchRunner[Any, Outcome],
+        runner: Any,
         runs: Iterable[tuple[int, int]],
         should_stop: Callable[[], bool],
         tick: Callable[[], object],
@@ -127,7 +131,7 @@ class Explorer:
 
     def explore(
         self,
-        runner: BatchRunner[T, Outcome],
+        runner: Runner[T],
         progress: BatchProgress,
         max_runs: int | None,
         create_strategy: Callable[[list[Outcome]], SearchStrategy] | None = None,
@@ -153,8 +157,12 @@ class Explorer:
     def _simulator_strategy(self, finished: list[Outcome]) -> SearchStrategy:
         return Strategy(self._experiment, self._store.settings.varied, finished, coverage=True)
 
+    @property
+    def has_its_result(self) -> bool:
+        return self._found and not self._keep_going
+
     def _should_stop(self, progress: BatchProgress) -> bool:
-        return bool(self.journal_error) or progress.should_stop() or (self._found and not self._keep_going)
+        return bool(self.journal_error) or progress.should_stop() or self.has_its_result
 
     def _remaining_runs(self, finished: list[Outcome]) -> Iterator[tuple[int, int]]:
         used_numbers = {outcome.number for outcome in finished}

@@ -2,45 +2,64 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise, zip_longest
 from statistics import median
 from typing import Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect, Effects
 from raftstorm.checkers.invariants.outages import NS, Gap, is_served, is_write
-from raftstorm.harness.exploring.real_search.log_events import OTHER, STATUS_EVENTS, log_event, topic_of
-from raftstorm.harness.nemesis.fault_arguments import STEPS
-from raftstorm.harness.nemesis.targets import without_leader
-from raftstorm.harness.run.driver.status_monitor import INTERVAL_S as POLL_INTERVAL_S
+from raftstorm.checkers.invariants.recovery_time import load_pauses
+from raftstorm.harness.execution.crash_points import read_crash_points
+from raftstorm.harness.exploring.real_search.log_events import POINT, STATUS_EVENTS, log_event
+from raftstorm.harness.nemesis import node_trigger
+from raftstorm.harness.nemesis.fault_arguments import EXACT, STEPS
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.logs.lines import Line
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import Failover
 from raftstorm.results.storage.untrusted_values import mapping, mappings
 
 STALL_IN_GAPS: Final = 10
 STALL_NS: Final = (NS // 4, NS)
 """A stall is STALL_IN_GAPS times as long as the usual time between two writes, within these bounds."""
+MOSTLY_STALLED: Final = 0.5
+"""A run that was stalled for a larger share of its time is inconclusive."""
 AFTERMATH_NS: Final = 2 * NS
 """What happens this soon after a fault is healed is attributed to it."""
 MOMENT_NS: Final = NS // 1000
 MAX_LINES: Final = 20_000
-MAX_EVENTS: Final = 300
+MAX_EVENTS: Final = 400
 LEADER_OUTAGES: Final = ("leader", "isolate-leader")
 """The variants that take only the leader away, and so show how long a failover takes."""
-STAND_INS: Final = {without_leader(variant): variant for variant in LEADER_OUTAGES}
-"""A system without a leader records them under these names."""
+FOLLOWER: Final = "follower"
+"""The name of the variant that the search adds, which takes one follower away."""
 CRASH: Final = "crash"
 FREEZE: Final = "freeze"
 CUT: Final = "cut"
 MEMBERSHIP: Final = "membership"
 ANY_TIME: Final = ""
 """The cause of an event that needs no fault, or whose line has no timestamp."""
+
+
+class Attempt(msgspec.Struct, frozen=True, array_like=True):
+    """One fault of the schedule that took effect, from its request until the cluster served again after it."""
+
+    kind: str
+    variant: str
+    armed: bool
+    """True if triggers were armed, whose actions then count as a part of it."""
+    seconds: float
+    stalled_s: float
+    events: tuple[int, ...]
+    """The positions in `Reach.events` of those that followed it."""
 
 
 class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -60,19 +79,18 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     failovers_s: tuple[float, ...] = ()
     """How long the failover took in each outage of the leader."""
     unanswered_s: tuple[float, ...] = ()
-    """The length of each outage of the leader that ended before a failover."""
-    costs_s: dict[str, tuple[float, float]] = {}
-    """By kind of fault, the median time that injecting and healing took."""
-    caused: dict[str, int] = {}
-    """By kind of fault, the elections and the topics of log lines that followed its faults."""
+    """The length of each outage of the leader in which no failover was measured."""
+    attempts: tuple[Attempt, ...] = ()
+    build: str = ""
+    """Identifies the tested servers, because another version may log other events."""
     causes: dict[str, int] = {}
     """The number of faults of each class (see `cause_of`)."""
     events: dict[str, dict[str, int]] = {}
     """For each event, the number of faults of each class that it followed."""
     armed: tuple[tuple[str, str], ...] = ()
-    """The event and action of every trigger."""
+    """The event and action of every trigger that waited for a line or a change of status."""
     interrupted: tuple[tuple[str, str], ...] = ()
-    """Those of the triggers that fired."""
+    """The event and action of every step that fired."""
 
     @property
     def stalled_share(self) -> float:
@@ -91,64 +109,145 @@ def cause_of(effects: Effects) -> str | None:
         return CRASH
     if Effect.PAUSES_PROCESS in effects:
         return FREEZE
-    if Effect.CUTS_LINKS in effects:
+    if Effect.CUTS_LINKS in effects and Effect.CUTS_CLIENTS not in effects:
         return CUT
     return MEMBERSHIP if Effect.CHANGES_MEMBERSHIP in effects else None
 
 
-def measure(folder: RunFolder) -> Reach | None:
-    """Returns the figures of a stored run, or None if it has no main phase."""
+def measure(folder: RunFolder, failovers: Sequence[Failover], variants: Mapping[str, str]) -> Reach | None:
+    """Returns the figures of a stored run, or None if it has no main phase.
+
+    `failovers` are those of its verdict, and `variants` has the variant that the schedule gave each fault id."""
     run = RunModel.of(folder.history(), None, folder.run(), folder.statuses(), folder.logs())
     phase = next((each for each in run.phases if each.name == "main"), None)
     if phase is None or phase.begin is None:
         return None
-    main, paired = Gap(phase.begin, phase.end or run.end_ns), run.faults
-    triggers = {fault.id: step for fault in paired if (step := _first_step(fault))}
-    faults = [fault for fault in paired if fault.effective and fault.id not in triggers]
+    main = Gap(phase.begin, phase.end or run.end_ns)
+    service = _Service(run, main)
+    triggers = [fault for fault in run.faults if STEPS in fault.details]
+    faults = [fault for fault in run.faults if fault.effective and STEPS not in fault.details]
     active = [Gap(*fault.surely_ns(main.end)) for fault in faults]
-    updates = [op for op in run.operations if is_write(op)]
-    served = [op for op in updates if is_served(op) and main.begin <= op.done_ns <= main.end]
-    writes = [op for op in served if op.outcome is EventType.OK]
-    calm = sorted(op.done_ns - op.invoke.time for op in writes if not _within(op.done_ns, active))
-    gaps = [Gap(*each) for each in pairwise([main.begin, *sorted(op.done_ns for op in served), main.end])]
-    stall_ns = min(max(STALL_NS[0], STALL_IN_GAPS * median(gap.length for gap in gaps)), STALL_NS[1])
-    changes = (each.begin for group in run.groups.values() for each in group.elections)
-    elections = sorted(time_ns for time_ns in changes if main.begin < time_ns <= main.end)
-    has_leaders = any(group.leaderships for group in run.groups.values())
-    outages = [
-        _failover(fault, gaps, elections if has_leaders else None, main)
-        for fault in faults
-        if is_leader_outage(
-            fault.effects, fault.variant if has_leaders else STAND_INS.get(fault.variant, fault.variant)
-        )
-    ]
-    moments = [*(Moment(time_ns, "", event) for time_ns in elections for event in STATUS_EVENTS), *_logged(run, main)]
-    events, caused = _attribute(moments, faults, main)
+    calm = sorted(op.done_ns - op.invoke.time for op in service.writes if not _within(op.done_ns, active))
+    elections = _elections(run, main)
+    followed = _attribute([*_moments(run, folder, elections, main)], faults, main)
+    events = sorted(followed, key=lambda event: (None in followed[event], len(followed[event])))[:MAX_EVENTS]
+    causes = {fault.id: cause_of(fault.effects) for fault in faults}
+    measured = {row.fault: row.failover_ms / 1000 for row in failovers if row.failover_ms and not row.meanwhile}
     return Reach(
         seconds=_seconds(main.length),
-        stalled_s=_seconds(sum(gap.length for gap in gaps if gap.length > stall_ns)),
+        stalled_s=_seconds(service.stalled_ns(main)),
         elections=len(elections),
-        writes=len(writes),
-        writes_during_faults=len(writes) - len(calm),
-        served_per_s=round(
-            sum(is_served(op) and _within(op.done_ns, [main]) for op in run.operations) * NS / max(main.length, NS), 1
-        ),
+        writes=len(service.writes),
+        writes_during_faults=len(service.writes) - len(calm),
+        served_per_s=service.served_per_s,
         latency_s=_seconds(calm[len(calm) * 3 // 4]) if calm else None,
-        failovers_s=tuple(_seconds(length) for length, completed in outages if completed),
-        unanswered_s=tuple(_seconds(length) for length, completed in outages if not completed),
-        costs_s=_costs(faults),
-        caused=caused,
-        causes=dict(Counter(filter(None, (cause_of(fault.effects) for fault in faults)))),
-        events=events,
-        armed=tuple(triggers.values()),
-        interrupted=tuple(triggers[fault.id] for fault in paired if fault.id in triggers and fault.effective),
+        failovers_s=tuple(round(each, 3) for each in measured.values()),
+        unanswered_s=_unanswered_s([fault for fault in faults if fault.id not in measured], main),
+        attempts=tuple(_attempts(faults, triggers, variants, service, [followed[event] for event in events])),
+        build=_build(run),
+        causes=dict(Counter(filter(None, causes.values()))),
+        events={
+            event: dict(Counter(causes.get(each or "") or ANY_TIME for each in followed[event])) for event in events
+        },
+        armed=tuple(pair for trigger in triggers for pair in _awaited(trigger)),
+        interrupted=tuple(pair for trigger in triggers for pair in _fired(trigger)),
     )
 
 
-def _first_step(fault: Fault) -> tuple[str, str] | None:
-    """Returns the event and the action of a trigger, and None for any other fault."""
-    steps = mappings(mapping(fault.begin and fault.begin.value).get(STEPS))
-    return (str(steps[0].get("on")), str(steps[0].get("do"))) if steps else None
+class _Service:
+    """When the cluster served writes."""
+
+    def __init__(self, run: RunModel, main: Gap) -> None:
+        self.main = main
+        served = [op for op in run.operations if is_served(op)]
+        during = [op for op in served if _within(op.done_ns, [main])]
+        updates = [op for op in during if is_write(op)]
+        self.writes = [op for op in updates if op.outcome is EventType.OK]
+        self.served_per_s = round(len(during) * NS / max(main.length, NS), 1)
+        # If the main phase ends in a stall, the final reads show how long that went on.
+        resumed_ns = min((op.done_ns for op in served if op.invoke.time > main.end), default=run.end_ns)
+        self._times = [main.begin, *sorted(op.done_ns for op in updates), main.end]
+        gaps = [Gap(*each) for each in pairwise(self._times)]
+        limit_ns = min(max(STALL_NS[0], STALL_IN_GAPS * median(gap.length for gap in gaps)), STALL_NS[1])
+        self._stalls = [gap for gap in gaps if gap.length > limit_ns]
+        if self._stalls[-1:] == gaps[-1:]:
+            self._times[-1] = max(resumed_ns, main.end)
+            self._stalls[-1] = Gap(gaps[-1].begin, self._times[-1])
+        self._pauses = [Gap(pause.begin_ns, pause.end_ns) for pause in load_pauses(run.nemesis)]
+
+    def stalled_ns(self, period: Gap) -> int:
+        """Leaves out the time in which no client sent anything."""
+        stalls = [_common(stall, period) for stall in self._stalls]
+        return sum(stall.length - sum(_common(stall, pause).length for pause in self._pauses) for stall in stalls)
+
+    def next_write_ns(self, time_ns: int) -> int:
+        return self._times[min(bisect_right(self._times, time_ns), len(self._times) - 1)]
+
+
+def _common(one: Gap, other: Gap) -> Gap:
+    begin = max(one.begin, other.begin)
+    return Gap(begin, max(begin, min(one.end, other.end)))
+
+
+def _attempts(
+    faults: Sequence[Fault],
+    triggers: Sequence[Fault],
+    variants: Mapping[str, str],
+    service: _Service,
+    suspects: Sequence[set[str | None]],
+) -> Iterator[Attempt]:
+    """`suspects` has, for each event, the ids of the faults that it followed."""
+    end_ns = service.main.end
+    for fault in faults:
+        if TRIGGERED_BY in fault.details:
+            continue
+        # A trigger that never fires fails when it is disarmed.
+        armed_until = [
+            each.events[-1].time for each in triggers if each.from_ns <= fault.from_ns < each.events[-1].time
+        ]
+        period = Gap(fault.from_ns, service.next_write_ns(max([fault.to_ns(end_ns), *armed_until])))
+        yield Attempt(
+            fault.kind,
+            variants.get(fault.id.partition(".")[0], EXACT),
+            bool(armed_until),
+            _seconds(max(0, period.length)),
+            _seconds(service.stalled_ns(period)),
+            tuple(index for index, ids in enumerate(suspects) if fault.id in ids),
+        )
+
+
+def _elections(run: RunModel, main: Gap) -> list[int]:
+    changes = (each.begin for group in run.groups.values() for each in group.elections)
+    return sorted(time_ns for time_ns in changes if main.begin < time_ns <= main.end)
+
+
+def is_leader_outage(effects: Effects, variant: str) -> bool:
+    return variant in LEADER_OUTAGES and cause_of(effects) in (CRASH, FREEZE, CUT)
+
+
+def _unanswered_s(faults: Iterable[Fault], main: Gap) -> tuple[float, ...]:
+    """A system without a leader records other names for these variants, so it has none."""
+    outages = (fault for fault in faults if is_leader_outage(fault.effects, fault.variant))
+    return tuple(_seconds(Gap(*fault.surely_ns(main.end)).length) for fault in outages)
+
+
+def _build(run: RunModel) -> str:
+    tested = mapping(run.run.get("tested"))
+    return " ".join(str(tested[name]) for name in ("version", "commit", "digest") if tested.get(name))
+
+
+def _awaited(trigger: Fault) -> list[tuple[str, str]]:
+    steps = mappings(trigger.details.get(STEPS))
+    return [(step["on"], step["do"]) for step in steps if not f"{step['on']} ".startswith(POINT)]
+
+
+def _fired(trigger: Fault) -> Iterator[tuple[str, str]]:
+    """The end of a trigger lists all steps that fired, and its beginning only the first."""
+    if trigger.effective and trigger.begun is not None:
+        evidence = mappings(mapping(trigger.ended and trigger.ended.evidence).get(STEPS))
+        for step, fired in zip(trigger.details[STEPS], evidence or [mapping(trigger.begun.evidence)], strict=False):
+            point = fired.get(node_trigger.POINT)
+            yield POINT + point if point else step["on"], step["do"]
 
 
 def _seconds(time_ns: float) -> float:
@@ -159,81 +258,34 @@ def _within(time_ns: int, periods: Iterable[Gap]) -> bool:
     return any(period.begin <= time_ns <= period.end for period in periods)
 
 
-def is_leader_outage(effects: Effects, variant: str) -> bool:
-    return variant in LEADER_OUTAGES and cause_of(effects) in (CRASH, FREEZE, CUT)
-
-
-def _failover(fault: Fault, gaps: Sequence[Gap], elections: Sequence[int] | None, main: Gap) -> tuple[int, bool]:
-    """Returns how long a failover took and True, or else the length of the fault and False.
-
-    The new leader is the better sign: clients may still be stuck in calls, and other shards never stop. But polls see
-    it up to one interval late, and some systems report no leader."""
-    begin_ns, end_ns = fault.surely_ns(main.end)
-    during = (gap for gap in gaps if gap.end > begin_ns and gap.begin < end_ns)
-    stall = max(during, key=lambda gap: gap.length, default=Gap(begin_ns, begin_ns))
-    if elections is None:
-        return (stall.length, True) if stall.end <= end_ns else (end_ns - begin_ns, False)
-    poll_ns = int(POLL_INTERVAL_S * NS)
-    seen_ns = next((time_ns - begin_ns for time_ns in elections if fault.from_ns < time_ns <= end_ns + poll_ns), None)
-    if seen_ns is None:
-        return end_ns - begin_ns, False
-    return max(0, min(stall.length, seen_ns), seen_ns - poll_ns), True
-
-
-def _costs(faults: Iterable[Fault]) -> dict[str, tuple[float, float]]:
-    costs = defaultdict(list)
-    for fault in faults:
-        if fault.begun and fault.end and fault.ended:
-            costs[fault.kind].append((fault.begun.time - fault.from_ns, fault.ended.time - fault.end.time))
-    return {
-        kind: (_seconds(median(inject for inject, _ in each)), _seconds(median(heal for _, heal in each)))
-        for kind, each in costs.items()
-    }
-
-
-def _logged(run: RunModel, main: Gap) -> Iterator[Moment]:
-    """Yields the time and event of the servers' log lines, except those from before or after the main phase."""
+def _moments(run: RunModel, folder: RunFolder, elections: Iterable[int], main: Gap) -> Iterator[Moment]:
+    """Yields the events of the main phase."""
+    for time_ns in elections:
+        yield from (Moment(time_ns, "", event) for event in STATUS_EVENTS)
+    for seen in read_crash_points(folder.path):
+        yield from (Moment(each, seen.node, POINT + seen.point) for each in seen.times_ns if _within(each, [main]))
     for node in run.nodes:
         lines = (line for line in run.log_lines(node)[:MAX_LINES] if line.time is None or _within(line.time, [main]))
         events = [(line, event) for line in lines if (event := log_event(line.text, run.nodes))]
         for (line, event), following in zip_longest(events, events[1:]):
-            if following is None or not _same_moment(line, following[0]) or topic_of(event) != topic_of(following[1]):
+            if following is None or not _same_moment(line, following[0]):
                 yield Moment(line.time, node, event)
 
 
 def _same_moment(line: Line, following: Line) -> bool:
     """Returns True if the server had no time for any I/O between two lines, so that one trigger covers both."""
     first, second = line.timestamp, following.timestamp
-    return bool(first and second and first.resolution <= MOMENT_NS and abs(second.time - first.time) <= MOMENT_NS)
+    return bool(first and second and first.resolution <= MOMENT_NS and abs(second.time - first.time) < MOMENT_NS)
 
 
-def _attribute(
-    moments: Iterable[Moment], faults: Sequence[Fault], main: Gap
-) -> tuple[dict[str, dict[str, int]], dict[str, int]]:
-    """Attributes each event to the faults that may have caused it. Returns the `events` and `caused` of a `Reach`."""
-    windows = [
-        (Gap(each.from_ns, each.to_ns(main.end) + AFTERMATH_NS), each, cause_of(each.effects)) for each in faults
-    ]
-    followed: defaultdict[str, dict[str, Fault | None]] = defaultdict(dict)
+def _attribute(moments: Iterable[Moment], faults: Sequence[Fault], main: Gap) -> dict[str, set[str | None]]:
+    """Returns, for each event, the ids of the faults that may have caused it, and None if it occurred without one."""
+    windows = [(Gap(each.from_ns, each.to_ns(main.end) + AFTERMATH_NS), each) for each in faults]
+    crashed = {each.id: each.targets.split() for each in faults if cause_of(each.effects) == CRASH}
+    followed: defaultdict[str, set[str | None]] = defaultdict(set)
     for time_ns, node, event in moments:
-        recent = [(fault, cause) for gap, fault, cause in windows if time_ns is not None and _within(time_ns, [gap])]
+        recent = [fault.id for gap, fault in windows if time_ns is not None and gap.begin <= time_ns <= gap.end]
         # What a node logs as it restarts says nothing about the faults of other nodes.
-        own = [fault for fault, cause in recent if cause == CRASH and node in fault.targets.split()]
-        suspects = own or [fault for fault, cause in recent if cause] or [fault for fault, _ in recent]
-        followed[event].update({fault.id: fault for fault in suspects})
-        if not suspects:
-            followed[event][""] = None
-    topics = {event: topic_of(event) for event in followed}
-    kept = sorted(followed, key=lambda event: (topics[event] == OTHER, -len(followed[event])))[:MAX_EVENTS]
-    events = {
-        event: dict(Counter((each and cause_of(each.effects)) or ANY_TIME for each in followed[event].values()))
-        for event in kept
-    }
-    caused = {
-        (fault.kind, fault.id, event if event == STATUS_EVENTS[0] else topics[event])
-        for event in kept
-        if topics[event] != OTHER and "" not in followed[event]
-        for fault in followed[event].values()
-        if fault is not None
-    }
-    return events, dict(Counter(kind for kind, *_ in caused))
+        own = [fault for fault in recent if node in crashed.get(fault, ())]
+        followed[event].update(own or recent or [None])
+    return followed

@@ -1,249 +1,170 @@
-"""Writes the faults of one run as a schedule, with triggers for the events that those faults should cause.
+"""Writes the faults of one run as a schedule that waits for the cluster.
 
-Faults that take nodes away follow one another, so that a quorum works most of the time. Most last long enough for a new
-leader to commit writes that the absent nodes must fetch. The other kinds have tracks of their own, as in a random run.
+A fault begins when the cluster serves, and most end once the remaining nodes have committed writes that the absent ones
+must fetch. More faults are written than fit into the run, whose time limit cuts them off. While the expected stalls
+exceed their share, only faults that spare the service are chosen, or the schedule rests.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from math import sqrt
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from random import Random
-from typing import Any, Final
+from typing import Final
 
-from raftstorm.harness.exploring.real_search.log_events import OTHER, PASSIVE, SNAPSHOT, topic_of
-from raftstorm.harness.exploring.real_search.reach import (
-    ANY_TIME,
-    CRASH,
-    CUT,
-    FREEZE,
-    MEMBERSHIP,
-    cause_of,
-    is_leader_outage,
-)
-from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind
-from raftstorm.harness.exploring.real_search.timing import CALIBRATION_S, Observed, Timing
-from raftstorm.harness.nemesis.commands import Begin, End
+from raftstorm.harness.exploring.real_search.reach import CRASH, CUT, FREEZE, MEMBERSHIP
+from raftstorm.harness.exploring.real_search.rewards import MAX_STALLED_SHARE, Rewards
+from raftstorm.harness.exploring.real_search.space import Move
+from raftstorm.harness.exploring.real_search.timing import CALIBRATION_S, Timing
+from raftstorm.harness.exploring.real_search.triggers import Steps, TriggerChooser
 from raftstorm.harness.nemesis.fault_arguments import STEPS
-from raftstorm.harness.nemesis.schedule import generate_schedule
-from raftstorm.harness.nemesis.targets import FOLLOWERS, MAJORITY, log_uniform
+from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.nemesis.trigger import FAULT as TRIGGER
-from raftstorm.harness.plugins.fault import IN_ROLE, FaultKind, Variant, stage_of
-from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.schedules import Script, ScriptedFault
 
-QUIET_S: Final = 1.0
-"""The time without faults at each end of a run."""
-SHORT_PROBABILITY: Final = 0.4
-LONG_PROBABILITY: Final = 0.12
-MISSED_WRITES: Final = 60
+TICK_S: Final = 0.05
+"""The time between two entries that only have to keep their order."""
+START_S: Final = 0.5
+MISSED_WRITES: Final = 80
 """An absent node should fall this far behind, to pass a lowered snapshot threshold."""
+SERVED_WRITES: Final = 20
+"""After this many, the cluster serves again."""
 MAX_WRITING_S: Final = 1.5
-OVERLAP_PROBABILITY: Final = 0.15
-WIDE_WEIGHT: Final = 0.4
-REMOVAL_WEIGHT: Final = 0.4
-BACKGROUND_INTERVAL_S: Final = 4.0
-TRIGGERS_PER_FAULT: Final = 3
-"""They share a topic, because a server that is interrupted in some step repeats that step when it is back."""
-FIRING_ALLOWANCE: Final = 0.25
-"""The share of a trigger's action that the next fault waits for. Many never fire, or fire during their own fault."""
-MAX_ARMED: Final = 9
-ARMING_S: Final = 0.3
-DELAY_S: Final = (0.0003, 0.02)
-"""A line is often logged just before the step that it describes, so half of the triggers wait about this long."""
-ACTION_WEIGHTS: Final = {"power": 12.0, "kill": 1.5, "pause": 1.0, "isolate": 1.0}
-"""A power failure is a kill that also loses unsynced data."""
-OWN_EVENT_WEIGHT: Final = 2.0
-TOPIC_WEIGHTS: Final = {
-    SNAPSHOT: 3.5,
-    "election": 1.0,
-    "compaction": 0.8,
-    "recovery": 0.6,
-    "membership": 0.6,
-    OTHER: 0.2,
-}
-"""By how much durable state a node replaces in such a step."""
-ROUTINE_WEIGHT: Final = 0.3
-PASSIVE_WEIGHT: Final = 0.2
-UNTRIED_CAUSE_WEIGHT: Final = 0.5
+SHORT_PROBABILITY: Final = 0.25
+OVERLAP_PROBABILITY: Final = 0.2
+REPEAT_PROBABILITY: Final = 0.3
+"""A race that one fault seldom wins may need a burst of them."""
+LASTING_ACTIONS: Final = ("pause", "isolate", "stall", "hold")
+"""These need an election behind the node's back. The others have done their harm at once."""
 
 
-def is_outage(kind: FaultKind) -> bool:
-    return cause_of(effects_of_kind(kind)) is not None and not stage_of(kind)
-
-
-def _leader_outages(kind: FaultKind) -> list[str]:
-    return [each for each in kind.variants if is_outage(kind) and is_leader_outage(effects_of_kind(kind), each)]
-
-
-def _variant_weight(name: str, variant: Variant) -> float:
-    """Makes the variants rarer that stop the whole cluster, or that take long to heal."""
-    is_wide = variant.brief or name.partition(IN_ROLE)[0].endswith((FOLLOWERS, MAJORITY))
-    return variant.weight * (WIDE_WEIGHT if is_wide else 1) * (REMOVAL_WEIGHT if variant.feature == MEMBERSHIP else 1)
-
-
-def calibration_script(kinds: Mapping[str, FaultKind], outage_s: float) -> tuple[Script, float]:
-    """Returns a schedule that takes the leader away once, if some kind of fault can, and the length of its run."""
-    outages = [(name, variant) for name, kind in kinds.items() for variant in _leader_outages(kind)]
-    begin_s = 2 * QUIET_S
+def calibration_script(moves: Sequence[Move], outage_s: float) -> tuple[Script, float]:
+    """Returns a schedule that takes the leader away until it is replaced, if some fault can, and its time limit."""
+    outages = [move for move in moves if move.takes_leader]
     if not outages:
-        return Script(), begin_s
+        return Script(), 2.0
     # A partition needs no restart, but some systems fail over only when the leader's process is gone.
     order = (CUT, CRASH, FREEZE) if outage_s == CALIBRATION_S[0] else (CRASH, CUT, FREEZE)
-    kind, variant = min(outages, key=lambda outage: order.index(cause_of(effects_of_kind(kinds[outage[0]])) or ""))
-    return Script((ScriptedFault(begin_s, begin_s + outage_s, kind, variant),)), begin_s + outage_s + QUIET_S
-
-
-class TriggerChooser:
-    """Works through the pairs of an event and an action, the least tried first.
-
-    An event is a candidate if it has followed the same class of fault, under settings that this run has too."""
-
-    def __init__(self, space: SearchSpace, runs: Sequence[Observed], changed: frozenset[str]) -> None:
-        self._actions = space.actions
-        self._own = [f"log {pattern}" for pattern in traits(space.plan.system).log_events.values()]
-        self._tries = Counter(pair for run in runs for pair in (*run.reach.armed, *run.reach.interrupted))
-        """A trigger that fired counts twice."""
-        self._odds: dict[str, dict[str, float]] = {}
-        """For each event and class of fault, the share of those faults that it followed. For ANY_TIME, of the runs."""
-        for event in dict.fromkeys(event for run in runs for event in run.reach.events):
-            needed = frozenset.intersection(*(run.changed for run in runs if event in run.reach.events))
-            if needed <= changed:
-                alike = [run.reach for run in runs if needed <= run.changed]
-                followed = sum((Counter(run.events.get(event)) for run in alike), Counter[str]())
-                faults = sum((Counter(run.causes) for run in alike), Counter({ANY_TIME: len(alike)}))
-                self._odds[event] = {cause: min(1.0, followed[cause] / count) for cause, count in faults.items()}
-
-    def choose(self, cause: str | None, rng: Random, topic: str | None = None) -> tuple[str, str] | None:
-        """Returns an event that a fault of this class may cause, and an action."""
-        events = self._event_weights(cause)
-        pairs = [(event, action) for event in events if topic in (None, topic_of(event)) for action in self._actions]
-        if not pairs:
-            return None
-        weights = [events[event] * ACTION_WEIGHTS[action] / (2 + self._tries[event, action]) for event, action in pairs]
-        [chosen] = rng.choices(pairs, weights)
-        self._tries[chosen] += 2
-        return chosen
-
-    def _event_weights(self, cause: str | None) -> dict[str, float]:
-        odds = {
-            event: _likelihood(each, cause) * (PASSIVE_WEIGHT if PASSIVE.search(event) else 1)
-            for event, each in self._odds.items()
-        }
-        topics = {event: topic_of(event) for event, share in odds.items() if share}
-        sizes = Counter(topics.values())
-        # A topic with many messages gets more tries, but not in proportion: most of them mark the same few moments.
-        weights = {event: odds[event] * TOPIC_WEIGHTS[topic] / sqrt(sizes[topic]) for event, topic in topics.items()}
-        return weights | dict.fromkeys(self._own, OWN_EVENT_WEIGHT)
-
-
-def _likelihood(odds: Mapping[str, float], cause: str | None) -> float:
-    if odds[ANY_TIME] > 1 / 2:
-        return ROUTINE_WEIGHT
-    share = odds.get(cause or ANY_TIME, UNTRIED_CAUSE_WEIGHT**2 * max(odds.values()))
-    return sqrt(max(share, odds[ANY_TIME] * ROUTINE_WEIGHT**2))  # the root, because a rare event is also less tested
+    move = min(outages, key=lambda move: order.index(move.cause or ""))
+    fault = replace(
+        _scripted(move, 2.0, TICK_S),
+        begin_when=Condition(SERVED_WRITES, timeout_s=5.0),
+        end_when=Condition(SERVED_WRITES, new_leader=True, timeout_s=outage_s),
+    )
+    return Script((fault,)), outage_s + 10.0
 
 
 class ScheduleWriter:
-    """Writes the schedule of one run. `interval_s` is the user's mean time between two faults."""
+    """Writes the schedule of one run. `interval_s` is the user's mean time between two faults.
 
-    def __init__(self, space: SearchSpace, timing: Timing, rng: Random, triggers: TriggerChooser | None) -> None:
-        self._space, self._timing, self._rng, self._triggers = space, timing, rng, triggers
-        self._interval_s = space.plan.experiment.nemesis_interval
+    A `patient` run also has long outages, so that timers expire on a node that has not noticed its absence."""
 
-    def write(self, names: Sequence[str], length_s: float, nodes: int) -> Script:
-        kinds = {name: self._space.kinds[name] for name in names}
-        outages = {name: kind for name, kind in kinds.items() if is_outage(kind)}
-        others = {name: kind for name, kind in kinds.items() if name not in outages}
-        end_s = max(length_s - QUIET_S, 0.9 * length_s)
-        faults = [*self._outages(outages, end_s), *self._background(others, length_s, nodes)]
-        faults = [*_within_trigger_limit(faults)]
-        return Script(tuple(sorted(faults, key=lambda fault: fault.at_s)))
+    def __init__(
+        self, rewards: Rewards, timing: Timing, rng: Random, *, interval_s: float | None, patient: bool = False
+    ) -> None:
+        self._rewards, self._timing, self._rng = rewards, timing, rng
+        self._interval_s, self._patient = interval_s, patient
+        self._triggers: TriggerChooser | None = None
+        self._crash_points = False
 
-    def _outages(self, kinds: Mapping[str, FaultKind], end_s: float) -> Iterator[ScriptedFault]:
-        rng, timing, order = self._rng, self._timing, list[str]()
-        at_s, measured = min(QUIET_S, end_s / 4), False
-        while kinds and at_s < end_s - min(timing.failover_s, end_s / 2):
-            order = order or rng.sample(sorted(kinds), len(kinds))
-            name = order.pop()
-            variants = kinds[name].variants
-            [variant] = rng.choices(list(variants), [_variant_weight(*each) for each in variants.items()])
-            if not measured and (leader_outages := _leader_outages(kinds[name])):
-                variant = leader_outages[0]  # so that every run measures a failover under its own settings
-            brief = variants[variant].brief
-            may_be_short = measured and self._triggers is None  # triggers wait for what a real absence causes
-            measured = measured or variant in _leader_outages(kinds[name])
-            duration_s = self._duration_s(brief=brief, long=variants[variant].long, may_be_short=may_be_short)
-            duration_s = max(duration_s, variants[variant].min_duration_s)
-            until_s = min(at_s + 1.2 * timing.inject_s(name) + duration_s, end_s)
-            yield _fault(at_s, until_s, name, variant=variant)
-            healed_s = until_s + timing.heal_s(name) + timing.failover_s * brief
-            rest_s = timing.rest * rng.uniform(0.5, 1.5) * (0.3 + timing.failover_s / 2)
-            for trigger, takes_s in self._armed(kinds[name], at_s, healed_s, end_s):
-                yield trigger
-                rest_s += timing.rest * takes_s * FIRING_ALLOWANCE
-            if self._interval_s is not None:
-                at_s += self._interval_s * rng.uniform(0.5, 1.5)
-            elif not brief and rng.random() < OVERLAP_PROBABILITY:
-                at_s = rng.uniform((at_s + until_s) / 2, healed_s)
+    def arm(self, triggers: TriggerChooser, *, crash_points: bool) -> None:
+        self._triggers, self._crash_points = triggers, crash_points
+
+    def write(self, moves: Sequence[Move], staged: Sequence[Move], length_s: float) -> Script:
+        """Every other fault is the next of `staged`, until all of those have had their turn."""
+        faults: list[ScriptedFault] = []
+        waiting, previous = list(staged), None
+        clock_s, elapsed_s = START_S, 0.0
+        allowance_s = MAX_STALLED_SHARE * length_s
+        credit_s = min(max(self._timing.surplus_s, -0.7 * allowance_s), allowance_s / 2)
+        while waiting or (moves and elapsed_s < 2 * length_s):
+            if waiting and (previous not in staged or not moves):
+                move = waiting.pop(0)
             else:
-                at_s = healed_s + rest_s
+                move = self._choose(moves, previous, sparing=credit_s < 0)
+            cost = self._rewards.cost(move, armed=self._triggers is not None)
+            rest_s = self._rest_s(cost.seconds, min(0.0, credit_s) if cost.surplus_s < 0 else 0.0)
+            episode = [*self._episode(move, moves, clock_s + rest_s)]
+            clock_s = max(fault.until_s for fault in episode) + TICK_S
+            if clock_s > length_s:
+                break
+            faults += episode
+            elapsed_s += rest_s + cost.seconds
+            credit_s += MAX_STALLED_SHARE * rest_s + cost.surplus_s
+            previous = move
+        return Script(tuple(faults))
 
-    def _duration_s(self, *, brief: bool, long: bool = False, may_be_short: bool = False) -> float:
-        failover_s, draw = self._timing.failover_s, self._rng.random()
-        if brief or (draw < SHORT_PROBABILITY and may_be_short and not long):
-            return 0.05 + failover_s * self._rng.uniform(0.0, 0.5)
-        if long or draw > 1 - LONG_PROBABILITY:
-            return MAX_WRITING_S + self._rng.uniform(0.5, 2.5) + 2.5 * failover_s
-        writing_s = min(MISSED_WRITES / max(self._timing.writes_per_s, 1.0), MAX_WRITING_S)
-        return 0.3 + writing_s + failover_s * self._rng.uniform(1.5, 2.2)
+    def _choose(self, moves: Sequence[Move], previous: Move | None, *, sparing: bool) -> Move:
+        armed = self._triggers is not None
+        if previous is None or not previous.takes_leader:
+            moves = [move for move in moves if not move.needs_deposed_leader] or moves
+        if sparing:
+            moves = [move for move in moves if self._rewards.cost(move, armed=armed).surplus_s > 0] or moves
+        if previous in moves and self._rng.random() < REPEAT_PROBABILITY:
+            moves = [previous]
+        [move] = self._rng.choices(moves, [self._rewards.promise(move) for move in moves])
+        self._rewards.plan(move)
+        return move
 
-    def _armed(
-        self, kind: FaultKind, at_s: float, healed_s: float, end_s: float
-    ) -> Iterator[tuple[ScriptedFault, float]]:
-        """Yields triggers for the time of a fault and its recovery, each with the time that its action takes."""
-        rng, timing, cause, topic = self._rng, self._timing, cause_of(effects_of_kind(kind)), None
-        for _ in range(TRIGGERS_PER_FAULT):
-            if self._triggers is None or (pair := self._triggers.choose(cause, rng, topic)) is None:
-                return
-            event, action = pair
-            topic = topic_of(event)
-            like = self._space.actions[action]
-            # A crash has done its harm at once. A pause or an isolation needs an election behind the node's back.
-            duration_s = self._duration_s(brief=action in ("power", "kill"))
-            step = {
-                "on": event,
-                "do": action,
-                "after": round(rng.choice((0, log_uniform(rng, *DELAY_S))), 4),
-                "for": round(duration_s, 3),
-            }
-            takes_s = timing.inject_s(like) + duration_s + timing.heal_s(like)
-            healed_s += takes_s
-            until_s = min(healed_s + 1.0 + timing.failover_s, end_s)
-            yield (
-                _fault(max(0.0, at_s - ARMING_S), until_s, TRIGGER.name, exact={STEPS: [step], "optional": True}),
-                takes_s,
-            )
+    def _rest_s(self, cost_s: float, credit_s: float) -> float:
+        if self._interval_s is not None:
+            return max(0.0, self._interval_s * self._rng.uniform(0.5, 1.5) - cost_s)
+        return -credit_s / MAX_STALLED_SHARE
 
-    def _background(self, kinds: Mapping[str, FaultKind], length_s: float, nodes: int) -> Iterator[ScriptedFault]:
-        interval_s = self._interval_s or BACKGROUND_INTERVAL_S + self._timing.failover_s
-        commands = generate_schedule(self._rng, kinds, time_limit_s=length_s, interval_s=interval_s, nodes=nodes)
-        ends_s = {each.command.fault: each.at_s for each in commands if isinstance(each.command, End)}
-        for each in commands:
-            if isinstance(begin := each.command, Begin) and ends_s[begin.fault] > each.at_s + 0.01:
-                yield _fault(each.at_s, ends_s[begin.fault], begin.kind, variant=begin.variant)
+    def _episode(self, move: Move, moves: Sequence[Move], at_s: float) -> Iterator[ScriptedFault]:
+        """Yields a fault, the triggers that are armed from before it until the cluster is whole, and perhaps a second
+        fault that overlaps it."""
+        ready = Condition(self._writes(SERVED_WRITES), all_nodes=True, timeout_s=self._timing.timeout_s)
+        triggers = self._trigger_steps(move)
+        begin_s = at_s + (6 * TICK_S if triggers else 0.0)  # arming takes a moment
+        fault = self._fault(move, begin_s)
+        faults = [fault if triggers else replace(fault, begin_when=ready)]
+        partners = [each for each in moves if each.spares_service and (each.cause is None or move.cause is None)]
+        if self._rng.random() < OVERLAP_PROBABILITY * (2 if partners else 1):
+            second = self._choose(partners or moves, move, sparing=False)
+            # Two outages may leave no quorum, so neither can wait for writes.
+            if second.cause and move.cause:
+                faults = [replace(faults[0], until_s=round(fault.until_s + self._timing.failover_s, 3))]
+                faults = [replace(faults[0], end_when=Condition())]
+            overlap = _scripted(second, begin_s + TICK_S, faults[0].until_s - begin_s)
+            faults.append(replace(overlap, end_when=Condition()))
+        until_s = round(max(each.until_s for each in faults) + TICK_S, 3)
+        for steps in triggers:
+            details = {STEPS: steps, "optional": True}
+            yield ScriptedFault(round(at_s, 3), until_s, TRIGGER.name, exact=details, begin_when=ready, end_when=ready)
+        yield from faults
+
+    def _fault(self, move: Move, at_s: float) -> ScriptedFault:
+        rng, failover_s = self._rng, self._timing.failover_s
+        is_outage = move.cause not in (None, MEMBERSHIP) and not move.traits.long
+        effect = Condition()
+        if move.traits.brief or (is_outage and move.may_stall and rng.random() < SHORT_PROBABILITY):
+            duration_s = 2 * TICK_S + failover_s * rng.uniform(0.0, 0.5 if move.traits.brief else 1.2)
+        elif is_outage:
+            duration_s = failover_s + rng.uniform(1.0, 3.0) if self._patient and rng.random() < 0.5 else 2 * TICK_S
+            effect = Condition(self._writes(MISSED_WRITES), move.takes_leader, timeout_s=self._timing.effect_s)
+        else:
+            duration_s = rng.uniform(0.5, 1.5) + failover_s * (2.5 if move.traits.long else 1.0)
+        return replace(_scripted(move, at_s, max(duration_s, move.traits.min_duration_s)), end_when=effect)
+
+    def _writes(self, wanted: int) -> int:
+        return max(1, min(wanted, round(self._timing.writes_per_s * MAX_WRITING_S * wanted / MISSED_WRITES)))
+
+    def _trigger_steps(self, move: Move) -> list[Steps]:
+        if self._triggers is None:
+            return []
+        if self._crash_points:
+            chains = [self._triggers.at_crash_points()]
+        else:
+            chains = [self._triggers.at_event(move.cause) for _ in range(2)]
+        return [[step | {"for": self._action_s(step["do"])} for step in steps] for steps in chains if steps]
+
+    def _action_s(self, action: str) -> float:
+        if action in LASTING_ACTIONS:
+            return round(0.5 + self._timing.failover_s * self._rng.uniform(1.2, 2.0), 3)
+        return TICK_S
 
 
-def _within_trigger_limit(faults: Sequence[ScriptedFault]) -> Iterator[ScriptedFault]:
-    ends_s: list[float] = []
-    for fault in faults:
-        if fault.exact is not None:
-            if sum(end_s > fault.at_s for end_s in ends_s) >= MAX_ARMED:
-                continue
-            ends_s.append(fault.until_s)
-        yield fault
-
-
-def _fault(at_s: float, until_s: float, kind: str, **details: Any) -> ScriptedFault:
-    return ScriptedFault(round(at_s, 3), round(until_s, 3), kind, **details)
+def _scripted(move: Move, at_s: float, duration_s: float) -> ScriptedFault:
+    variant = None if move.details else move.variant
+    return ScriptedFault(round(at_s, 3), round(at_s + duration_s, 3), move.kind, variant, move.details)

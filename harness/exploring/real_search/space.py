@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import cached_property
+from math import sqrt
 from typing import Any, Final
 
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects
@@ -12,10 +14,16 @@ from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import AUTO, load_backend
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.execution.dispatch import prepare_plan
+from raftstorm.harness.exploring.real_search.reach import CRASH, CUT, FOLLOWER, FREEZE, cause_of, is_leader_outage
+from raftstorm.harness.nemesis.client_network import FAULT as CLIENT_NETWORK
+from raftstorm.harness.nemesis.commands import Begin, check_command
+from raftstorm.harness.nemesis.targets import DEPOSED
 from raftstorm.harness.nemesis.trigger import is_triggered
+from raftstorm.harness.nemesis.variant_subset import effects_by_variant, without_effects
 from raftstorm.harness.plugins import session
 from raftstorm.harness.plugins.declarations import setting_text
-from raftstorm.harness.plugins.fault import FaultKind, declared_by
+from raftstorm.harness.plugins.fault import IN_ROLE, FaultKind, Variant, declared_by, stage_of
+from raftstorm.harness.plugins.node.trigger_steps import CALL_ACTIONS
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.plugins.topology import AssignsRoles
 from raftstorm.harness.run.config.experiment import OPTIONS
@@ -39,8 +47,47 @@ ACTIONS: Final = {
     "kill": ("processes", Effect.STOPS_PROCESS),
     "pause": ("processes", Effect.PAUSES_PROCESS),
     "isolate": ("network", Effect.CUTS_LINKS),
+    "terminate": ("shutdowns", Effect.STOPS_PROCESS),
+    **dict.fromkeys(CALL_ACTIONS, ("disks", Effect.IMPAIRS_DISK)),
 }
 """The actions of triggers. Each is used if some kind of fault in the pool has this capability and effect."""
+
+FOLLOWER_DETAILS: Final = ({"nodes": ["follower-1"]}, {"groups": [["follower-1"]]})
+"""The ways in which a kind of fault may accept one follower as its target."""
+
+
+@dataclass(frozen=True)
+class Move:
+    """One variant of one kind of fault: what a search chooses, and keeps account of."""
+
+    kind: str
+    variant: str
+    traits: Variant = field(compare=False)
+    effects: Effects = field(compare=False)
+    share: float = field(compare=False)
+    """Its part of the kind's weight."""
+    details: Mapping[str, Any] | None = field(default=None, compare=False)
+    """The targets, for the variant that the search adds."""
+
+    @property
+    def cause(self) -> str | None:
+        return cause_of(self.effects)
+
+    @property
+    def takes_leader(self) -> bool:
+        return is_leader_outage(self.effects, self.variant)
+
+    @property
+    def may_stall(self) -> bool:
+        return self.traits.brief or (self.cause is not None and self.details is None)
+
+    @property
+    def spares_service(self) -> bool:
+        return not self.may_stall
+
+    @property
+    def needs_deposed_leader(self) -> bool:
+        return self.variant.partition(IN_ROLE)[0].endswith(DEPOSED)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -56,6 +103,30 @@ class SearchSpace:
     settings: Mapping[str, Sequence[str]]
     """The safe NAME=VALUE settings of each parameter that the user has not set, without its default."""
     resizable: bool
+
+    @cached_property
+    def moves(self) -> list[Move]:
+        return [move for name, kind in self.kinds.items() for move in _moves(name, kind, self.plan.node_names)]
+
+    @property
+    def has_faulty_disks(self) -> bool:
+        return "power" in self.actions and self.plan.faulty_disks
+
+
+def _moves(name: str, kind: FaultKind, nodes: Sequence[str]) -> Iterator[Move]:
+    """A kind's own weights favour the leader, as suits a short run. A search has time for the other variants too."""
+    weights = {variant: sqrt(each.weight) for variant, each in kind.variants.items()}
+    total, effects = sum(weights.values()), effects_by_variant(kind)
+    for variant, each in kind.variants.items():
+        yield Move(name, variant, each, effects.get(variant, frozenset()), weights[variant] / total)
+    # An absent follower stalls nothing, and must catch up. No variant of `run` is sure to spare the leader.
+    if cause_of(effects_of_kind(kind)) in (CRASH, FREEZE, CUT) and not stage_of(kind) and len(nodes) > 2:
+        for details in FOLLOWER_DETAILS:
+            with suppress(BadInput):
+                check_command(Begin("it", name, exact=details), {name: kind}, nodes)
+                if any(is_leader_outage(effects[variant], variant) for variant in kind.variants):
+                    yield Move(name, FOLLOWER, Variant(1), effects_of_kind(kind), 1 / 3, details)
+                return
 
 
 def effects_of_kind(kind: FaultKind) -> Effects:
@@ -73,9 +144,12 @@ def read_space(options: Mapping[str, Any]) -> tuple[SearchSpace, str]:
     plan, notice = prepare_plan({"nemesis": [ALL], **options, **backend})
     notice = "\n".join(filter(None, [LOCAL_NOTICE if is_local else "", notice]))
     options = {**options, "cluster": plan.experiment.cluster}
+    unclaimed: Effects = frozenset()
     if list(options.get("nemesis", [ALL])) == [ALL]:
-        plan, _ = prepare_plan({**options, "nemesis": _claimed_faults(plan) or [NONE]})
-    kinds = {name: kind for name, kind in plan.kinds.items() if not is_triggered(kind)}
+        unclaimed = DATA_LOSS if traits(plan.system).durable else DATA_LOSS | CRASHES
+        plan, _ = prepare_plan({**options, "nemesis": _claimed_faults(plan, unclaimed) or [NONE]})
+    claimed = {name: without_effects(kind, unclaimed) for name, kind in plan.kinds.items() if not is_triggered(kind)}
+    kinds = {name: kind for name, kind in claimed.items() if kind is not None}
     actions = {
         action: name
         for action, (needs, effect) in ACTIONS.items()
@@ -121,17 +195,18 @@ def _claimed_workloads(plan: Plan) -> list[str]:
     return names
 
 
-def _claimed_faults(plan: Plan) -> list[str]:
-    """Adds the system's own opt-in faults to all others, and leaves out those that it may not promise to survive."""
+def _claimed_faults(plan: Plan, unclaimed: Effects) -> list[str]:
+    """Adds the faults of clients and the system's own opt-in faults to all others, and leaves out those that it may not
+    promise to survive."""
+    opt_in = [CLIENT_NETWORK, *plugins.contributed(plan.system, "fault")]
     own = {
         kind.name: kind
-        for kind in plugins.contributed(plan.system, "fault")
+        for kind in opt_in
         if declared_by(kind) is not None
         and kind.needs in plan.backend.capabilities
         and kind.needs not in plan.limitations
     }
-    unclaimed = DATA_LOSS if traits(plan.system).durable else DATA_LOSS | CRASHES
-    return [name for name, kind in {**plan.kinds, **own}.items() if unclaimed.isdisjoint(effects_of_kind(kind))]
+    return [name for name, kind in {**plan.kinds, **own}.items() if without_effects(kind, unclaimed) is not None]
 
 
 def _safe_settings(system: System, given: Sequence[str]) -> dict[str, list[str]]:

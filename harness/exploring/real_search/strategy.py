@@ -6,99 +6,82 @@ dozens of runs, so choices are not independent: what has been tried least is the
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
 from itertools import takewhile
-from math import sqrt
 from random import Random
-from statistics import fmean
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
+
+import msgspec
 
 from raftstorm.checkers.fault_effects import CRASHES
+from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import plugins
-from raftstorm.harness.execution.batch.runner import BatchRunner
-from raftstorm.harness.exploring.real_search.reach import CRASH, cause_of
-from raftstorm.harness.exploring.real_search.schedule import (
-    ScheduleWriter,
-    TriggerChooser,
-    calibration_script,
-    is_outage,
+from raftstorm.harness.exploring.real_search.reach import CRASH
+from raftstorm.harness.exploring.real_search.rewards import Rewards
+from raftstorm.harness.exploring.real_search.schedule import ScheduleWriter, calibration_script
+from raftstorm.harness.exploring.real_search.space import Move, SearchSpace, read_space
+from raftstorm.harness.exploring.real_search.timing import (
+    Timing,
+    calibration_s,
+    estimate_timing,
+    observed,
+    setting_names,
 )
-from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind, read_space
-from raftstorm.harness.exploring.real_search.timing import Observed, Timing, calibration_s, estimate_timing
-from raftstorm.harness.exploring.real_search.trials import RealTrial
+from raftstorm.harness.exploring.real_search.trials import RealTrials
+from raftstorm.harness.exploring.real_search.triggers import TriggerChooser
+from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.plugins.fault import stage_of
+from raftstorm.harness.plugins.system import traits
+from raftstorm.harness.run.config.load_shapes import REREADS, supported_load_shapes
+from raftstorm.harness.run.driver.coordinator import LEADER_AFTER_HEAL_S
+from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.random_streams import stream
 
 LOAD: Final[Mapping[str, Sequence[Any]]] = {
     "concurrency": ("2n", "4n", "6n", "6n"),
-    "rate": (60.0, 300.0, 300.0, 300.0, 600.0, 600.0, 600.0, 1000.0, 1000.0, 1000.0),
+    "rate": (60.0, 300.0, 300.0, 300.0, 600.0, 600.0, 600.0, 1000.0),
     "keys": (2, 5, 5, 10, 10),
     "ops-per-key": (100, 300, 300),
 }
 NODES: Final = (3, 3, 3, 5)
-MIN_TURN: Final = 0.3
-"""A stalled run counts as less than a turn, but as at least this much."""
-JITTER: Final = 0.8
-"""Keeps the same two workloads from always meeting."""
-KINDS_PER_RUN: Final = (1, 2, 2, 3, 3, 3)
-SAME_WORKLOAD_TRIES: Final = 4
-TWO_WORKLOADS_PROBABILITY: Final = 0.9
-MIN_LENGTH_S: Final = 20.0
-USUAL_MAX_LENGTH_S: Final = 30.0
-MAX_LENGTH_S: Final = 240.0
-FAULTS_PER_RUN: Final = 6
-CALIBRATION_RATE: Final = 400.0
+SYNC_DELAYS_S: Final = (0.0, 0.0, 0.01)
+"""Slow syncs widen the time between a commit and its application."""
+KINDS_PER_RUN: Final = (2, 3, 3)
+LENGTH_S: Final = (20.0, 120.0)
+FAILOVERS_PER_RUN: Final = 8
+"""A run lasts as long as this many failovers, within LENGTH_S."""
+CALIBRATION_LOAD: Final = {"call-timeout": 1.0, "concurrency": "4n", "rate": 400.0}
 BUSY_LATENCY_S: Final = 0.1
 """With slower writes than this, the machine may be too busy for more nodes and clients."""
 MIN_TIMEOUT_S: Final = 0.3
-TIMEOUT_FACTORS: Final = (1, 1, 1, 3)
 CHECK_TIMEOUT_S: Final = 10.0
-PRIOR_FAULTS: Final = 3
-"""An untried kind of fault is treated as if it had this many faults, with the following numbers of events each."""
-PRIOR_EVENTS: Final = {True: 2.0, False: 0.6}
+MEMORY: Final = 100
+"""The search plans from this many of its latest runs."""
+GENTLE: Final = "no crashes, and long outages"
+"""A restart wipes out a wrong state in a server's memory, such as a deposed leader's timers, before it can do harm."""
+CRASH_POINTS: Final = "triggers at disk calls"
+EVENTS: Final = "triggers at log lines and changes of status"
+STYLES: Final = (GENTLE, CRASH_POINTS, EVENTS)
+CHANGED_SHARES: Final = (1, 1, 1, 0.5, 1, 1, 0)
+"""The share of parameters that successive runs change. A small threshold can hide a bug too: a snapshot from the leader
+repairs a replica that has diverged."""
 
 
-class Style(NamedTuple):
-    changed_share: float
-    """The share of parameters that the run changes. A small threshold can hide a bug too: a snapshot from the leader
-    repairs a replica that has diverged."""
-    triggers: bool = False
-    gentle: bool = False
-    """True for a run without crashes and with long pauses. A restart wipes out a wrong state in a server's memory, such
-    as a deposed leader's timers, before it can do harm."""
-
-
-STYLES: Final = (
-    Style(1, gentle=True),
-    Style(1, triggers=True),
-    Style(1, triggers=True),
-    Style(0.5, gentle=True),
-    Style(1, triggers=True),
-    Style(0.5),
-    Style(0, gentle=True),
-    Style(1, triggers=True),
-    Style(0.5, triggers=True),
-)
-GENTLE_REST: Final = 3.0
-
-
-def _style(number: int) -> Style:
+def _style(number: int) -> str:
     return STYLES[(number - 1) % len(STYLES)]
 
 
 class RealStrategy:
-    """Plans each run from the outcomes of all earlier ones."""
+    """Plans each run from the outcomes of all earlier ones, and from the choices of those that are still running."""
 
     def __init__(self, space: SearchSpace, finished: Iterable[Outcome]) -> None:
         self._space = space
-        self._outcomes = [*finished]
+        self._outcomes = {outcome.number: outcome for outcome in finished}
 
     def run(
         self,
-        runner: BatchRunner[RealTrial, Outcome],
+        runner: RealTrials,
         runs: Iterable[tuple[int, int]],
         should_stop: Callable[[], bool],
         tick: Callable[[], object],
@@ -106,109 +89,109 @@ class RealStrategy:
         """Runs a trial for each pair of a run number and a seed, until `should_stop` returns True."""
         trials = (self.trial(*run) for run in takewhile(lambda _: not should_stop(), runs))
         for trial, outcome in runner.run(trials, tick):
-            self._outcomes.append(outcome)
+            self._outcomes[outcome.number] = outcome
             yield trial, outcome
 
     def trial(self, number: int, seed: int) -> RealTrial:
-        services = next((each.choices["services"] for each in self._outcomes if "services" in each.choices), None)
+        outcomes = [*self._outcomes.values()][-MEMORY:]
+        services = next((each.choices["services"] for each in reversed(outcomes) if "services" in each.choices), None)
         if services and list(services) != list(self._space.plan.experiment.services):
             self._space, _ = read_space({**self._space.options, "services": services})
-        space, rng, runs = self._space, stream(seed, "search"), observed(self._outcomes)
-        outage_s = calibration_s(runs)
-        style = _style(number)
-        settings = (
-            []
-            if outage_s
-            else [
-                rng.choice([safe[0], *safe]) for safe in space.settings.values() if rng.random() < style.changed_share
-            ]
-        )
-        changed = _names(settings)
-        timing = estimate_timing(runs, changed)
-        if outage_s:
-            script, length_s = calibration_script(space.kinds, outage_s)
-            choices = {
-                "workload": self._calibration_workload(),
-                "call-timeout": 1.0,
-                "concurrency": "4n",
-                "rate": CALIBRATION_RATE,
-            }
-            choices |= self._unless_given({"nodes": NODES[0]} if space.resizable else {})
-            choices = self._unless_given(choices) | {"workload": choices["workload"], "time-limit": length_s}
+        runs = observed(outcomes)
+        if outage_s := calibration_s(runs):
+            choices, script = self._calibration(outage_s)
         else:
-            workloads = self._workloads(style, rng)
-            kinds = self._kinds(workloads, style, timing, rng)
-            if style.gentle:
-                timing = replace(timing, rest=max(timing.rest, GENTLE_REST))
-            choices = self._unless_given(self._load(timing, kinds, rng)) | {"workload": workloads}
-            options = {**space.options, **choices}
-            writer = ScheduleWriter(
-                space, timing, rng, TriggerChooser(space, runs, changed) if style.triggers else None
-            )
-            script = writer.write(kinds, options["time-limit"], options.get("nodes", space.plan.experiment.nodes))
-        choices |= {"nemesis": list(script.kinds), "param": settings, **({"services": services} if services else {})}
-        return RealTrial(space.plan.experiment, number, seed, choices, script)
+            choices, script = self._search(number, outcomes, stream(seed, "search"))
+        # The run waits no longer than this for a healed cluster, so a higher limit could never be exceeded.
+        wait_s = max(LEADER_AFTER_HEAL_S, traits(self._space.plan.system).startup_timeout_s)
+        choices |= self._unless_given({"longest-recovery": round(0.9 * wait_s, 1)})
+        choices |= {"nemesis": list(script.kinds), **({"services": services} if services else {})}
+        self._outcomes[number] = Outcome(number=number, seed=seed, verdict=Verdict.UNKNOWN, choices=choices)
+        experiment = msgspec.structs.replace(self._space.plan.experiment, seed=seed)
+        return RealTrial(experiment, self._space.options, number, choices, script, calibrates=bool(outage_s))
+
+    def _calibration(self, outage_s: float) -> tuple[dict[str, Any], Script]:
+        space = self._space
+        has_successor = space.options.get("nodes", len(space.plan.node_names)) > 1
+        script, length_s = calibration_script(space.moves if has_successor else (), outage_s)
+        choices = self._unless_given(CALIBRATION_LOAD | ({"nodes": NODES[0]} if space.resizable else {}))
+        # The first of the system's default workloads is one whose writes do not wait for each other.
+        usual = [name for name in space.plan.experiment.workload if name in space.workloads]
+        return choices | {"workload": [*usual, *space.workloads][:1], "time-limit": length_s, "param": []}, script
+
+    def _search(self, number: int, outcomes: Sequence[Outcome], rng: Random) -> tuple[dict[str, Any], Script]:
+        space, runs, style = self._space, observed(outcomes), _style(number)
+        share = CHANGED_SHARES[(number - 1) % len(CHANGED_SHARES)]
+        settings = [rng.choice([safe[0], *safe]) for safe in space.settings.values() if rng.random() < share]
+        changed = setting_names(settings)
+        timing = estimate_timing(runs, changed)
+        rewards = Rewards(space.moves, [run.reach for run in runs], timing.failover_s)
+        moves = self._moves(style, rewards, rng)
+        staged = self._staged(rng)
+        choices = self._load(timing, rng) | self._disks(style, rng)
+        choices["final-restart"] = any(move.effects & CRASHES for move in moves) and rng.random() < 0.3
+        if staged:  # every node must get its turn, and the schedule ends the run after that
+            choices["time-limit"] = LENGTH_S[1]
+        choices = self._unless_given(choices) | {"workload": self._workloads(style, outcomes, rng), "param": settings}
+        options = {**space.options, **choices}
+        interval_s = space.plan.experiment.nemesis_interval
+        writer = ScheduleWriter(rewards, timing, rng, interval_s=interval_s, patient=style == GENTLE)
+        if style != GENTLE and space.actions:
+            crash_points = style == CRASH_POINTS and space.has_faulty_disks
+            writer.arm(TriggerChooser(space, runs, changed, rng), crash_points=crash_points)
+        nodes = options.get("nodes", len(space.plan.node_names))
+        stages = [move for move in staged for _ in range(nodes)]
+        return choices, writer.write(moves, stages, options["time-limit"])
 
     def _unless_given(self, choices: Mapping[str, Any]) -> dict[str, Any]:
         return {name: value for name, value in choices.items() if name not in self._space.options}
 
-    def _calibration_workload(self) -> list[str]:
-        """Prefers the first of the system's default workloads, whose writes do not wait for each other."""
-        usual = [name for name in self._space.plan.experiment.workload if name in self._space.workloads]
-        return [*usual, *self._space.workloads][:1]
-
-    def _workloads(self, style: Style, rng: Random) -> list[str]:
-        """Chooses those with the fewest turns in like runs. Those that use the same operations share their turns."""
+    def _workloads(self, style: str, outcomes: Sequence[Outcome], rng: Random) -> list[str]:
+        """Chooses the two with the fewest turns, with or without crashes. Those that use the same operations share
+        their turns."""
         needs = {
             name: tuple(getattr(plugins.load("workload", name), "needs", ())) or name for name in self._space.workloads
         }
         turns = dict.fromkeys(needs, 0.0)
-        for outcome in (each for each in self._outcomes[1:] if _style(each.number).gentle == style.gentle):
-            stalled = outcome.reach.stalled_share if outcome.reach else 0.0
-            for name in turns.keys() & outcome.choices.get("workload", ()):
-                turns[name] += max(MIN_TURN, 1 - stalled)
-        shared = {
-            need: rng.random() * JITTER + sum(turns[name] for name in needs if needs[name] == need)
-            for need in needs.values()
-        }
+        for outcome in outcomes:
+            if outcome.number and (_style(outcome.number) == GENTLE) == (style == GENTLE):
+                for name in turns.keys() & outcome.choices.get("workload", ()):
+                    turns[name] += max(0.3, 1 - outcome.reach.stalled_share) if outcome.reach else 1.0
+        # The random part keeps the same two workloads from always meeting.
+        shared = {need: 0.8 * rng.random() for need in needs.values()}
+        for name, need in needs.items():
+            shared[need] += turns[name]
         order = sorted(needs, key=lambda name: (shared[needs[name]], turns[name], rng.random()))
         firsts = [next(name for name in order if needs[name] == need) for need in dict.fromkeys(map(needs.get, order))]
-        return [*dict.fromkeys([*firsts, *order])][: 2 if rng.random() < TWO_WORKLOADS_PROBABILITY else 1]
+        return [*dict.fromkeys([*firsts, *order])][:2]
 
-    def _kinds(self, workloads: Sequence[str], style: Style, timing: Timing, rng: Random) -> list[str]:
-        """Chooses up to three kinds by the events that they cause, and if possible from different classes.
+    def _moves(self, style: str, rewards: Rewards, rng: Random) -> list[Move]:
+        """Chooses a few kinds by their promise, each from another class. The first two take nodes away, if any can."""
+        moves = [move for move in self._space.moves if not stage_of(self._space.kinds[move.kind])]
+        if style == GENTLE and any(move.cause not in (CRASH, None) for move in moves):
+            moves = [move for move in moves if not move.effects & CRASHES]
+        chosen: list[Move] = []
+        for turn in range(rng.choice(KINDS_PER_RUN)):
+            pool = [move for move in moves if move.cause not in {each.cause for each in chosen}]
+            if turn < 2:
+                pool = [move for move in pool if move.cause is not None] or pool
+            if pool:
+                [first] = rng.choices(pool, [rewards.promise(move) for move in pool])
+                chosen += [move for move in moves if move.kind == first.kind]
+        return chosen
 
-        The first takes nodes away, if any kind does."""
-        kinds = self._space.kinds
-        causes = {name: cause_of(effects_of_kind(kind)) for name, kind in kinds.items() if not stage_of(kind)}
-        if style.gentle and {*causes.values()} - {CRASH, None}:
-            causes = {name: cause for name, cause in causes.items() if cause != CRASH}
-        tried = Counter[str]()
-        for outcome in self._outcomes[1:]:
-            used = causes.keys() & outcome.choices.get("nemesis", ())
-            tried.update(used)
-            if not {*workloads}.isdisjoint(outcome.choices.get("workload", ())):
-                classes = {causes[name] or name for name in used}
-                tried.update({name: SAME_WORKLOAD_TRIES for name in causes if (causes[name] or name) in classes})
-        alike = Counter(causes.values())
-        weights = {
-            name: self._events_per_fault(name) / timing.fault_s(name) / sqrt(alike[cause]) / (2 + tried[name])
-            for name, cause in causes.items()
-        }
-        chosen: list[str] = []
-        for _ in range(min(rng.choice(KINDS_PER_RUN), len(weights))):
-            pool = [name for name in weights if name not in chosen]
-            taken = {causes[name] for name in chosen} - {None} if chosen else {None}
-            pool = [name for name in pool if causes[name] not in taken] or pool
-            chosen += rng.choices(pool, [weights[name] for name in pool])
-        return [*chosen, *(name for name in kinds if stage_of(kinds[name]))]  # an upgrade is the purpose of every run
+    def _staged(self, rng: Random) -> list[Move]:
+        """Returns one variant of each kind that visits every node. An upgrade is the purpose of every run."""
+        kinds = sorted(self._space.kinds.items(), key=lambda item: stage_of(item[1]))
+        names = [name for name, kind in kinds if stage_of(kind)]
+        return [rng.choice([move for move in self._space.moves if move.kind == name]) for name in names]
 
-    def _events_per_fault(self, kind: str) -> float:
-        faults = sum(outcome.faults.get(kind, 0) for outcome in self._outcomes)
-        events = sum(outcome.reach.caused.get(kind, 0) for outcome in self._outcomes if outcome.reach)
-        return (events + PRIOR_FAULTS * PRIOR_EVENTS[is_outage(self._space.kinds[kind])]) / (faults + PRIOR_FAULTS)
+    def _disks(self, style: str, rng: Random) -> dict[str, float]:
+        """Faulty disks cost CPU, so a run without crash points has them only to make them slow."""
+        delay_s = rng.choice(SYNC_DELAYS_S)
+        return {"sync-delay": delay_s} if self._space.has_faulty_disks and (delay_s or style == CRASH_POINTS) else {}
 
-    def _load(self, timing: Timing, kinds: Sequence[str], rng: Random) -> dict[str, Any]:
+    def _load(self, timing: Timing, rng: Random) -> dict[str, Any]:
         choices = {name: rng.choice(values) for name, values in LOAD.items()}
         # Requests beyond what the cluster serves only keep the harness from injecting its faults on time.
         choices["rate"] = min(choices["rate"], max(min(LOAD["rate"]), round(2 * timing.served_per_s, -1)))
@@ -217,23 +200,12 @@ class RealStrategy:
             choices["concurrency"] = rng.choice(LOAD["concurrency"][:2])
         if self._space.resizable:
             choices["nodes"] = NODES[0] if is_busy else rng.choice(NODES)
-        length_s = FAULTS_PER_RUN * fmean([timing.fault_s(name) for name in kinds] or [0.0])
-        length_s = min(length_s, max(USUAL_MAX_LENGTH_S, 2 * FAULTS_PER_RUN * timing.failover_s), MAX_LENGTH_S)
         # A short timeout frees the clients of an absent node. A long one lets them see what it answers on its return.
         timeout_s = max(MIN_TIMEOUT_S, 4 * timing.latency_s, min(timing.failover_s, 3.0) * 0.4)
-        timeout_s *= rng.choice(TIMEOUT_FACTORS)
-        crashes = any(effects_of_kind(self._space.kinds[name]) & CRASHES for name in kinds)
+        shapes = supported_load_shapes(self._space.plan.system)
         return choices | {
-            "call-timeout": round(timeout_s, 2),
-            "time-limit": round(max(MIN_LENGTH_S, length_s), 1),
-            "final-restart": crashes and rng.random() < 0.4,
+            "call-timeout": round(timeout_s * rng.choice((1, 1, 3)), 2),
+            "time-limit": round(min(max(LENGTH_S[0], FAILOVERS_PER_RUN * timing.failover_s), LENGTH_S[1]), 1),
+            "load-shape": [shape for shape in shapes if shape == REREADS or rng.random() < 0.5],
             "judge-time-limit": CHECK_TIMEOUT_S,
         }
-
-
-def observed(outcomes: Iterable[Outcome]) -> list[Observed]:
-    return [Observed(_names(each.choices.get("param", ())), each.reach) for each in outcomes if each.reach]
-
-
-def _names(settings: Iterable[str]) -> frozenset[str]:
-    return frozenset(setting.partition("=")[0] for setting in settings)

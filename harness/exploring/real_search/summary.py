@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.harness.exploring.real_search.log_events import LOG, SNAPSHOT, topic_of
+from raftstorm.harness.exploring.real_search.log_events import LOG, POINT, STATUS_EVENTS
+from raftstorm.harness.exploring.real_search.reach import MOSTLY_STALLED
 from raftstorm.harness.exploring.real_search.space import SearchSpace
+from raftstorm.harness.exploring.real_search.timing import calibration_failure, observed
 from raftstorm.harness.exploring.trial import Outcome
 
-MOSTLY_STALLED: Final = 0.5
+SNAPSHOT: Final = "snapshot"
+_SNAPSHOT_WORDS: Final = re.compile(r"(?<!no )snap ?shot(?! isolation)|state transfer|full (re)?sync", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -25,17 +29,22 @@ class Reached:
     writes: int
     writes_during_faults: int
     events_seen: dict[str, int]
-    """The number of different events, by topic."""
+    """The number of different events: changes of leader, lines that mention a snapshot, and other lines."""
     events_interrupted: dict[str, dict[str, int]]
     """For each event, how often each action hit it."""
+    crash_points_seen: int
+    crash_points_tried: int
 
     def facts(self) -> list[str]:
-        return [
+        facts = [
             plural(self.elections, "election"),
             f"{self.writes_during_faults} of {plural(self.writes, 'write')} acknowledged during faults",
             f"{self.stalled_share:.0%} of the time stalled",
             f"{plural(sum(self.events_seen.values()), 'event')} seen, {len(self.events_interrupted)} interrupted",
         ]
+        if self.crash_points_seen:
+            facts.append(f"{plural(self.crash_points_seen, 'crash point')} seen, {self.crash_points_tried} tried")
+        return facts
 
 
 def add_up(outcomes: Sequence[Outcome]) -> Reached:
@@ -45,15 +54,35 @@ def add_up(outcomes: Sequence[Outcome]) -> Reached:
     for (event, action), count in sorted(Counter(pair for run in runs for pair in run.interrupted).items()):
         interrupted.setdefault(event, {})[action] = count
     seen = {event for run in runs for event in run.events}
+    tried_points = {event for event in interrupted if event.startswith(POINT)}
+    points = tried_points | {event for event in seen if event.startswith(POINT)}
     return Reached(
         seconds=round(seconds, 3),
         stalled_share=round(sum(run.stalled_s for run in runs) / seconds, 3) if seconds else 0.0,
         elections=sum(run.elections for run in runs),
         writes=sum(run.writes for run in runs),
         writes_during_faults=sum(run.writes_during_faults for run in runs),
-        events_seen=dict(Counter(sorted(map(topic_of, seen)))),
-        events_interrupted=interrupted,
+        events_seen=dict(Counter(sorted(map(_topic, seen - points)))),
+        events_interrupted={event: actions for event, actions in interrupted.items() if event not in points},
+        crash_points_seen=len(points),
+        crash_points_tried=len(tried_points),
     )
+
+
+def _topic(event: str) -> str:
+    if event in STATUS_EVENTS:
+        return "election"
+    return SNAPSHOT if _SNAPSHOT_WORDS.search(event) else "other"
+
+
+def version_notice(outcomes: Sequence[Outcome]) -> str | None:
+    """Says that the latest build logs events that no earlier one did, which the search then tries first."""
+    runs = [outcome.reach for outcome in outcomes if outcome.reach]
+    earlier = {event for run in runs if run.build != runs[-1].build for event in run.events}
+    new = {event for run in runs if run.build == runs[-1].build for event in run.events} - earlier
+    if not earlier or not new:
+        return None
+    return f"this version has shown {plural(len(new), 'event')} that the runs of earlier versions did not"
 
 
 def describe_run(outcome: Outcome) -> str:
@@ -74,6 +103,8 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
     reached = add_up(outcomes)
     if not reached.seconds:
         return
+    if failure := calibration_failure(observed(outcomes)):
+        yield failure
     if SNAPSHOT not in reached.events_seen:
         varied = f", beside {', '.join(space.settings)}" if space.settings else ""
         yield (

@@ -1,133 +1,144 @@
-"""Executes the runs of a search on real nodes, each on a new cluster, and keeps those that need a closer look."""
+"""Spreads the runs of a search over this machine or a Dask cluster, and follows them until they have ended.
+
+A run on this machine gives up its place once its cluster is gone, so that the next cluster starts while it is checked.
+"""
 
 from __future__ import annotations
 
-import shutil
-from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
-from tempfile import TemporaryDirectory
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.verdict import Result, Verdict
+from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.execution import dispatch
-from raftstorm.harness.execution.batch.local_executors import InlineExecutor
-from raftstorm.harness.execution.batch.progress import BatchProgress, TrialDisplay
-from raftstorm.harness.execution.batch.runner import BatchRunner
+from raftstorm.harness.execution.batch.machine_load import affordable_jobs
+from raftstorm.harness.execution.batch.progress import BatchProgress
+from raftstorm.harness.execution.batch.runner import BatchRunner, Executor
 from raftstorm.harness.execution.replay.planning import SCHEDULE
-from raftstorm.harness.exploring.real_search.reach import measure
 from raftstorm.harness.exploring.real_search.summary import describe_run
+from raftstorm.harness.exploring.real_search.timing import calibration_failure, observed
+from raftstorm.harness.exploring.real_search.worker import (
+    SIGNALS_FILE,
+    RealTrial,
+    TrialResult,
+    TrialStatus,
+    execute_trial,
+    is_unremarkable,
+)
 from raftstorm.harness.exploring.search_store import SearchStore
-from raftstorm.harness.exploring.trial import Outcome, coverage_counts, findings_in, shortfalls, unknown_reasons
-from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.config.loading import override
-from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.config.plugin_selection import NONE
-from raftstorm.harness.run.interrupts import abort_on_signal
+from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.schedules import Script, write_script
-from raftstorm.results.storage.store import RunFolder, create, write_atomically
+from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 
 MAX_FAILED_STARTS: Final = 3
 """A search stops when this many runs in a row could not start."""
+CHECKING: Final = "checking"
 
 
-class RealTrial(NamedTuple):
-    experiment: Experiment
-    """The options that all runs of the search share."""
-    number: int
-    seed: int
-    choices: Mapping[str, Any]
-    script: Script
-
-
-class Interrupted(Exception):
-    """The user stopped a run before it found anything."""
-
-
-@dataclass
 class RealTrials:
-    store: SearchStore
-    options: Mapping[str, Any]
-    progress: BatchProgress
-    tested: Mapping[str, Any] | None = field(default=None, init=False)
-    _notices: set[str] = field(default_factory=set, init=False)
-    _expected: set[str] = field(default_factory=set, init=False)
-    """The patterns for which a run has been kept."""
-    _failed_starts: int = field(default=0, init=False)
+    """Runs `jobs` clusters at once, or without that, as many as the machines were measured to have CPU for.
 
-    def runner(self) -> BatchRunner[RealTrial, Outcome]:
-        """Trials run one at a time, since clusters that compete for a machine change each other's timing."""
+    `mailbox` is a directory through which runs on this machine are followed and stopped."""
 
-        def handle_error(trial: RealTrial, error: RaftstormError) -> Outcome:
-            self._failed_starts += 1
-            # The first run has the user's own settings, so its error would only repeat.
-            if trial.number == 0 or self._failed_starts == MAX_FAILED_STARTS:
-                raise error
-            outcome = self._outcome(trial, verdict=Verdict.UNKNOWN, reasons=(f"it could not run: {error}",))
-            self.progress.echo(describe_run(outcome))
-            return outcome
+    def __init__(
+        self, store: SearchStore, progress: BatchProgress, executor: Executor, jobs: int | None, mailbox: Path | None
+    ) -> None:
+        self.tested: Mapping[str, Any] | None = None
+        self._store, self._progress, self._executor, self._mailbox = store, progress, executor, mailbox
+        self._runner = BatchRunner(executor, execute_trial, self._handle_error)
+        self._fixed_jobs = jobs
+        self._jobs = jobs or executor.machines
+        self._running: dict[int, RealTrial] = {}
+        self._phases: dict[int, str] = {}
+        self._finished: list[Outcome] = []
+        self._notices: set[str] = set()
+        self._expected: set[str] = set()
+        """The patterns for which a run has been kept."""
+        self._failed_starts = 0
+        self._signals = 0
 
-        return BatchRunner(InlineExecutor(), self._execute, handle_error)
+    def status(self) -> list[str]:
+        return [f"run {number}: {self._phases.get(number, 'running')}" for number in self._running]
 
-    def _outcome(self, trial: RealTrial, **fields: Any) -> Outcome:
-        return Outcome(number=trial.number, seed=trial.seed, choices=dict(trial.choices), **fields)
+    def run(self, trials: Iterable[RealTrial], tick: Callable[[], object]) -> Iterator[tuple[RealTrial, Outcome]]:
+        def follow() -> None:
+            self._read_mailbox()
+            tick()
 
-    def _execute(self, trial: RealTrial) -> Outcome:
-        path = self.store.run_path(self._outcome(trial, verdict=Verdict.UNKNOWN))
-        plan = self._plan(trial, path)
-        shutil.rmtree(path, ignore_errors=True)  # an attempt that was killed before it reached the journal
-        folder = create(path.parent, path.name)
-        display = TrialDisplay(f"run {trial.number}", self.progress, self._notices)
-        # A run installs its own signal handlers, and this puts those of the search back afterwards.
-        try:
-            with abort_on_signal(), display:
-                verdict, interrupted = dispatch.execute(plan, folder, display.progress, display)
-            outcome = self._classify(trial, verdict, folder)
-        except KeyboardInterrupt:
-            outcome, interrupted = self._outcome(trial, verdict=Verdict.UNKNOWN), True
-        if interrupted:
-            self.progress.interrupted = lambda: True
-            if outcome.verdict is not Verdict.INVALID:
-                folder.discard()
-                raise Interrupted
-        self._failed_starts, self.tested = 0, folder.run().get("tested")
-        self.progress.echo(describe_run(outcome))
+        self._runner.concurrency = 1
+        for trial, result in self._runner.run(map(self._prepare, trials), follow):
+            del self._running[trial.number]
+            self._show(result.notices)
+            if result.cpu is not None and self._fixed_jobs is None:
+                machines = self._executor.machines
+                self._jobs = machines * affordable_jobs(result.cpu, max(1, self._jobs // machines))
+            if result.outcome is not None:
+                self._finish(result, result.outcome)
+                yield trial, result.outcome
+
+    def stop(self, *, abort: bool = False) -> None:
+        """Ends the runs on this machine: after healing and checking what they have done, or at once."""
+        self._signals = max(self._signals, 2 if abort else 1)
+        if self._mailbox is not None:
+            (self._mailbox / SIGNALS_FILE).write_text("!" * self._signals)
+
+    def _prepare(self, trial: RealTrial) -> RealTrial:
+        path = self._store.run_path(trial.outcome(verdict=Verdict.UNKNOWN))
+        schedule = None
+        if trial.script != Script():
+            make_folder(path)
+            write_atomically(schedule := path / SCHEDULE, write_script(trial.script).encode())
+        placed = {"results": str(path.parent), "name": path.name, "schedule": schedule and str(schedule)}
+        trial = replace(trial, experiment=msgspec.structs.replace(trial.experiment, **placed), mailbox=self._mailbox)
+        self._running[trial.number] = trial
+        self._set_concurrency()
+        return trial
+
+    def _set_concurrency(self) -> None:
+        """A calibration runs alone, because all later runs are planned from it."""
+        checking = sum(self._phases.get(number) == CHECKING for number in self._running)
+        is_calibrating = any(trial.calibrates for trial in self._running.values())
+        self._runner.concurrency = 1 if is_calibrating else min(self._jobs + checking, self._executor.capacity)
+
+    def _read_mailbox(self) -> None:
+        if self._mailbox is None:
+            return
+        for number in self._running:
+            with suppress(OSError):
+                status = msgspec.json.decode((self._mailbox / str(number)).read_bytes(), type=TrialStatus)
+                self._phases[number] = status.phase
+                self._show(status.notices)
+        if self._progress.interrupted() and not self._signals:
+            self.stop()
+        self._set_concurrency()
+
+    def _show(self, notices: Iterable[str]) -> None:
+        for text in notices:
+            if text not in self._notices and not text.startswith("stopping"):  # the search has said so
+                self._notices.add(text)
+                self._progress.echo(text)
+
+    def _handle_error(self, trial: RealTrial, error: RaftstormError) -> TrialResult:
+        self._failed_starts += 1
+        # The first run has the user's own settings, so its error would only repeat.
+        if trial.number == 0 or self._failed_starts == MAX_FAILED_STARTS:
+            raise error
+        return TrialResult(trial.outcome(verdict=Verdict.UNKNOWN, reasons=(f"it could not run: {error}",)))
+
+    def _finish(self, result: TrialResult, outcome: Outcome) -> None:
+        if result.cpu is not None:
+            self._failed_starts, self.tested = 0, result.tested
+        self._progress.echo(describe_run(outcome))
+        self._finished.append(outcome)
+        if failure := calibration_failure(observed(self._finished)):
+            self._show([f"warning: {failure}"])
+        self._set_concurrency()
         patterns = {finding.expected for finding in outcome.expected}
-        if (outcome.verdict is Verdict.VALID or outcome.shortfalls) and patterns <= self._expected:
-            folder.discard()
+        path = self._store.run_path(outcome)
+        if is_unremarkable(outcome) and patterns <= self._expected and path.exists():
+            RunFolder(path).discard()
         self._expected |= patterns
-        return outcome
-
-    def _plan(self, trial: RealTrial, path: Path) -> Plan:
-        """Builds the plan from options and a file, so that a trial is what `raftstorm run` would make of them."""
-        options = override(self.options, {key: value for key, value in trial.choices.items() if value != []})
-        options |= {"nemesis": NONE, "seed": trial.seed}
-        if trial.script == Script():
-            return dispatch.prepare_plan(options)[0]
-        with TemporaryDirectory(prefix="raftstorm-explore-") as scratch:
-            write_atomically(Path(scratch, SCHEDULE), write_script(trial.script).encode())
-            plan, _ = dispatch.prepare_plan(options | {"schedule": str(Path(scratch, SCHEDULE))})
-        return replace(plan, experiment=msgspec.structs.replace(plan.experiment, schedule=str(path / SCHEDULE)))
-
-    def _classify(self, trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -> Outcome:
-        results = msgspec.convert(verdict["checkers"], list[Result])
-        findings = findings_in(verdict) if verdict["verdict"] == Verdict.INVALID else ()
-        unexpected = tuple(finding for finding in findings if not finding.expected)
-        reasons = unknown_reasons(results)
-        outcome = Verdict.INVALID if unexpected else Verdict.UNKNOWN if reasons else Verdict.VALID
-        if services := folder.run()["options"]["services"]:  # the run may have corrected a guess about them
-            trial = trial._replace(choices={**trial.choices, "services": services})
-        return self._outcome(
-            trial,
-            verdict=outcome,
-            findings=unexpected,
-            expected=tuple(finding for finding in findings if finding.expected),
-            reasons=reasons,
-            counts=coverage_counts(results),
-            shortfalls=shortfalls(results) if outcome is Verdict.UNKNOWN else {},
-            faults={row["kind"]: row["effective"] for row in verdict["faults"] if row["effective"]},
-            reach=measure(folder),
-        )

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.checkers.cluster.fault_intervals import FaultInterval, fault_intervals
-from raftstorm.checkers.events import EventType
+from raftstorm.checkers.invariants.outages import is_served, is_write
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.replay.planning import _as_far_as_played
 from raftstorm.harness.nemesis.schedule import Condition
@@ -33,7 +33,7 @@ def simulate(*faults, rate=50, time_limit=60):
 
 
 def writes(history, begin_ns, end_ns):
-    adds = [op for op in history.operations if op.f == "add" and op.outcome is EventType.OK]
+    adds = [op for op in history.operations if is_write(op) and is_served(op)]
     return [op for op in adds if begin_ns <= op.invoke.time and op.done_ns <= end_ns]
 
 

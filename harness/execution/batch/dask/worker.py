@@ -1,4 +1,4 @@
-"""The code that runs on a Dask worker. Simulations go to child processes, because threads would share one core."""
+"""The code that runs on a Dask worker. Tasks that compute use child processes: threads would share one core."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def execute(function: Callable[[T], R], request: Request[T]) -> Response[R]:
     scratch = Path(worker.local_directory)  # Dask cleans this up even if the process is killed
     with TemporaryDirectory(dir=scratch) as folder:
         task = request.unpack(Path(folder), scratch)
-        if task.experiment.simulated:
+        if task.experiment.simulated or getattr(task, "needs_process", False):
             result = _simulators(worker.state.nthreads).submit(function, task).result()
         else:
             dask_task = worker.state.tasks[worker.get_current_task()]

@@ -8,8 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.execution import dispatch
 from tests.command import RUN_NAME, command
 from tests.harness.exploring.real_search import compacting
 
@@ -64,7 +62,7 @@ def test_a_bug_behind_a_threshold_is_found_after_resuming_and_replays(capsys):
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["--jobs=2"], "--jobs cannot be combined with real nodes"),
+        (["--jobs=0"], "--jobs must be greater than 0"),
         (["--schedule-shape=swizzled"], "cannot use the option 'schedule-shape'"),
         (["--param=nothing=1"], "nothing"),
         (["--workload=register"], "needs registers"),
@@ -78,11 +76,20 @@ def test_bad_input_creates_no_search(capsys, arguments, message):
     assert not Path("results/explore").exists()
 
 
-def test_a_cluster_that_does_not_start_is_no_finding(capsys, monkeypatch):
-    def execute(*arguments):
-        raise CannotRun("No leader was elected.")
-
-    monkeypatch.setattr(dispatch, "execute", execute)
+def test_a_cluster_that_does_not_start_is_no_finding(capsys):
+    system = Path("system.py")
+    system.write_text(system.read_text().replace("import os, sys,", "raise SystemExit('bad setting')\nimport os, sys,"))
     code, _, err = invoke(capsys, "explore", "raftstorm.toml")
     assert code == 3
-    assert "No leader was elected." in err
+    assert "bad setting" in err
+
+
+@pytest.mark.slow
+def test_two_jobs_run_at_the_same_time(capsys):
+    arguments = ["--runs=3", "--jobs=2", "--keep-going", "--time-limit=4", "--param=threshold=2", f"--name={RUN_NAME}"]
+    assert invoke(capsys, "explore", "raftstorm.toml", *arguments)[0] == 1
+    runs = [
+        json.loads(path.read_text()) for path in sorted(Path("results/explore").glob("*/runs/trial-[12]*/run.json"))
+    ]
+    first, second = sorted(runs, key=lambda run: run["wall_base_ns"])
+    assert (second["wall_base_ns"] - first["wall_base_ns"]) / 1e9 < first["run_seconds"]

@@ -2,8 +2,9 @@
 
 import json
 
-from raftstorm.harness.exploring.real_search.reach import ANY_TIME, CUT, measure
+from raftstorm.harness.exploring.real_search.reach import ANY_TIME, CUT, Attempt, measure
 from raftstorm.results.storage.store import create
+from raftstorm.results.storage.stored_verdict import Failover
 
 NS = 10**9
 
@@ -61,7 +62,7 @@ def test_an_isolated_leader_is_replaced_and_then_gets_a_snapshot(tmp_path):
         "2026-01-01T00:00:11.000Z shutting down\n"
     )
 
-    reach = measure(folder)
+    reach = measure(folder, [Failover(fault="f1", failover_ms=1000)], {"f1": "isolate-leader"})
 
     assert (reach.seconds, reach.stalled_s, reach.elections, reach.failovers_s) == (10, 1, 1, (1,))
     assert (reach.writes, reach.writes_during_faults, reach.latency_s) == (901, 301, 0.002)
@@ -71,5 +72,5 @@ def test_an_isolated_leader_is_replaced_and_then_gets_a_snapshot(tmp_path):
         "elected": {CUT: 1},
         "step-down": {CUT: 1},
     }
-    assert reach.caused == {"partition": 3}
+    assert reach.attempts == (Attempt("partition", "isolate-leader", False, 4.007, 0.997, (0, 1, 2)),)
     assert (reach.armed, reach.interrupted) == ((("elected", "kill"), ("log never", "kill")), (("elected", "kill"),))

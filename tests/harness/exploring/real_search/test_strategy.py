@@ -5,19 +5,22 @@ from collections import Counter
 from dataclasses import replace
 from random import Random
 
+import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.exploring.real_search.log_events import log_event, topic_of
-from raftstorm.harness.exploring.real_search.reach import CRASH, CUT, Reach
-from raftstorm.harness.exploring.real_search.schedule import TriggerChooser
+from raftstorm.harness.exploring.real_search.log_events import log_event
+from raftstorm.harness.exploring.real_search.reach import ANY_TIME, CRASH, CUT, Attempt, Reach
+from raftstorm.harness.exploring.real_search.rewards import Rewards
 from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
-from raftstorm.harness.exploring.real_search.summary import warnings
-from raftstorm.harness.exploring.real_search.timing import Observed, calibration_s, estimate_timing
-from raftstorm.harness.exploring.real_search.trials import RealTrials
+from raftstorm.harness.exploring.real_search.summary import version_notice, warnings
+from raftstorm.harness.exploring.real_search.timing import Observed, calibration_failure, calibration_s, estimate_timing
+from raftstorm.harness.exploring.real_search.triggers import TriggerChooser
+from raftstorm.harness.exploring.real_search.worker import plan_trial
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.run.config.loading import normalize
+from raftstorm.harness.schedules import write_script
 from tests.harness.exploring.real_search import compacting
 
 EVENTS = {"log applying snapshot": {CUT: 2, CRASH: 2}, "log restarting": {CRASH: 2}}
@@ -34,7 +37,7 @@ def run(changed="", **figures):
 def search(space, runs, **figures):
     """Returns the trials and outcomes of a search in which every run reaches the same."""
     trials, outcomes = [], []
-    reach = Reach(seconds=20, failovers_s=(1.0,), events=EVENTS, causes={CUT: 2, CRASH: 2}, **figures)
+    reach = Reach(seconds=20, failovers_s=(1.0,), events=EVENTS, causes={CUT: 2, CRASH: 2}, writes=2000, **figures)
     for number in range(runs):
         trials.append(RealStrategy(space, outcomes).trial(number, 100 + number))
         outcomes.append(
@@ -44,25 +47,23 @@ def search(space, runs, **figures):
 
 
 @pytest.mark.parametrize(
-    ("line", "event", "topic"),
+    ("line", "event"),
     [
-        (
-            '{"level":"info","ts":"2026-01-02T03:04:05Z","msg":"applying snapshot","index":5}',
-            "applying snapshot",
-            "snapshot",
-        ),
-        ('{"msg":"8e9e05c5 became leader at term 3"}', "became leader at term", "election"),
-        ('time="2026-01-02T03:04:05Z" level=info msg="compacted 40 entries"', "compacted.*entries", "compaction"),
-        ("2026-01-02 03:04:05.678 INFO voted for alpha in term=7", "INFO voted for.*in term", "election"),
-        ("    2026-01-02T03:04:05.678Z starting snapshot up to: 70", "starting snapshot up to", "snapshot"),
-        ("replaying /data/wal-0003.log", "replaying", "recovery"),
-        ("No snapshot found", "No snapshot found", "other"),
+        ('{"level":"info","ts":"2026-01-02T03:04:05Z","msg":"applying snapshot","index":5}', "applying snapshot"),
+        ('{"msg":"8e9e05c5 became leader at term 3"}', "became leader at term"),
+        ('time="2026-01-02T03:04:05Z" level=info msg="compacted 40 entries"', "compacted.*entries"),
+        ("2026-01-02 03:04:05.678 INFO voted for alpha in term=7", "INFO voted for.*in term"),
+        ("    2026-01-02T03:04:05.678Z starting snapshot up to: 70", "starting snapshot up to"),
+        ("replaying /data/wal-0003.log", "replaying"),
     ],
 )
-def test_a_template_leaves_out_what_varies_and_matches_its_line(line, event, topic):
+def test_a_template_leaves_out_what_varies_and_matches_its_line(line, event):
     assert log_event(line, ["alpha"]) == f"log {event}"
     assert re.search(event, line)
-    assert topic_of(event) == topic
+
+
+def test_a_template_from_a_masked_line_matches_the_live_one():
+    assert log_event("snapshot [masked DB_PASSWORD]d to the follower") == "log snapshot.*to the follower"
 
 
 @pytest.mark.parametrize("line", ["", "12 34", "\tat Server.run(Server.java:12)"])
@@ -75,10 +76,13 @@ def test_only_claimed_guarantees_and_safe_values_are_searched():
     assert {"leases", "watch", "set"} <= {*etcd.workloads}
     assert "mutex" not in etcd.workloads
     assert {"compact", "kill"} <= etcd.kinds.keys()
-    assert not {"disk", "trigger"} & etcd.kinds.keys()
+    assert "trigger" not in etcd.kinds
+    assert "client-network" in etcd.kinds
     own = space_of(system=compacting.__file__)
     assert own.settings == {"threshold": ["threshold=2"]}
     assert "idle" in own.kinds
+    assert not [move for move in own.moves if move.variant.startswith(("bit-flip", "truncate"))]
+    assert not own.has_faulty_disks or {"slow-one", "full-leader"} <= own.kinds["disk"].variants.keys()
     assert "wipe" not in own.kinds
 
 
@@ -86,9 +90,11 @@ def test_every_run_is_a_valid_small_swarm_and_all_workloads_get_a_turn(tmp_path)
     space = space_of()
     trials, _ = search(space, 25)
     for trial in trials[1:]:
-        assert 1 <= len(trial.choices["workload"]) <= 2
+        assert len(trial.choices["workload"]) == 2
         assert 1 <= len({*trial.script.kinds} - {"trigger"}) <= 3
-        assert RealTrials(None, space.options, None)._plan(trial, tmp_path).script == trial.script
+        (tmp_path / "schedule.toml").write_text(write_script(trial.script))
+        experiment = msgspec.structs.replace(trial.experiment, schedule=str(tmp_path / "schedule.toml"))
+        assert plan_trial(replace(trial, experiment=experiment)).script == trial.script
     assert {name for trial in trials for name in trial.choices["workload"]} == {*space.workloads}
     assert {len(trial.choices["param"]) for trial in trials[1:]} >= {0, len(space.settings)}
 
@@ -106,23 +112,44 @@ def test_given_options_are_pools_or_fixed():
     for trial in search(space, 8)[0]:
         assert {*trial.choices["workload"]} <= {"set", "lock"}
         assert {*trial.script.kinds} <= {"pause", "trigger"}
-        assert {step["do"] for fault in trial.script.faults if fault.exact for step in fault.exact["steps"]} <= {
-            "pause"
-        }
+        steps = [step for fault in trial.script.faults for step in (fault.exact or {}).get("steps", ())]
+        assert {step["do"] for step in steps} <= {"pause"}
         assert not {"rate", "nodes"} & trial.choices.keys()
         assert not any(setting.startswith("snapshot_count") for setting in trial.choices["param"])
 
 
-def test_most_outages_outlast_a_failover():
-    faults = [fault for trial in search(space_of(nemesis="partition"), 10)[0] for fault in trial.script.faults]
-    lengths = [fault.until_s - fault.at_s for fault in faults if fault.kind == "partition"]
-    assert sum(length > 1.5 for length in lengths) > len(lengths) / 2
+def test_most_outages_of_the_leader_last_until_its_successor_has_served_writes():
+    faults = [fault for trial in search(space_of(nemesis="partition"), 20)[0] for fault in trial.script.faults]
+    ends = [fault.end_when for fault in faults if fault.variant == "isolate-leader"]
+    assert sum(end.new_leader and end.writes > 0 for end in ends) > len(ends) / 2
+    assert len({fault.variant for fault in faults if fault.kind == "partition"}) == 8
 
 
-def test_calibration_waits_longer_until_it_sees_a_failover_and_then_gives_up():
-    unanswered = run(unanswered_s=(4.0,))
-    assert [calibration_s([unanswered] * count) for count in range(4)] == [4, 15, 45, None]
+def test_calibration_waits_longer_until_it_sees_a_failover_and_then_says_that_it_failed():
+    unanswered = run(unanswered_s=(45.0,))
+    assert [calibration_s([unanswered] * count) for count in range(3)] == [15, 45, None]
     assert calibration_s([unanswered, run(failovers_s=(9.0,))]) is None
+    assert "no failover was measured" in calibration_failure([unanswered] * 2)
+    assert calibration_failure([unanswered]) is calibration_failure([unanswered, run(failovers_s=(9.0,))]) is None
+
+
+def promises(*attempts, events=()):
+    space = space_of(nemesis="kill")
+    rewards = Rewards(space.moves, [Reach(seconds=20, attempts=attempts, events={event: {} for event in events})], 1.0)
+    return {move.variant: rewards.promise(move) / move.share for move in space.moves}
+
+
+def test_one_slow_recovery_makes_all_faults_that_cost_the_quorum_rare():
+    promise = promises(Attempt("kill", "majority", False, 100, 100, ()), Attempt("kill", "leader", False, 8, 1, ()))
+    assert max(promise["majority"], promise["all"]) < promise["leader"] / 5
+
+
+def test_a_variant_that_still_shows_new_events_is_preferred_to_one_that_repeats_itself():
+    same, new = ([Attempt("kill", "one", False, 3, 0, (0,))] * 3, [Attempt("kill", "leader", False, 3, 0, (1,))])
+    new += [Attempt("kill", "leader", False, 3, 0, (index,)) for index in (2, 3)]
+    promise = promises(*same, *new, events="abcd")
+    assert promise["leader"] > 1.5 * promise["one"]
+    assert promise["minority"] > promise["one"]
 
 
 def test_the_failover_time_follows_the_setting_that_explains_it():
@@ -136,7 +163,11 @@ def test_the_failover_time_follows_the_setting_that_explains_it():
 
 
 def test_stalls_slow_the_search_down_and_are_reported():
-    assert estimate_timing([run(stalled_s=15)] * 4, ()).rest > 1.5 > 1 > estimate_timing([run()] * 4, ()).rest
+    def first_stalling_fault_s(**figures):
+        trials = search(space_of(nemesis="partition", **{"time-limit": 60}), 6, **figures)[0]
+        return sum(next(fault.at_s for fault in trial.script.faults if fault.variant) for trial in trials[1:])
+
+    assert first_stalling_fault_s(stalled_s=15) > 1.5 * first_stalling_fault_s()
     space = space_of()
     assert any("75% of the time" in text for text in warnings(search(space, 2, stalled_s=15)[1], space))
 
@@ -147,9 +178,27 @@ def test_triggers_wait_for_what_the_fault_and_the_settings_can_cause_least_tried
     default = run(events={"log restarting": {CRASH: 2}}, causes=causes, armed=(("log restarting", "kill"),) * 50)
 
     def chosen(changed, cause):
-        chooser, rng = TriggerChooser(space, [lowered, default], frozenset(changed)), Random(1)
-        return Counter(chooser.choose(cause, rng) for _ in range(5))
+        chooser = TriggerChooser(space, [lowered, default], frozenset(changed), Random(1))
+        return Counter(step["on"] for _ in range(3) for step in chooser.at_event(cause))
 
-    assert chosen([], CRASH) == {("log restarting", "kill"): 5}
-    assert chosen([], CUT) == {None: 5}
-    assert chosen(["threshold"], CRASH) == {("log applying snapshot", "kill"): 5}
+    assert chosen([], CRASH) == {"log restarting": 3}
+    assert chosen([], CUT) == {}
+    assert chosen(["threshold"], CRASH) == {"log applying snapshot": 3}
+
+
+def test_a_new_version_is_noticed_and_its_own_events_are_awaited():
+    runs = [run(events={f"log {word}": {CUT: 1}}, causes={CUT: 1}, build=word) for word in ("old", "new")]
+    chooser = TriggerChooser(replace(space_of(), actions={"kill": "kill"}), runs, frozenset(), Random(1))
+    assert {step["on"] for _ in range(10) for step in chooser.at_event(CUT)} == {"log new"}
+    outcomes = [Outcome(seed=1, verdict=Verdict.VALID, reach=each.reach) for each in runs]
+    assert "has shown 1 event" in version_notice(outcomes)
+    assert version_notice(outcomes[:1]) is None
+
+
+def test_routine_crash_points_are_passed_over_once_tried_and_untried_ones_never():
+    events = {"disk sync wal": {ANY_TIME: 1, CUT: 4}, "disk sync snap": {CUT: 1}}
+    runs = [run(events=events, causes={CUT: 4}, interrupted=(("disk sync wal", "power"),) * 5)]
+    chooser = TriggerChooser(replace(space_of(), actions={"power": "power"}), runs, frozenset(), Random(1))
+    passed = Counter(point for _ in range(20) for point in chooser.at_crash_points()[0].get("other_than", ()))
+    assert passed.keys() == {"sync wal"}
+    assert passed["sync wal"] > 15

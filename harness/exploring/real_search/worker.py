@@ -1,0 +1,177 @@
+"""Executes one run of a search on a new cluster, in a process of its own on this machine or on a Dask worker."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any, ClassVar, Final, NamedTuple, Self
+
+import msgspec
+
+from raftstorm.checkers.verdict import Result, Verdict
+from raftstorm.harness import plugins
+from raftstorm.harness.errors import CannotRun, PluginError, RaftstormError
+from raftstorm.harness.execution import dispatch
+from raftstorm.harness.execution.batch.machine_load import CpuMeter, CpuUse
+from raftstorm.harness.exploring.real_search.reach import FOLLOWER, MOSTLY_STALLED, Reach, measure
+from raftstorm.harness.exploring.trial import Outcome, coverage_counts, findings_in, shortfalls, unknown_reasons
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.loading import override
+from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.config.plugin_selection import NONE
+from raftstorm.harness.run.interrupts import abort_on_signal
+from raftstorm.harness.run.progress import Progress
+from raftstorm.harness.schedules import Script
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder, create, write_atomically
+from raftstorm.results.storage.stored_verdict import decode_verdict
+
+SIGNALS_FILE: Final = "signals"
+"""Has one character for each interrupt that the runs should act on: the first stops them, and the second aborts."""
+_RELOCATED: Final = ("compose", "system", "plugin")
+"""The options that name files, which a Dask worker has in another place."""
+
+
+@dataclass(frozen=True)
+class RealTrial:
+    needs_process: ClassVar[bool] = True
+    experiment: Experiment
+    """The options that all runs share, with this run's seed, and once it is submitted, its schedule and directory."""
+    options: Mapping[str, Any]
+    """The options that the user gave."""
+    number: int
+    choices: Mapping[str, Any]
+    script: Script
+    calibrates: bool = False
+    mailbox: Path | None = None
+    """A directory that the search shares with the runs on its own machine."""
+
+    def outcome(self, **fields: Any) -> Outcome:
+        return Outcome(number=self.number, seed=self.experiment.seed or 0, choices=dict(self.choices), **fields)
+
+
+class TrialStatus(msgspec.Struct):
+    phase: str = "starting"
+    notices: list[str] = []
+
+
+class TrialResult(NamedTuple):
+    outcome: Outcome | None
+    """None if the run was stopped before it found anything."""
+    tested: Mapping[str, Any] | None = None
+    cpu: CpuUse | None = None
+    notices: tuple[str, ...] = ()
+
+
+@dataclass
+class _Mailbox:
+    """The display of a run. It passes the run's status to the search, and the search's interrupts to the run."""
+
+    trial: RealTrial
+    progress: Progress = field(default_factory=Progress)
+    notices: list[str] = field(default_factory=list)
+    _posted: bytes = b""
+    _signals: int = 0
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        pass
+
+    def echo(self, text: str) -> None:
+        self.notices.append(text)
+
+    def refresh(self) -> None:
+        if (directory := self.trial.mailbox) is None:
+            return
+        with suppress(OSError, StoreError):
+            if (status := msgspec.json.encode(TrialStatus(self.progress.phase, self.notices))) != self._posted:
+                write_atomically(directory / str(self.trial.number), status)
+                self._posted = status
+            if (directory / SIGNALS_FILE).stat().st_size > self._signals:
+                self._signals += 1
+                os.kill(os.getpid(), signal.SIGTERM)
+
+
+def execute_trial(trial: RealTrial) -> TrialResult:
+    """Leaves the run's directory only if it needs a closer look. Raises RaftstormError if the run cannot start."""
+    os.setpgid(0, 0)  # Ctrl-C goes to the search alone, which passes it on
+    try:
+        return _execute(trial)
+    except CannotRun as error:  # its subclasses cannot all be rebuilt in another process
+        raise CannotRun(str(error)) from None
+    except Exception as error:
+        if isinstance(error, RaftstormError) or not plugins.raised_by_plugin(error):  # that needs the traceback
+            raise
+        raise PluginError(f"Error in a plug-in: {plugins.describe(error)}.") from None
+
+
+def _execute(trial: RealTrial) -> TrialResult:
+    meter, plan, display = CpuMeter(), plan_trial(trial), _Mailbox(trial)
+    root, name = Path(trial.experiment.results), str(trial.experiment.name)
+    shutil.rmtree(root / name, ignore_errors=True)  # it holds only the schedule, or an attempt that was killed
+    folder = create(root, name)
+    try:
+        with abort_on_signal():
+            verdict, interrupted = dispatch.execute(plan, folder, display.progress, display)
+            outcome = _classify(trial, verdict, folder)
+    except KeyboardInterrupt:
+        outcome, interrupted = trial.outcome(verdict=Verdict.UNKNOWN), True
+    if interrupted and outcome.verdict is not Verdict.INVALID:
+        folder.discard()
+        return TrialResult(None)
+    result = TrialResult(outcome, folder.run().get("tested"), meter.read(), tuple(display.notices))
+    if is_unremarkable(outcome) and not outcome.expected:
+        folder.discard()
+    return result
+
+
+def is_unremarkable(outcome: Outcome) -> bool:
+    return outcome.verdict is Verdict.VALID or bool(outcome.shortfalls)
+
+
+def plan_trial(trial: RealTrial) -> Plan:
+    """Builds the plan from options and a file, so that a trial is what `raftstorm run` would make of them."""
+    experiment = trial.experiment
+    options = override(trial.options, {key: value for key, value in trial.choices.items() if value != []})
+    options |= {name: getattr(experiment, name) for name in _RELOCATED if name in options}
+    options |= {"nemesis": NONE, "seed": experiment.seed}
+    if experiment.schedule is not None:
+        options["schedule"] = experiment.schedule
+    return dispatch.prepare_plan(options)[0]
+
+
+def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -> Outcome:
+    results = msgspec.convert(verdict["checkers"], list[Result])
+    findings = findings_in(verdict) if verdict["verdict"] == Verdict.INVALID else ()
+    unexpected = tuple(finding for finding in findings if not finding.expected)
+    ordered = sorted(trial.script.faults, key=lambda fault: fault.at_s)
+    variants = {f"f{number}": fault.variant or FOLLOWER for number, fault in enumerate(ordered, start=1)}
+    reach = measure(folder, decode_verdict(verdict).availability.failovers, variants)
+    stalled = () if trial.calibrates else _stall_reason(reach)  # a calibration consists of little but one failover
+    reasons = (*stalled, *unknown_reasons(results))
+    outcome = Verdict.INVALID if unexpected else Verdict.UNKNOWN if reasons else Verdict.VALID
+    if services := folder.run()["options"]["services"]:  # the run may have corrected a guess about them
+        trial = replace(trial, choices={**trial.choices, "services": services})
+    return trial.outcome(
+        verdict=outcome,
+        findings=unexpected,
+        expected=tuple(finding for finding in findings if finding.expected),
+        reasons=reasons,
+        counts=coverage_counts(results),
+        shortfalls=shortfalls(results) if outcome is Verdict.UNKNOWN and not stalled else {},
+        faults={row["kind"]: row["effective"] for row in verdict["faults"] if row["effective"]},
+        reach=reach,
+    )
+
+
+def _stall_reason(reach: Reach | None) -> tuple[str, ...]:
+    if reach is None or reach.stalled_share <= MOSTLY_STALLED:
+        return ()
+    return (f"no write was served for {reach.stalled_share:.0%} of the run",)
