@@ -252,6 +252,8 @@ def _summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: R
     for fault in shrunk.schedule.script.faults:
         details = ", ".join(f"{name} = {toml(value)}" for name, value in (fault.exact or {}).items())
         yield f"     {fault.at_s:g} s to {fault.until_s:g} s: {fault.kind}, {details}"
+    if shrunk.schedule.script.has_conditions:
+        yield "     these times are postponed while the schedule waits for writes"
     if kept := [each.flags for each in shrinker.recording.settings if each not in shrunk.schedule.removed]:
         yield f"     with {', '.join(kept)}"
     if shrunk.schedule.removed:

@@ -30,6 +30,8 @@ def search_with_a_run() -> Path:
     """Returns the search of real nodes, with a stored run for its failure."""
     search = copy(REAL)
     run = RunFolder(Path(shutil.copytree(RELEASED / "version_0_4_0/runs/invalid", search / "runs" / FAILED_RUN)))
+    verdict = run.verdict()
+    run.save_verdict(verdict | {"cause": verdict["cause"] | {"text": "n3 forgot its vote"}})
     *passed, failed = open_search(search).journal.read()
     failed = msgspec.structs.replace(failed, findings=findings_in(run.verdict()))
     (search / "trials.jsonl").write_bytes(msgspec.json.Encoder().encode_lines([*passed, failed]))
@@ -50,7 +52,7 @@ def test_the_page_has_the_failure_with_its_cause_and_keeps_the_warnings():
     write_search_page(store, ["no <b>snapshot</b>"])
     page = write_search_page(store).read_text()
     for text in (
-        "<b>Cause.</b>",
+        "<b>Cause.</b> n3 forgot its vote",
         f'href="runs/{FAILED_RUN}/report.html"',
         "no &lt;b&gt;snapshot",
         "snapshot_count=20",
