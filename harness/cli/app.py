@@ -36,7 +36,7 @@ class _CommandEntry(NamedTuple):
 COMMAND_GROUPS: Final = {
     "Run tests": {
         "run": _CommandEntry("run", "Start a cluster, inject faults and check the history."),
-        "explore": _CommandEntry("explore", "Search simulated runs for a failure."),
+        "explore": _CommandEntry("explore", "Search for failures, on real nodes or in the simulator."),
         "nightly": _CommandEntry("nightly", "Run a test matrix and compare it with earlier results."),
     },
     "Inject faults interactively": {
@@ -115,7 +115,7 @@ class _Commands(click.Group):
 @click.group(cls=_Commands, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110})
 @click.version_option(package_name="raftstorm", prog_name="raftstorm")
 def cli() -> None:
-    """Inject faults into a Raft cluster and check that it keeps its guarantees.
+    """Inject faults into a cluster and check that it keeps its guarantees.
 
     \b
     raftstorm run                         five nodes, 30 s of faults, a verdict
