@@ -226,7 +226,8 @@ def _explain(
     text = f"the model rejects {_describe(operations[rejected.invoked])} in every order"
     if others := [operations[a.invoked] for a in core if a.invoked != rejected.invoked][-MAX_DESCRIBED:]:
         omitted = size - 1 - len(others)
-        text += f", given {f'{omitted:,} earlier operations; ' * (omitted > 0)}{'; '.join(map(_describe, others))}"
+        earlier = f"{omitted:,} earlier operations; " if omitted > 0 else ""
+        text += f", given {earlier}{'; '.join(map(_describe, others))}"
     if minimal and len(core) < len(before) + len(concurrent):
         text += " (whether or not the other operations took effect)"
     with suppress(OutOfTime):

@@ -114,7 +114,8 @@ def _read_before(reads_from: ReadsFrom, first: int, read: int) -> Sequence[int]:
                 return [first, *dict.fromkeys((number, write, *paths[write]))]
             if source not in paths:
                 paths[source] = (number, write, *paths[write])
-                queue += [source] * (source != INITIAL)
+                if source != INITIAL:
+                    queue.append(source)
         scanned[session] = max(end, scanned.get(session, 0))
     raise AssertionError("no dependency chain reaches this write")
 

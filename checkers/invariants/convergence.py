@@ -97,7 +97,7 @@ def _report_out_of_range(findings: Findings, read: Operation, lowest: int, highe
 def _report_wrong_sum(findings: Findings, read: Operation, sums: set[int]) -> None:
     text = (
         f"process {read.process}'s final read returned {value(read.value)}, but the adds sum to "
-        f"{'one of ' * (len(sums) > 1)}{listing(sorted(sums))}"
+        f"{'one of ' if len(sums) > 1 else ''}{listing(sorted(sums))}"
     )
     findings.add("wrong-final-value", lambda: (text, (read,)), key=read.key)
 

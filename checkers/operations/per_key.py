@@ -136,7 +136,7 @@ def _algorithms(decided: dict[str | None, KeyOutcome]) -> str:
     """Summarizes which algorithm checked how many keys, as '<algorithm>: <keys> (<reason>); ...'."""
     count = Counter(key_result.algorithm for key_result in decided.values())
     why = {key_result.algorithm: key_result.why for key_result in reversed(decided.values())}
-    return "; ".join(f"{name}: {n} key{'s' * (n != 1)} ({why[name]})" for name, n in count.items())
+    return "; ".join(f"{name}: {n} key{'' if n == 1 else 's'} ({why[name]})" for name, n in count.items())
 
 
 def _rows(key_results: Mapping[str | None, KeyOutcome | None]) -> dict[str, dict[str, Any]]:

@@ -106,7 +106,10 @@ class RwRegister:
         edges = Edges(registers.table.size)
         register_edges.add_edges(edges, registers, by_process=by_process, by_realtime=by_realtime)
         orders = ["initial state", "writes follow reads", "other reads of the transaction"]
-        orders += ["process order"] * by_process + ["real time"] * by_realtime
+        if by_process:
+            orders.append("process order")
+        if by_realtime:
+            orders.append("real time")
         explain_edge = partial(register_edges.explain_edge, registers)
         ignores_order = (
             not by_realtime
@@ -217,7 +220,8 @@ def _summarize_anomalies(kinds: Collection[str]) -> str:
 
 def _undecided_reasons(expected: str, found: Collection[str], incomplete: Collection[str]) -> list[str]:
     undecided = sorted(kind for kind in incomplete if expected in ruled_out([kind]))
-    return [f"the search for {', '.join(undecided)} reached its limit"] * bool(undecided) + [
+    unfinished = [f"the search for {', '.join(undecided)} reached its limit"] if undecided else []
+    return unfinished + [
         f"{kind} was found, and {expected} forbids only some such cycles, which are not distinguished"
         for kind in partly_forbidden(expected, found)
     ]

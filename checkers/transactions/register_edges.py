@@ -131,7 +131,9 @@ def _explain_inferred(registers: Registers, before: int, after: int, relation: i
         return Reason(key, f"{order}: {text}", (reader, writer))
     one, other = registers.accessed_in_order(old, new, near, by_process=bool(by_process))
     earlier, then = _format_access(registers, old, one), _format_access(registers, new, other)
-    text = f"{C} {earlier} and had returned before {D} {then}" + ", in one process" * bool(by_process)
+    text = f"{C} {earlier} and had returned before {D} {then}"
+    if by_process:
+        text += ", in one process"
     return Reason(key, f"{order}: {text}", (one, other))
 
 

@@ -33,7 +33,8 @@ def read_result(state: Any) -> str:
     if not isinstance(state, list | tuple):
         return value(state)
     kept = state if len(state) <= MAX_ELEMENTS else state[-MAX_ELEMENTS + 1 :]
-    return "[" + " ".join([*["..."] * (len(kept) < len(state)), *map(value, kept)]) + "]"
+    omitted = ["..."] if len(kept) < len(state) else []
+    return "[" + " ".join([*omitted, *map(value, kept)]) + "]"
 
 
 def step(each: Sequence[Any], known: bool = True) -> str:

@@ -62,9 +62,10 @@ def varied_options(experiment: Experiment, given: Collection[str]) -> tuple[str,
     if not experiment.simulated:
         return ()
     has_triggers = experiment.swarm and any(map(is_triggered, load_kinds(experiment.fault_kinds).values()))
-    return tuple(
-        name for name in (*SIZE_OPTIONS, "final-restart", *["focus"] * bool(has_triggers)) if name not in given
-    )
+    names = [*SIZE_OPTIONS, "final-restart"]
+    if has_triggers:
+        names.append("focus")
+    return tuple(name for name in names if name not in given)
 
 
 def with_choices(experiment: Experiment, seed: int, choices: Mapping[str, Any]) -> Experiment:

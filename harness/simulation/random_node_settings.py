@@ -85,7 +85,8 @@ def apply_settings(config: NodeSettings, settings: Sequence[str]) -> NodeSetting
         except ValueError:
             changes[name] = -1
         if not 0 <= changes[name] < float("inf"):
-            raise BadInput(f"The node setting {name} must be a non-negative {'whole ' * is_whole}number, not {text!r}.")
+            kind = "whole number" if is_whole else "number"
+            raise BadInput(f"The node setting {name} must be a non-negative {kind}, not {text!r}.")
     try:
         return replace(config, **changes)
     except ValueError as error:

@@ -88,7 +88,7 @@ def render_curve(curve: Curve, width: int = 80) -> str:
     rows = [_row(point, curve.step) for point in curve.points]
     head = f"{curve.failure}: detected at {curve.showed_s:.3f} s"
     below = [curve.answer, *_events(curve.step)]
-    paragraphs = [textwrap.fill(text, width, subsequent_indent="  " * (text != curve.answer)) for text in below]
+    paragraphs = [textwrap.fill(text, width, subsequent_indent="" if text == curve.answer else "  ") for text in below]
     return "\n".join([head, "", f"{'fork at':>11}   failing forks", *rows, "", *paragraphs])
 
 

@@ -273,7 +273,8 @@ def _fifo(queue: tuple[Any, ...], step: Step) -> Iterator[Any]:
         if not step.known or step.response == ("array", *queue):
             yield ()
     elif not queue:
-        yield from [()] * (not step.known or step.response is None)
+        if not step.known or step.response is None:
+            yield ()
     elif _takes(step, queue[0]):
         yield queue[1:]
 
@@ -285,7 +286,8 @@ def _unordered(bag: tuple[Any, ...], step: Step) -> Iterator[Any]:
         if not step.known or _sorted(step.response[1:]) == bag:
             yield ()
     elif not bag:
-        yield from [()] * (not step.known or step.response is None)
+        if not step.known or step.response is None:
+            yield ()
     else:
         for at, element in enumerate(bag):
             if _takes(step, element):
@@ -296,7 +298,8 @@ def _stack(stack: tuple[Any, ...], step: Step) -> Iterator[Any]:
     if step.f == "push":
         yield (*stack, step.argument)
     elif not stack:
-        yield from [()] * (not step.known or step.response is None)
+        if not step.known or step.response is None:
+            yield ()
     elif _takes(step, stack[-1]):
         yield stack[:-1]
 
@@ -310,7 +313,8 @@ def _set(elements: tuple[Any, ...], step: Step) -> Iterator[Any]:
         yield elements
     elif step.f == "contains":
         _, element, there = step.response
-        yield from [elements] * ((element in elements) == (there == ("boolean", "true")))
+        if (element in elements) == (there == ("boolean", "true")):
+            yield elements
     elif _sorted(step.response[1:]) == elements:
         yield elements
 
@@ -339,7 +343,8 @@ def _mutex(holder: Any, step: Step) -> Iterator[Any]:
 
 def _owner_mutex(holder: Any, step: Step) -> Iterator[Any]:
     if step.f == "release":
-        yield from [None] * (holder == step.process)
+        if holder == step.process:
+            yield None
     elif holder is None:
         yield step.process
 
@@ -363,7 +368,8 @@ def _fenced_mutex(state: tuple[Any, ...], step: Step) -> Iterator[Any]:
     elif holder is not None:
         shown = step.argument
         if shown is None:
-            yield from [(None, None, last)] * (holder == step.process)
+            if holder == step.process:
+                yield (None, None, last)
         elif shown == token or (token is None and shown >= last):
             yield (None, None, shown)
 
