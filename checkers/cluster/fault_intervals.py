@@ -7,7 +7,7 @@ fault that had no effect was never active.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
 from raftstorm.checkers.events import Event, EventType
@@ -15,6 +15,8 @@ from raftstorm.checkers.fault_effects import Effects, effects_of
 
 HEAL: Final = "heal"
 """The nemesis event that heals all faults at the end of the main phase."""
+NEVER_NS: Final = 1 << 62
+"""The end of a period that does not end."""
 
 
 @dataclass
@@ -29,6 +31,8 @@ class FaultInterval:
     ended: Event | None = None
     healed: Event | None = None
     """The event that confirmed the healing: `ended`, or else the final heal."""
+    recorded: list[Event] = field(default_factory=list)
+    """All events of the fault, including those of earlier attempts to heal it."""
 
     @property
     def events(self) -> list[Event]:
@@ -70,6 +74,16 @@ class FaultInterval:
     def from_ns(self) -> int:
         return self.events[0].time if self.events else 0
 
+    @property
+    def confirmed_ns(self) -> int | None:
+        """When the fault was confirmed to be in effect, or None if that remained uncertain."""
+        return self.begun.time if self.begun is not None and self.effective else None
+
+    @property
+    def until_ns(self) -> int:
+        """When healing was confirmed, or NEVER_NS."""
+        return self.to_ns(NEVER_NS)
+
     def to_ns(self, end_ns: int) -> int:
         """Returns when healing was confirmed, or `end_ns` if it never was."""
         return max(end_ns, self.from_ns) if self.healed is None else self.healed.time
@@ -99,7 +113,14 @@ def fault_intervals(nemesis: Iterable[Event], interval: type[F]) -> list[F]:
     return list(faults.values())
 
 
+def injected_faults(nemesis: Iterable[Event]) -> list[FaultInterval]:
+    """Returns the faults that took effect, or may have, in the order in which their injections completed."""
+    faults = [fault for fault in fault_intervals(nemesis, FaultInterval) if fault.begun and fault.in_force]
+    return sorted(faults, key=lambda fault: fault.begun.index if fault.begun else 0)
+
+
 def _attach(fault: FaultInterval, event: Event) -> None:
+    fault.recorded.append(event)
     value = event.value if isinstance(event.value, dict) else {}
     ends = value.get("action") == "end" or (fault.begun is not None and "action" not in value)
     invoked = event.type is EventType.INVOKE

@@ -65,7 +65,7 @@ class Availability:
         recovered = recovery.rows()
         for own in by_group.values():
             _keep_slower(recovered, Recovery(own, recording.history.nemesis).rows(), own)
-        failovers = measure_failovers(operations, recovery.windows, recording.statuses, recovery.pauses)
+        failovers = measure_failovers(operations, recovery.faults, recording.statuses, recovery.pauses)
         findings = Findings()
         self._check_limits(findings, [*rows, *(row | {"name": f"group {row['name']}"} for row in group_rows)])
         warnings = self._check_recoveries(findings, recovered, recovery.last_calls_ns)

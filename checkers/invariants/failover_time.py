@@ -17,19 +17,22 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass
 from itertools import islice
 from math import inf
 from operator import attrgetter
 from statistics import median_high
 from typing import Any, Final, NamedTuple
 
+from raftstorm.checkers.cluster.fault_intervals import FaultInterval
 from raftstorm.checkers.cluster.leadership import MAX_POLL_AGE_NS, ReplicationGroup
 from raftstorm.checkers.cluster.node_timelines import NodeState, timelines_from_statuses
+from raftstorm.checkers.cluster.quorum import reaches_majority
 from raftstorm.checkers.cluster.replication_groups import operations_by_group, polls_by_group, was_in_demand
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.outages import NS, is_served, is_write
-from raftstorm.checkers.invariants.recovery_time import Window, any_overlaps
+from raftstorm.checkers.invariants.recovery_time import Period, any_overlaps
 
 STOPPING: Final = frozenset({Effect.STOPS_PROCESS, Effect.PAUSES_PROCESS})
 OPAQUE: Final = frozenset({Effect.CHANGES_MEMBERSHIP, Effect.RESTARTS_PROCESS})
@@ -49,12 +52,12 @@ class Election(NamedTuple):
 
 def measure_failovers(
     operations: Sequence[Operation],
-    windows: Sequence[Window],
+    faults: Sequence[FaultInterval],
     statuses: Sequence[Status],
-    load_pauses: Sequence[Window] = (),
+    load_pauses: Sequence[Period] = (),
 ) -> list[dict[str, Any]]:
     """Returns one row per failover. `meanwhile` lists further outages that began before the first write succeeded."""
-    outages = [window for window in windows if _stopped(window) or _cut(window) or window.effects & OPAQUE]
+    outages = [fault for fault in faults if _stopped(fault) or _cut(fault) or fault.effects & OPAQUE]
     if not outages:
         return []
     polls = sorted(filter(_is_well_formed, statuses), key=lambda status: status["time"])
@@ -64,52 +67,88 @@ def measure_failovers(
     rows: list[dict[str, Any]] = []
     for name, own in (polls_by_group(polls) or {"": polls}).items():
         if name in writes_of:
-            group = ReplicationGroup(timelines_from_statuses(own), name, windows[0].begin_ns)
-            tiers = [_tiers(own)[0], *supporting]
-            rows += _failovers(group, own, tiers, writes_of[name], outages, load_pauses)
-    order = [window.fault for window in outages]
+            leaders = ReplicationGroup(timelines_from_statuses(own), name, faults[0].from_ns)
+            last_poll_ns = own[-1]["time"] if own else 0
+            group = _Group(leaders, [_tiers(own)[0], *supporting], last_poll_ns, writes_of[name])
+            rows += _failovers(group, outages, load_pauses)
+    order = [fault.id for fault in outages]
     return sorted(rows, key=lambda row: order.index(row["fault"]))
 
 
+@dataclass(frozen=True)
+class _Group:
+    """What is known of one replication group. `tiers` are its replicas, followed by the supporting tiers."""
+
+    leaders: ReplicationGroup
+    tiers: Sequence[Set[str]]
+    last_poll_ns: int
+    writes: Sequence[Operation]
+
+
 def _failovers(
-    group: ReplicationGroup,
-    polls: Sequence[Status],
-    tiers: Sequence[Set[str]],
-    writes: Sequence[Operation],
-    outages: Sequence[Window],
-    load_pauses: Sequence[Window],
+    group: _Group, outages: Sequence[FaultInterval], load_pauses: Sequence[Period]
 ) -> Iterator[dict[str, Any]]:
-    served = sorted(filter(is_served, writes), key=attrgetter("done_ns"))
-    last_write_ns = max((write.invoke.time for write in writes), default=0)
-    for index, window in enumerate(outages):
-        if window.confirmed_ns is None or last_write_ns <= window.confirmed_ns:
+    served = sorted(filter(is_served, group.writes), key=attrgetter("done_ns"))
+    last_write_ns = max((write.invoke.time for write in group.writes), default=0)
+    for index, fault in enumerate(outages):
+        if fault.confirmed_ns is None or last_write_ns <= fault.confirmed_ns:
             continue
-        start_ns = window.confirmed_ns if any(map(window.details.get, DEFERRED)) else window.begin_ns
-        leader = group.leader_at(start_ns)
-        active = [other for other in outages[:index] if other.end_ns > start_ns]
-        if leader is None or not _removes_leader(window, active, leader.node, tiers):
+        start_ns = fault.confirmed_ns if any(map(fault.details.get, DEFERRED)) else fault.from_ns
+        leader = group.leaders.leader_at(start_ns)
+        active = [other for other in outages[:index] if other.until_ns > start_ns]
+        if leader is None or not _removes_leader(fault, active, leader.node, group.tiers):
             continue
-        election = _next_election(group, leader, start_ns)
-        elected = bool(tiers[1:] or group.name) and election is not None and election.seen_ns <= window.end_ns
-        if not _with_quorum(tiers[0], tiers[1:] if elected else tiers, [*active, window]):
+        election, later = _next_election(group.leaders, leader, start_ns), outages[index + 1 :]
+        if not _can_elect(group, fault, active, election) or _outlasts(group, leader.node, fault, later, election):
             continue
-        later = [other.begin_ns for other in outages[index + 1 :] if other.begin_ns > window.end_ns]
-        settled_ns = min(window.end_ns + MAX_POLL_AGE_NS, polls[-1]["time"], *later)
-        if (election is None or election.seen_ns > settled_ns) and _next_leader(group, settled_ns) == leader.node:
-            continue
-        end_ns = election and _first_write_ns(served, window.confirmed_ns, election.after_ns, leader.node)
+        end_ns = None
+        if election is not None:
+            end_ns = _first_write_ns(served, fault.confirmed_ns, election.after_ns, leader.node)
         if any_overlaps(load_pauses, start_ns, inf if end_ns is None else end_ns):
             continue
-        if group.name and election and not was_in_demand(writes, election.seen_ns, end_ns or polls[-1]["time"]):
-            continue
-        yield {
-            "fault": window.fault,
-            "kind": window.kind,
-            "leader": leader.node,
-            "began_s": round(start_ns / NS, 3),
-            "failover_ms": None if end_ns is None else round((end_ns - start_ns) / 1e6, 1),
-            "meanwhile": [other.fault for other in outages[index + 1 :] if end_ns is None or other.begin_ns < end_ns],
-        } | ({"group": group.name} if group.name else {})
+        if not _was_idle(group, election, end_ns):
+            yield _row(group.leaders.name, fault, leader.node, start_ns, end_ns, later)
+
+
+def _can_elect(group: _Group, fault: FaultInterval, active: Sequence[FaultInterval], election: Election | None) -> bool:
+    """Returns True if some replica keeps the majorities that a leader needs during a fault."""
+    replicas, *supporting = group.tiers
+    was_elected = election is not None and election.seen_ns <= fault.until_ns
+    elected_by_others = was_elected and bool(supporting or group.leaders.name)
+    return bool(_with_quorum(replicas, supporting if elected_by_others else group.tiers, [*active, fault]))
+
+
+def _outlasts(
+    group: _Group, leader: str, fault: FaultInterval, later: Sequence[FaultInterval], election: Election | None
+) -> bool:
+    """Returns True if the leader was not replaced during a fault, and still led after it."""
+    next_outages_ns = [other.from_ns for other in later if other.from_ns > fault.until_ns]
+    settled_ns = min(fault.until_ns + MAX_POLL_AGE_NS, group.last_poll_ns, *next_outages_ns)
+    was_replaced = election is not None and election.seen_ns <= settled_ns
+    return not was_replaced and _next_leader(group.leaders, settled_ns) == leader
+
+
+def _was_idle(group: _Group, election: Election | None, end_ns: int | None) -> bool:
+    """Returns True if clients were busy with other groups, so that the first write says nothing about this one."""
+    if not group.leaders.name or election is None:
+        return False
+    return not was_in_demand(group.writes, election.seen_ns, end_ns or group.last_poll_ns)
+
+
+def _row(
+    group: str, fault: FaultInterval, leader: str, start_ns: int, end_ns: int | None, later: Sequence[FaultInterval]
+) -> dict[str, Any]:
+    row: dict[str, Any] = {
+        "fault": fault.id,
+        "kind": fault.kind,
+        "leader": leader,
+        "began_s": round(start_ns / NS, 3),
+        "failover_ms": None if end_ns is None else round((end_ns - start_ns) / 1e6, 1),
+        "meanwhile": [other.id for other in later if end_ns is None or other.from_ns < end_ns],
+    }
+    if group:
+        row["group"] = group
+    return row
 
 
 def summarize_failovers(rows: Iterable[Mapping[str, Any]]) -> dict[str, float] | None:
@@ -157,34 +196,24 @@ def _first_write_ns(served: Sequence[Operation], invoked_ns: int, done_after_ns:
     return next((op.done_ns for op in writes if op.invoke.time > invoked_ns and op.node != old_leader), None)
 
 
-def _removes_leader(window: Window, active: Sequence[Window], leader: str, tiers: Sequence[Set[str]]) -> bool:
-    if any(other.effects & OPAQUE for other in (*active, window)):
+def _removes_leader(
+    fault: FaultInterval, active: Sequence[FaultInterval], leader: str, tiers: Sequence[Set[str]]
+) -> bool:
+    if any(other.effects & OPAQUE for other in (*active, fault)):
         return False
-    return bool(_with_quorum({leader}, tiers, active) - _with_quorum({leader}, tiers, [*active, window]))
+    return bool(_with_quorum({leader}, tiers, active) - _with_quorum({leader}, tiers, [*active, fault]))
 
 
-def _with_quorum(nodes: Set[str], tiers: Sequence[Set[str]], faults: Sequence[Window]) -> set[str]:
+def _with_quorum(nodes: Set[str], tiers: Sequence[Set[str]], faults: Sequence[FaultInterval]) -> set[str]:
     """Returns the running nodes that can exchange messages with a majority of every tier, counting themselves."""
     stopped = {node for fault in faults for node in _stopped(fault)}
     cut = {link for fault in faults for link in _cut(fault)}
-    return {
-        node
-        for node in nodes - stopped
-        if all(
-            2 * sum(cut.isdisjoint((f"{node}->{peer}", f"{peer}->{node}")) for peer in tier - stopped) > len(tier)
-            for tier in tiers
-        )
-    }
+    return {node for node in nodes - stopped if all(reaches_majority(node, tier, cut, stopped) for tier in tiers)}
 
 
-def _stopped(fault: Window) -> list[str]:
-    return _names(fault, "targets") if fault.effects & STOPPING else []
+def _stopped(fault: FaultInterval) -> list[str]:
+    return fault.names("targets") if fault.effects & STOPPING else []
 
 
-def _cut(fault: Window) -> list[str]:
-    return _names(fault, "links" if fault.details.get("clogged") else "cut")
-
-
-def _names(fault: Window, key: str) -> list[str]:
-    value = fault.details.get(key)
-    return [*map(str, value)] if isinstance(value, list | tuple) else []
+def _cut(fault: FaultInterval) -> list[str]:
+    return fault.names("links" if fault.details.get("clogged") else "cut")

@@ -17,13 +17,13 @@ from itertools import accumulate
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.cluster.fault_intervals import FaultInterval, injected_faults
 from raftstorm.checkers.cluster.leadership import polled_groups
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
-from raftstorm.checkers.invariants.recovery_time import Window, windows
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
@@ -131,9 +131,9 @@ def _follows(earlier: Operation, later: Operation) -> bool:
     return later.invoke.time - completed_ns(earlier) <= MAX_GAP_NS
 
 
-def _disturbances(recording: Recording) -> list[Window]:
+def _disturbances(recording: Recording) -> list[FaultInterval]:
     """Returns the faults that may delay an expiry. A wrong clock must not."""
-    return [window for window in windows(recording.history.nemesis) if window.effects != {Effect.SKEWS_CLOCK}]
+    return [fault for fault in injected_faults(recording.history.nemesis) if fault.effects != {Effect.SKEWS_CLOCK}]
 
 
 def _calm_periods(recording: Recording) -> list[_Period]:
@@ -144,7 +144,7 @@ def _calm_periods(recording: Recording) -> list[_Period]:
     previous_ns, previous_leadership = 0, None
     for time_ns, node, term in polls:
         continues = (node, term) == previous_leadership and time_ns - previous_ns <= MAX_GAP_NS
-        if continues and not any(fault.begin_ns <= time_ns and previous_ns <= fault.end_ns for fault in faults):
+        if continues and not any(fault.from_ns <= time_ns and previous_ns <= fault.until_ns for fault in faults):
             periods[-1] = periods[-1]._replace(end_ns=time_ns)
         else:
             periods.append(_Period(time_ns, time_ns, node))

@@ -21,12 +21,12 @@ from itertools import accumulate, groupby
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.cluster.fault_intervals import FaultInterval, injected_faults
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.operation_text import at, seconds, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
-from raftstorm.checkers.invariants.recovery_time import Window, windows
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
@@ -53,7 +53,7 @@ class LeaseTimes:
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings = Findings()
         changes = renewals = 0
-        stalls = [window for window in windows(recording.history.nemesis) if window.effects & _STALLS]
+        stalls = [fault for fault in injected_faults(recording.history.nemesis) if fault.effects & _STALLS]
         if recording.history.timed:
             for key, operations in by_key(recording.history.operations).items():
                 budget.spend()
@@ -93,7 +93,12 @@ class LeaseTimes:
         findings.add("lease-ended-early", describe, key=key, tokens=[before.value, after.value])
 
     def _report_renewal(
-        self, findings: Findings, key: str | None, renewal: Operation, witness: Operation, stalls: Sequence[Window]
+        self,
+        findings: Findings,
+        key: str | None,
+        renewal: Operation,
+        witness: Operation,
+        stalls: Sequence[FaultInterval],
     ) -> None:
         token, ended_ns = renewal.invoke.value, completed_ns(witness)
 
@@ -108,7 +113,7 @@ class LeaseTimes:
             )
             # A leader that wakes up with overdue timers is a different bug from one in an orderly change of leader.
             since_ns = min(renewal.invoke.time, ended_ns) - self.lasts_s * 1e9
-            if any(stall.begin_ns < ended_ns and stall.end_ns > since_ns for stall in stalls):
+            if any(stall.from_ns < ended_ns and stall.until_ns > since_ns for stall in stalls):
                 text += "; a server had just been paused or had a faulty disk"
             return text, (renewal, witness)
 

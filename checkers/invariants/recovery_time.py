@@ -9,16 +9,14 @@ A time during which the load was paused says nothing about the system, and is le
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
 from itertools import zip_longest
 from typing import Any, Final
 
 import numpy as np
 
-from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, fault_intervals
+from raftstorm.checkers.cluster.fault_intervals import HEAL, NEVER_NS, FaultInterval, injected_faults
 from raftstorm.checkers.events import LOAD, Event, EventType
-from raftstorm.checkers.fault_effects import Effects, effects_of
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.outages import NS, Times, idle_periods, is_served, is_write
 
@@ -27,64 +25,31 @@ TIMES: Final = ("first_ok_ms", "first_write_ms", "normal_ms")
 PAUSED_LOAD: Final = "paused load"
 
 
-@dataclass
-class Window:
-    """The period in which a fault was active, from its injection request until its removal was confirmed."""
-
-    fault: str
-    kind: str
-    begin_ns: int
-    end: Event | None = None
-    confirmed_ns: int | None = None
-    """When the fault was confirmed to be in effect; None if that remained uncertain."""
-    details: Mapping[str, Any] = field(default_factory=dict)
-    effects: Effects = frozenset()
-
-    @property
-    def end_ns(self) -> int:
-        return 1 << 62 if self.end is None else self.end.time
+Period = tuple[int, int]
+"""A beginning and an end, in nanoseconds."""
 
 
-def windows(nemesis: Sequence[Event]) -> list[Window]:
-    """Returns the active periods of the faults that took effect, or may have, in order of injection."""
-    begun = [
-        (fault.begun, fault) for fault in fault_intervals(nemesis, FaultInterval) if fault.begun and fault.in_force
-    ]
-    return [
-        Window(
-            fault.id,
-            fault.kind,
-            fault.from_ns,
-            fault.healed,
-            event.time if fault.effective else None,
-            fault.details,
-            effects_of(event),
-        )
-        for event, fault in sorted(begun, key=lambda each: each[0].index)
-    ]
-
-
-def load_pauses(nemesis: Sequence[Event]) -> list[Window]:
+def load_pauses(nemesis: Sequence[Event]) -> list[Period]:
     """Returns the periods in which the load was set to 0."""
     changes = [event for event in nemesis if event.f == LOAD and event.fault is None and isinstance(event.value, dict)]
     return [
-        Window(PAUSED_LOAD, LOAD, change.time, following)
+        (change.time, NEVER_NS if following is None else following.time)
         for change, following in zip_longest(changes, changes[1:])
         if change.value.get("per_second") == 0
     ]
 
 
-def any_overlaps(periods: Sequence[Window], begin_ns: int, end_ns: float) -> bool:
-    return any(period.begin_ns < end_ns and period.end_ns > begin_ns for period in periods)
+def any_overlaps(periods: Sequence[Period], begin_ns: int, end_ns: float) -> bool:
+    return any(begin < end_ns and end > begin_ns for begin, end in periods)
 
 
 class Recovery:
     """Computes recovery times from all operations of a run."""
 
     def __init__(self, operations: Sequence[Operation], nemesis: Sequence[Event]) -> None:
-        self.windows = windows(nemesis)
+        self.faults = injected_faults(nemesis)
         self.pauses = load_pauses(nemesis)
-        self._unmeasured = [*((each.begin_ns, each.end_ns) for each in self.pauses), *idle_periods(operations)]
+        self._unmeasured = [*self.pauses, *idle_periods(operations)]
         served = sorted(
             (op.completion.index, op.done_ns, is_write(op))
             for op in operations
@@ -115,37 +80,37 @@ class Recovery:
         seconds = min([self.last_calls_ns[0], *healed]) // NS
         requests = _per_second(np.array([op.invoke.time for op in operations], dtype=np.int64), seconds)
         calm = requests > 0
-        for window in self.windows:
-            calm[window.begin_ns // NS : min(window.end_ns // NS + 1, seconds)] = False
+        for fault in self.faults:
+            calm[fault.from_ns // NS : min(fault.until_ns // NS + 1, seconds)] = False
         return float(np.median(_per_second(self._times, seconds)[calm])) if calm.any() else None
 
     def rows(self) -> list[dict[str, Any]]:
-        return [self._row(window) for window in self.windows]
+        return [self._row(fault) for fault in self.faults]
 
-    def _row(self, window: Window) -> dict[str, Any]:
-        row: dict[str, Any] = {"fault": window.fault, "kind": window.kind, "lifted_s": None, **dict.fromkeys(TIMES)}
+    def _row(self, fault: FaultInterval) -> dict[str, Any]:
+        row: dict[str, Any] = {"fault": fault.id, "kind": fault.kind, "lifted_s": None, **dict.fromkeys(TIMES)}
         row["meanwhile"] = []
-        if window.end is None:
+        if fault.healed is None:
             return row
-        row["lifted_s"] = round(window.end.time / NS, 3)
-        times_ns = dict(zip(TIMES, self._times_after(window.end), strict=True))
+        row["lifted_s"] = round(fault.healed.time / NS, 3)
+        times_ns = dict(zip(TIMES, self._times_after(fault.healed), strict=True))
         row |= {name: None if time_ns is None else round(time_ns / 1e6, 1) for name, time_ns in times_ns.items()}
         responses = [time_ns for name, time_ns in times_ns.items() if name != "normal_ms" and time_ns is not None]
-        until_ns = window.end.time + max(responses, default=0)
+        until_ns = fault.healed.time + max(responses, default=0)
         row["meanwhile"] = [
-            other.fault
-            for other in self.windows
-            if other is not window and other.begin_ns <= until_ns and other.end_ns > window.end.time
+            other.id
+            for other in self.faults
+            if other is not fault and other.from_ns <= until_ns and other.until_ns > fault.healed.time
         ]
         for name, time_ns in times_ns.items():
-            if time_ns and self._was_paused(window.end.time, window.end.time + time_ns):
+            if time_ns and self._was_paused(fault.healed.time, fault.healed.time + time_ns):
                 row[name] = None
-        if self._was_paused(window.end.time, until_ns):
+        if self._was_paused(fault.healed.time, until_ns):
             row["meanwhile"].append(PAUSED_LOAD)
         return row
 
     def _was_paused(self, begin_ns: int, end_ns: int) -> bool:
-        return any(begin < end_ns and end > begin_ns for begin, end in self._unmeasured)
+        return any_overlaps(self._unmeasured, begin_ns, end_ns)
 
     def _times_after(self, end: Event) -> tuple[int | None, int | None, int | None]:
         """Returns the nanoseconds until the first response, the first write, and normal throughput."""

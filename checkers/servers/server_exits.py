@@ -137,24 +137,46 @@ def _stops(event: Event) -> dict[str, dict[str, Any]]:
 
 def downtimes(nemesis: Iterable[Event]) -> list[Downtime]:
     """Returns the periods of the faults, and of the final restart, that can make a server exit."""
-    found: dict[str, Downtime] = {}
-    for event in nemesis:
-        effects = effects_of(event)
-        if not effects & (CRASHES | MAKES_SERVERS_QUIT) or not isinstance(event.value, dict):
-            continue
-        undeclared_kind = event.f if declared_effects(event) is None else None
-        downtime = found.setdefault(
-            event.fault or event.f, Downtime(event.value.get("targets", ()), effects, event.time, undeclared_kind)
-        )
-        downtime.graceful |= bool(_stops(event))
-        heals = event.f == FINAL_RESTART or event.value.get("action") == "end"
-        if heals and downtime.healing is None:
-            downtime.healing = event.time
-        if heals and event.type is EventType.FAIL:
-            downtime.end, downtime.heal_failed = None, True
-        elif event.type is (EventType.OK if heals else EventType.FAIL):  # an injection that fails is undone at once
-            downtime.end = event.time
-    return list(found.values())
+    events = [event for event in nemesis if isinstance(event.value, dict)]
+    faults = fault_intervals(events, FaultInterval)
+    periods = [_downtime(fault) for fault in faults if effects_of(fault.recorded[0]) & (CRASHES | MAKES_SERVERS_QUIT)]
+    if restart := [event for event in events if event.f == FINAL_RESTART]:
+        periods.append(_final_downtime(restart[0], restart[-1]))
+    return periods
+
+
+def _downtime(fault: FaultInterval) -> Downtime:
+    request = fault.recorded[0]
+    heals = [event for event in fault.recorded if event.value.get("action") == "end"]
+    end = None
+    if heals and heals[-1].type is EventType.OK:
+        end = heals[-1].time
+    elif fault.begun is not None and fault.begun.type is EventType.FAIL:
+        end = fault.begun.time  # an injection that fails is undone at once
+    heal_failed = any(event.type is EventType.FAIL for event in heals)
+    return Downtime(
+        request.value.get("targets", ()),
+        effects_of(request),
+        request.time,
+        undeclared_kind=fault.kind if declared_effects(request) is None else None,
+        healing=heals[0].time if heals else None,
+        end=None if heal_failed and heals[-1].type is not EventType.OK else end,
+        heal_failed=heal_failed,
+        graceful=any(map(_stops, fault.recorded)),
+    )
+
+
+def _final_downtime(request: Event, latest: Event) -> Downtime:
+    """The final restart is a single action, so it heals from its beginning."""
+    return Downtime(
+        request.value.get("targets", ()),
+        effects_of(request),
+        request.time,
+        healing=request.time,
+        end=latest.time if latest.type is EventType.OK else None,
+        heal_failed=latest.type is EventType.FAIL,
+        graceful=bool(_stops(latest)),
+    )
 
 
 def is_crash(exited: ServerExit, periods: Iterable[Downtime]) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from raftstorm.checkers.cluster.quorum import reaches_majority
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.results.model.fault_intervals import Fault
 
@@ -61,7 +62,5 @@ def cut_links(faults: Sequence[Fault], time: int) -> set[str]:
 
 
 def _is_isolated(node: str, time: int, partitions: Sequence[Fault], nodes: Sequence[str]) -> bool:
-    links = cut_links(partitions, time)
-    others = [other for other in nodes if other != node]
-    reached = [other for other in others if not {f"{node}->{other}", f"{other}->{node}"} & links]
-    return bool(others) and len(reached) + (node in nodes) <= len(nodes) // 2
+    has_peers = any(other != node for other in nodes)
+    return has_peers and not reaches_majority(node, nodes, cut_links(partitions, time))

@@ -7,10 +7,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from raftstorm.checkers.cluster.fault_intervals import FaultInterval
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.failover_time import measure_failovers, summarize_failovers
-from raftstorm.checkers.invariants.recovery_time import Recovery, Window, load_pauses
+from raftstorm.checkers.invariants.recovery_time import Recovery, load_pauses
 from raftstorm.harness import plugins
 from tests.checkers.invariants.test_availability import timed
 
@@ -34,10 +35,14 @@ OPERATIONS = [
 ]
 
 
-def fault(kind: str, at_s: float = 2.0, **details: Any) -> Window:
-    window = Window(f"{kind}@{at_s}", kind, round(at_s * 1e9), confirmed_ns=round((at_s + 0.1) * 1e9), details=details)
-    window.effects = plugins.load("fault", kind).effects
-    return window
+def fault(kind: str, at_s: float = 2.0, **details: Any) -> FaultInterval:
+    effects = sorted(plugins.load("fault", kind).effects)
+    begin = Event(
+        index=0, time=round(at_s * 1e9), process=NEMESIS, type=EventType.INVOKE, f=kind, value=details, effects=effects
+    )
+    return FaultInterval(
+        f"{kind}@{at_s}", kind, begin, replace(begin, type=EventType.OK, time=round((at_s + 0.1) * 1e9))
+    )
 
 
 KILL_LEADER = fault("kill", targets=["n1"])
@@ -59,7 +64,9 @@ KILL_LEADER = fault("kill", targets=["n1"])
         ([fault("membership", 1.5, targets=["n2"]), KILL_LEADER], []),
     ],
 )
-def test_only_faults_that_remove_the_leader_and_leave_a_quorum_count(faults: list[Window], times_ms: list[int]) -> None:
+def test_only_faults_that_remove_the_leader_and_leave_a_quorum_count(
+    faults: list[FaultInterval], times_ms: list[int]
+) -> None:
     assert [row["failover_ms"] for row in measure_failovers(timed(OPERATIONS).operations, faults, STATUSES)] == times_ms
 
 
@@ -99,7 +106,7 @@ LOCKS = [{"time": 10**9, "node": f"e{n}", "role": "supporting", "tier": "etcd"} 
         ([fault("kill", targets=["e1", "e2", "e3"])], []),
     ],
 )
-def test_each_tier_has_its_own_majority(faults: list[Window], times_ms: list[int]) -> None:
+def test_each_tier_has_its_own_majority(faults: list[FaultInterval], times_ms: list[int]) -> None:
     rows = measure_failovers(timed(OPERATIONS).operations, faults, [*LOCKS, *STATUSES])
     assert [row["failover_ms"] for row in rows] == times_ms
 
@@ -115,7 +122,7 @@ def test_disturbed_and_unfinished_failovers_are_listed_but_not_summarized() -> N
 
 def times_of_healed_partition(statuses: list[dict[str, Any]]) -> list[float | None]:
     window = fault("partition", cut=["n1->n2", "n1->n3"])
-    window.end = Event(index=0, time=3 * 10**9, process=NEMESIS, type=EventType.OK, f="partition", value=None)
+    window.healed = Event(index=0, time=3 * 10**9, process=NEMESIS, type=EventType.OK, f="partition", value=None)
     rows = measure_failovers(timed(OPERATIONS).operations, [window], [*polls(1, statuses[0]["term"], "n1"), *statuses])
     return [row["failover_ms"] for row in rows]
 
