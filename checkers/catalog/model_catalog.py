@@ -298,27 +298,40 @@ def _candidates(history: History) -> Sequence[str]:
     if functions == {"txn"} and isinstance(history.operations[0].invoke.value, dict):
         return ("etcd",)
     if "write" in functions and functions <= {"read", "write"}:
-        events = [*islice(history.events, SAMPLE_SIZE)]
-        with_lists = {e.f for e in events if e.type is EventType.OK and isinstance(e.value, list)}
-        return ("register", "causal-reverse") if with_lists == {"read"} else ("register",)
-    if functions & {"get", "put"} and functions <= {
-        *MODELS["cas-register"].functions,
-        *MODELS["cas-register"].rewrites,
-    }:
-        values = (event.value for event in islice(history.events, SAMPLE_SIZE) if event.f in ("get", "put"))
-        if not (functions <= {*MODELS["kv"].functions} and all(isinstance(each, str | None) for each in values)):
-            return ("cas-register" if "cas" in functions else "register",)
-    if functions == {"add", "read"}:
-        reads = [op for op in history.operations if op.f == "read" and op.outcome is EventType.OK]
-        kinds = {type(op.value) for op in reads if op.value is not None}
-        # Marked final reads suggest that the system guarantees only convergence.
-        final = any(op.invoke.final for op in reads)
-        if kinds == {int}:
-            return ("counter", "g-counter", "pn-counter") if final else ("counter",)
-        if kinds == {list}:
-            return ("set", "g-set") if final else ("set",)
+        return ("register", "causal-reverse") if _only_reads_return_lists(history) else ("register",)
+    if _is_register_with_get_and_put(history):
+        return ("cas-register" if "cas" in functions else "register",)
+    if functions == {"add", "read"} and (models := _counter_or_set_models(history)):
+        return models
     models = [name for name, model in MODELS.items() if functions <= {*model.functions}]
     return ("set",) if "remove" in functions and "set" in models else models
+
+
+def _only_reads_return_lists(history: History) -> bool:
+    events = islice(history.events, SAMPLE_SIZE)
+    return {event.f for event in events if event.type is EventType.OK and isinstance(event.value, list)} == {"read"}
+
+
+def _is_register_with_get_and_put(history: History) -> bool:
+    """A history that the kv model fits, with its string values, is not."""
+    functions, register = history.functions, MODELS["cas-register"]
+    if not functions & {"get", "put"} or not functions <= {*register.functions, *register.rewrites}:
+        return False
+    values = (event.value for event in islice(history.events, SAMPLE_SIZE) if event.f in ("get", "put"))
+    fits_kv = functions <= {*MODELS["kv"].functions} and all(isinstance(each, str | None) for each in values)
+    return not fits_kv
+
+
+def _counter_or_set_models(history: History) -> Sequence[str]:
+    reads = [op for op in history.operations if op.f == "read" and op.outcome is EventType.OK]
+    kinds = {type(op.value) for op in reads if op.value is not None}
+    # Marked final reads suggest that the system guarantees only convergence.
+    final = any(op.invoke.final for op in reads)
+    if kinds == {int}:
+        return ("counter", "g-counter", "pn-counter") if final else ("counter",)
+    if kinds == {list}:
+        return ("set", "g-set") if final else ("set",)
+    return ()
 
 
 def _transaction_models(history: History) -> Sequence[str]:

@@ -102,16 +102,7 @@ def _nodes_reached(recording: Recording, run: RunOutline) -> Iterator[Finding]:
     idle = [node for node in run.client_nodes if not any(map(is_served, by_node[node]))]
     unreached = [node for node in idle if not _answers(by_node[node], node in running)]
     if unreached:
-        error = _commonest_error(op for node in unreached for op in by_node[node])
-        # If other nodes answered on their client ports, these more likely never joined the cluster.
-        others_answered = len(unreached) < len(run.client_nodes)
-        remedy = (
-            "See their logs, and check their client ports."
-            if others_answered
-            else "Check the client port of each node."
-        )
-        text = f"Clients never reached {', '.join(unreached)} ({error}). {remedy}"
-        yield Gap("unreached-nodes", text, False, len(unreached))
+        yield _unreached_gap(unreached, by_node, run)
     if unused := [node for node in idle if not by_node[node] and node not in unreached]:
         yield Gap("unused-nodes", f"No client used {', '.join(unused)}. Raise --concurrency.", count=len(unused))
     lapsed = [*_lapsed_nodes(recording, run, {node: by_node[node] for node in run.client_nodes if node not in idle})]
@@ -120,6 +111,16 @@ def _nodes_reached(recording: Recording, run: RunOutline) -> Iterator[Finding]:
         errors = ", ".join(dict.fromkeys(_commonest_error(by_node[node]) for node in idle))
         rejecting = f"; {', '.join(idle)} rejected every request ({errors})" if idle else ""
         yield f"Clients reached every node{rejecting}."
+
+
+def _unreached_gap(unreached: Sequence[str], by_node: Mapping[str | None, list[Operation]], run: RunOutline) -> Gap:
+    error = _commonest_error(op for node in unreached for op in by_node[node])
+    remedy = "Check the client port of each node."
+    # If other nodes answered on their client ports, these more likely never joined the cluster.
+    if len(unreached) < len(run.client_nodes):
+        remedy = "See their logs, and check their client ports."
+    text = f"Clients never reached {', '.join(unreached)} ({error}). {remedy}"
+    return Gap("unreached-nodes", text, False, len(unreached))
 
 
 def _lapsed_nodes(recording: Recording, run: RunOutline, served: Mapping[str, Sequence[Operation]]) -> Iterator[Gap]:
@@ -164,18 +165,21 @@ def _leader_changes(recording: Recording, run: RunOutline) -> Iterator[Finding]:
     disturbed = any(event.fault is not None and event.type is EventType.OK for event in recording.history.nemesis)
     remedy = "lengthen your faults" if run.chosen_faults else "raise --nemesis-interval and --time-limit"
     advice = f"Faults must hit the leader for longer than its election timeout: {remedy}."
-    if "" not in groups:
-        located = set(key_groups(recording.statuses).values())
-        used = [name for name in groups if name in located]
-        yield from _groups_used(list(groups), used)
-        if changed := [name for name, group in groups.items() if disturbed and _changed_leader(group, run)]:
-            yield f"Faults caused a change of leader in {_listed(changed)}."
-        if disturbed and (
-            kept := [name for name in used or groups if groups[name].leaderships and name not in changed]
-        ):
-            yield Gap("undisturbed-leader", f"No failover was tested in {_listed(kept)}. {advice}", count=len(kept))
+    if "" in groups:
+        yield from _single_leader_changes(groups[""], run, disturbed, advice)
         return
-    group = groups[""]
+    located = set(key_groups(recording.statuses).values())
+    used = [name for name in groups if name in located]
+    yield from _groups_used(list(groups), used)
+    if not disturbed:
+        return
+    if changed := [name for name, group in groups.items() if _changed_leader(group, run)]:
+        yield f"Faults caused a change of leader in {_listed(changed)}."
+    if kept := [name for name in used or groups if groups[name].leaderships and name not in changed]:
+        yield Gap("undisturbed-leader", f"No failover was tested in {_listed(kept)}. {advice}", count=len(kept))
+
+
+def _single_leader_changes(group: ReplicationGroup, run: RunOutline, disturbed: bool, advice: str) -> Iterator[Finding]:
     if len(group.usual_leaders) > 1:
         yield Gap("undeclared-groups", f"{len(group.usual_leaders)} nodes led without any fault. {DECLARE_GROUPS}")
     if disturbed and _changed_leader(group, run):
@@ -212,7 +216,7 @@ def _groups_used(groups: Sequence[str], used: Sequence[str]) -> Iterator[Finding
 
 def _listed(groups: Sequence[str]) -> str:
     more = f" and {len(groups) - 3:,} more" if len(groups) > 4 else ""
-    return f"group{'s' * (len(groups) > 1)} {', '.join(groups[:3] if more else groups)}{more}"
+    return f"group{'s' if len(groups) > 1 else ''} {', '.join(groups[:3] if more else groups)}{more}"
 
 
 def _outage(operations: Sequence[Operation], run: RunOutline) -> Iterator[Finding]:

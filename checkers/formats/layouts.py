@@ -137,7 +137,9 @@ def merged(tables: Mapping[str, Table], given: FieldMap) -> tuple[Table, str]:
             column += table.columns.get(name, [UNSET] * len(table.lines))
     if is_shared or "process" not in fields:
         whole.columns[fields.get("process", "process")] = files
-    lines = ", ".join(starts[1:6]) + ", and so on" * (len(starts) > 6)
+    lines = ", ".join(starts[1:6])
+    if len(starts) > 6:
+        lines += ", and so on"
     return whole, f"The {len(tables)} files must share one clock. Lines count through them: {lines}."
 
 
@@ -222,13 +224,21 @@ def drop_zero_values(table: Table, mapping: FieldMap) -> None:
         for f in {*kinds} - {None}:
             mask = [each == f for each in kinds]
             columns = {role: [*compress(table.values(name), mask)] for role, name in names.items()}
-            is_result = f in RETURNING or f == "acquire"
-            carriers = ("output", "value") if is_result else () if f == "delete" else ("input", "value", "new")
-            present = [role for role in carriers if any(each is not None for each in columns.get(role, ()))]
-            used = next((role for role in present if any(columns[role])), next(iter(present), None))
-            for role, values in columns.items():
-                is_zero = not any(values) and any(each is not None for each in values)
-                is_response = any(each is False for each in values)
-                if is_zero and role != used and not is_response and (f, role) != ("cas", "expected"):
-                    column = table.columns[names[role]]
-                    table.columns[names[role]] = [None if own else each for own, each in zip(mask, column, strict=True)]
+            for role in _unused_roles(f, columns):
+                column = table.columns[names[role]]
+                table.columns[names[role]] = [None if own else each for own, each in zip(mask, column, strict=True)]
+
+
+def _unused_roles(f: str, columns: dict[str, list[Any]]) -> list[str]:
+    """Returns the roles in which all operations of one kind have only a zero value that means nothing."""
+    is_result = f in RETURNING or f == "acquire"
+    carriers = ("output", "value") if is_result else () if f == "delete" else ("input", "value", "new")
+    present = [role for role in carriers if any(each is not None for each in columns.get(role, ()))]
+    used = next((role for role in present if any(columns[role])), next(iter(present), None))
+    unused = []
+    for role, values in columns.items():
+        is_zero = not any(values) and any(each is not None for each in values)
+        is_response = any(each is False for each in values)
+        if is_zero and role != used and not is_response and (f, role) != ("cas", "expected"):
+            unused.append(role)
+    return unused

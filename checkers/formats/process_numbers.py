@@ -60,4 +60,6 @@ def number_processes(records: Sequence[Record]) -> str:
             numbers[name] = next(free)
         record.process = numbers[name]
     listed = ", ".join(f"{number} is {short_repr(name)}" for name, number in islice(numbers.items(), MAX_LISTED))
-    return f"Processes are numbered in order of appearance: {listed}{', and so on' * (len(numbers) > MAX_LISTED)}."
+    return (
+        f"Processes are numbered in order of appearance: {listed}{', and so on' if len(numbers) > MAX_LISTED else ''}."
+    )

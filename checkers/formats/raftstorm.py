@@ -7,7 +7,7 @@ them from records. Anything else, such as named processes or keys inside values,
 from __future__ import annotations
 
 import io
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from itertools import islice
 from typing import Any, Final, Unpack
 
@@ -60,19 +60,26 @@ def decode_standard_lines(data: bytes, given: FieldMap, **options: Unpack[ReadOp
     except HistoryError:
         return None
     unknown, mapping = _unknown_fields(data, history), given.completed((*REQUIRED, "key") if keyed else REQUIRED)
-    results = [event.value for event in sample if event.f in RETURNING and event.type is EventType.OK]
-    if (
-        (unknown and all(result is None for result in results))  # the values may be in an unknown field
-        or any(f == FINAL_READ or given.operation_name(f) != f for f in functions)
-        or not (given.exact_operations or {*history.read_modes} <= {*READ_MODES})
-        or (unknown and _may_matter(unknown, data, keyed or TRANSACTION in functions))
-    ):
+    if _needs_normalizing(history, functions, given):
+        return None
+    if unknown and (_lacks_results(sample) or _may_matter(unknown, data, keyed or TRANSACTION in functions)):
         return None
     if (lazy := as_lazy_events(history.events)) is not None:
         for event in lazy.longer_than(2 * MAX_DEPTH):
             reject_deep(history.line_of(event.index), [event.value])
     history = note_backward_times(history).with_remark(unused_fields_remark({*unknown} - OWN_FIELDS))
     return apply_nil_meaning(history.annotated(mapping=mapping.entries()), options.get("ignore_nil_reads"))
+
+
+def _needs_normalizing(history: History, functions: Iterable[str], given: FieldMap) -> bool:
+    if any(f == FINAL_READ or given.operation_name(f) != f for f in functions):
+        return True
+    return not (given.exact_operations or {*history.read_modes} <= {*READ_MODES})
+
+
+def _lacks_results(sample: Iterable[Event]) -> bool:
+    """Returns True if no operation returns a value, so that the values may be in an unknown field."""
+    return all(event.value is None for event in sample if event.f in RETURNING and event.type is EventType.OK)
 
 
 def _is_standard(sample: Sequence[Event], keyed: bool) -> bool:

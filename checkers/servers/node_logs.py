@@ -19,7 +19,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.servers.server_exits import MAKES_SERVERS_QUIT, downtimes
-from raftstorm.checkers.servers.stack_traces import MAX_LINES, bounded, last_crash, logged_error, parse_crash
+from raftstorm.checkers.servers.stack_traces import MAX_LINES, Crash, bounded, last_crash, logged_error, parse_crash
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 _CRASH_SIGNAL: Final = r"(?:4|6|7|8|11)\b"
@@ -138,18 +138,25 @@ class NodeLogs:
             if io_failed and not fails and _IO_ERROR.search(f"{line} {quoted}"):
                 reported_through = max(reported_through, number + _ABORT_LINES)
                 continue
-            text = f"{node}, line {number} of its log: {bounded(line)}"
-            if crash and crash.location and fails:
-                # Patterns of --expected quote this text, which has never named a Go function.
-                location = re.sub(r"(\.go:\d+) in .*", r"\1", crash.location)
-                text = f"{node} failed at {location} with {bounded(quoted)} (line {number} of its log)"
-            elif not fails:
-                text = f"line {number} of {node}'s log, with {bounded(quoted.strip())}"
-            details: dict[str, Any] = {"node": node, "line": number, "pattern": name}
-            if name != DECLARED:
-                crash = crash or last_crash([line]) or logged_error(line)
-                details |= {"site": crash.site if crash else name, "frames": [*crash.frames] if crash else []}
-            yield Anomaly(kind="node-failed", text=text, details=details), fails
+            yield _finding(node, number, line, name, crash, fails), fails
+
+
+def _finding(node: str, number: int, line: str, pattern: str, crash: Crash | None, fails: bool) -> Anomaly:
+    """Describes a log line that matched the named pattern. `crash` is the stack trace that begins there, if any."""
+    quoted = crash.error if crash else line
+    if not fails:
+        text = f"line {number} of {node}'s log, with {bounded(quoted.strip())}"
+    elif crash and crash.location:
+        # Patterns of --expected quote this text, which has never named a Go function.
+        location = re.sub(r"(\.go:\d+) in .*", r"\1", crash.location)
+        text = f"{node} failed at {location} with {bounded(quoted)} (line {number} of its log)"
+    else:
+        text = f"{node}, line {number} of its log: {bounded(line)}"
+    details: dict[str, Any] = {"node": node, "line": number, "pattern": pattern}
+    if pattern != DECLARED:
+        crash = crash or last_crash([line]) or logged_error(line)
+        details |= {"site": crash.site if crash else pattern, "frames": [*crash.frames] if crash else []}
+    return Anomaly(kind="node-failed", text=text, details=details)
 
 
 def _candidates(log: str, lines: Sequence[str], patterns: Iterable[re.Pattern[str]]) -> list[int]:

@@ -154,7 +154,24 @@ class _Analysis:
     """A reason not to attempt a proof."""
 
 
-def _result(checker: ListAppend | RwRegister, expected: str, analysis: _Analysis, budget: Budget) -> Result:
+@dataclass(frozen=True)
+class _Decision:
+    """Whether a history satisfies the expected level."""
+
+    violations: list[Anomaly]
+    allowed: list[Anomaly]
+    """The anomalies that only stronger levels forbid."""
+    counts: dict[str, int]
+    """The number of anomalies of each kind."""
+    possible: set[str]
+    """The kinds of anomaly that were found, or whose search was cut short."""
+    reasons: list[str]
+    """Why the level may remain undecided."""
+    gap: str | None
+    """Why the level was not proven."""
+
+
+def _decide(expected: str, analysis: _Analysis, budget: Budget) -> _Decision:
     """Searches the graph for cycles and, if it allows the expected level, tries to prove that level."""
     versions, table, gap = analysis.versions, analysis.versions.table, analysis.gap
     cycles = find(analysis.edges, table, versions.happened, budget)
@@ -175,9 +192,15 @@ def _result(checker: ListAppend | RwRegister, expected: str, analysis: _Analysis
     if gap and not (violations or reasons):
         budget.spend()  # with more time, the result might have been a violation
     reasons += filter(None, [analysis.ambiguity])
-    verdict = Verdict.INVALID if violations else Verdict.UNKNOWN if reasons else Verdict.VALID
-    unproven = verdict is Verdict.VALID and gap is not None
-    method = f"{NOT_PROVEN}: {gap}; checked" if unproven else "dependency graph and version orders, checked"
+    return _Decision(violations, allowed, counts, {*counts, *cycles.incomplete}, reasons, gap)
+
+
+def _result(checker: ListAppend | RwRegister, expected: str, analysis: _Analysis, budget: Budget) -> Result:
+    decision = _decide(expected, analysis, budget)
+    versions, table, counts = analysis.versions, analysis.versions.table, decision.counts
+    verdict = Verdict.INVALID if decision.violations else Verdict.UNKNOWN if decision.reasons else Verdict.VALID
+    unproven = verdict is Verdict.VALID and decision.gap is not None
+    method = f"{NOT_PROVEN}: {decision.gap}; checked" if unproven else "dependency graph and version orders, checked"
     details = {
         "promised": expected,
         "promise": f"Transactions {'are' if expected.endswith('serializable') else 'satisfy'} {expected}.",
@@ -186,7 +209,7 @@ def _result(checker: ListAppend | RwRegister, expected: str, analysis: _Analysis
         "ruled_out": sorted(ruled_out(counts)),
         "weakest_ruled_out": sorted(weakest(ruled_out(counts))),
         "strongest_not_ruled_out": sorted(not_ruled_out(counts)),
-        "beside": [msgspec.to_builtins(anomaly) for anomaly in allowed],
+        "beside": [msgspec.to_builtins(anomaly) for anomaly in decision.allowed],
         "orders_of_versions": list(analysis.orders),
         "transactions": _outcomes(table),
         "unknown_that_happened": int((versions.happened & (table.outcome == INFO)).sum()),
@@ -194,13 +217,13 @@ def _result(checker: ListAppend | RwRegister, expected: str, analysis: _Analysis
     if checker.find_strongest:
         proven = [expected] if verdict is Verdict.VALID and not unproven else []
         provable = not (analysis.ambiguity or analysis.gap or table.conditional)
-        details["held"] = strongest_proven(versions, {*counts, *cycles.incomplete}, proven, budget) if provable else []
+        details["held"] = strongest_proven(versions, decision.possible, proven, budget) if provable else []
         details["held_proven"] = True
     return Result(
         checker=checker.name,
         verdict=verdict,
-        anomalies=violations,
-        reason="; ".join(reasons) if verdict is Verdict.UNKNOWN else None,
+        anomalies=decision.violations,
+        reason="; ".join(decision.reasons) if verdict is Verdict.UNKNOWN else None,
         algorithm=f"{method} against {expected}{_summarize_anomalies(counts)}",
         operations=table.size,
         details=details,

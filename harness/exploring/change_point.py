@@ -88,7 +88,8 @@ class ChangePointSearch:
         )
         widest_ns = max((pair[1] - pair[0] for pair in halved if pair is not None), default=0)
         halvings = ceil(log2(max(widest_ns / RESOLUTION_NS, 1)))
-        return max(self._started, first) + (halvings + 2) * self._tries * (widest_ns > 0)
+        remaining = (halvings + 2) * self._tries if widest_ns > 0 else 0
+        return max(self._started, first) + remaining
 
     def step(self) -> Step | None:
         self._sample([at_ns for at_ns in self._initial_times if at_ns not in self._far], 1, self._tries)

@@ -223,11 +223,14 @@ def _check_event(step: Step) -> None:
 
 def random_step(rng: Random, action: str, nodes: Sequence[str], *, first: bool) -> Step:
     event = rng.choice(rng.choice((MESSAGE_EVENTS, NODE_EVENTS, *(() if first else (CHAIN_EVENTS, CHAIN_EVENTS)))))
-    targets = ["node"] * 3 + ["leader"] * 2 + ["others"] + ["peer"] * 2 * (event in MESSAGE_EVENTS)
+    targets = ["node"] * 3 + ["leader"] * 2 + ["others"]
+    if event in MESSAGE_EVENTS:
+        targets += ["peer"] * 2
     fields: dict[str, Any] = {}
     durations_s: Sequence[tuple[float, float]] = DURATIONS_S
     if event not in CHAIN_EVENTS:
-        targets += ["same"] * 2 * (not first)
+        if not first:
+            targets += ["same"] * 2
         fields |= {"node": rng.choice(("any", "any", "any", "leader" if first else "same"))}
         fields |= {"skip": rng.choice((0, 0, 0, 1, 2))}
     if action in MESSAGE_ACTIONS:

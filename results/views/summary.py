@@ -118,9 +118,8 @@ def _notes(verdict: StoredVerdict) -> list[Field]:
         f"This result was not stored: {plain(verdict.not_kept)}" if verdict.not_kept else "",
     ]
     entries = [f"{meaning}={name}" for meaning, names in (verdict.map or {}).items() for name in names]
-    return [Field("Read as", plain(", ".join(entries), 600))] * bool(entries) + [
-        Field("Note", note, 1) for note in notes if note
-    ]
+    fields = [Field("Read as", plain(", ".join(entries), 600))] if entries else []
+    return fields + [Field("Note", note, 1) for note in notes if note]
 
 
 def _evidence(verdict: StoredVerdict) -> list[Field]:

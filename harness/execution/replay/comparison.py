@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,6 +18,8 @@ from raftstorm.results.storage.untrusted_values import mapping, plain
 
 _PROVENANCE: Final = {"system": "system", "commit": "tested commit", "version": "server version"}
 """Fields of `tested` in run.json, and what warnings call them."""
+
+_IsSame = Callable[[FailureGroup, FailureGroup], bool]
 
 
 class Recurrence(msgspec.Struct):
@@ -74,47 +76,64 @@ def compare_replays(
     scheduled_faults: int = 0,
 ) -> Comparison:
     """Compares the replays' verdicts with the recorded one, which is empty if the run was never checked."""
-    known = list(failure_groups(recorded_run, recorded_verdict))
-    recorded_count = len(known)
-    # Signatures include the system's name. Using the recorded one lets a renamed copy of the system match.
-    replayed = [failure_groups(recorded_run, verdict) for verdict in verdicts]
     runs = [RunFolder(Path(each["run"])).run() for each in verdicts if each.get("run") and not each.get("not_kept")]
     # A known crash must not pass for the unexpected one that was fixed.
     same_patterns = all(_patterns(run) == _patterns(recorded_run) for run in runs)
     is_same = FailureGroup.is_same if same_patterns else FailureGroup.matches
-    for group in (group for groups in replayed for group in groups):
-        if not any(is_same(group, other) for other in known):
-            known.append(group)
-    counts = [
-        Recurrence(
-            _title(group), sum(any(is_same(group, other) for other in groups) for groups in replayed), group.primary.id
-        )
-        for group in known
-    ]
-    recorded = counts[:recorded_count]
-    unexpected = [count for count, group in zip(recorded, known, strict=False) if not group.primary.pattern]
-    name = "portable_digest" if mapping(recorded_run.get("simulation")).get("portable_digest") else "digest"
-    simulations = [mapping(run.get("simulation")) for run in (recorded_run, *runs)]
-    digests = {simulation.get(name) or simulation.get("digest") for simulation in simulations}
-    identical = len(digests) == 1 if runs and None not in digests else None
+    recorded = list(failure_groups(recorded_run, recorded_verdict))
+    # Signatures include the system's name. Using the recorded one lets a renamed copy of the system match.
+    replayed = [failure_groups(recorded_run, verdict) for verdict in verdicts]
+    unexpected = [group for group in recorded if not group.primary.pattern]
+    identical = _are_identical(recorded_run, runs)
     warnings = list(_provenance_warnings(recorded_run, runs[0], identical)) if runs else []
-    effective = min(decode_verdict(verdict).effective_faults for verdict in verdicts)
-    if effective < scheduled_faults and not identical:
-        where = " in one run" if len(verdicts) > 1 else ""
-        reasons = [kind.reason for each in verdicts for kind in decode_verdict(each).faults or () if kind.reason]
-        why = f" ({plain(reasons[0], 120)})" if reasons else ""
-        warnings.append(f"only {effective} of {scheduled_faults} scheduled faults took effect{where}{why}.")
+    if not identical:
+        warnings += _fault_warnings(verdicts, scheduled_faults)
     return Comparison(
         source=source,
         recorded_verdict=plain(recorded_verdict["verdict"], 20) if "verdict" in recorded_verdict else None,
         runs=len(verdicts),
         inconclusive=sum(verdict["verdict"] == Verdict.UNKNOWN for verdict in verdicts),
-        reproduced=any(count.runs for count in unexpected or recorded),
-        failures=recorded,
-        new_failures=counts[recorded_count:],
+        reproduced=any(_recurrence(group, replayed, is_same).runs for group in unexpected or recorded),
+        failures=[_recurrence(group, replayed, is_same) for group in recorded],
+        new_failures=[_recurrence(group, replayed, is_same) for group in _new_groups(recorded, replayed, is_same)],
         identical=identical,
         warnings=warnings,
     )
+
+
+def _new_groups(
+    recorded: Sequence[FailureGroup], replayed: Sequence[Sequence[FailureGroup]], is_same: _IsSame
+) -> list[FailureGroup]:
+    """Returns the failures that only the replays have, each once."""
+    new: list[FailureGroup] = []
+    for groups in replayed:
+        for group in groups:
+            if not any(is_same(group, other) for other in (*recorded, *new)):
+                new.append(group)
+    return new
+
+
+def _recurrence(group: FailureGroup, replayed: Sequence[Sequence[FailureGroup]], is_same: _IsSame) -> Recurrence:
+    runs = sum(any(is_same(group, other) for other in groups) for groups in replayed)
+    return Recurrence(_title(group), runs, group.primary.id)
+
+
+def _are_identical(recorded_run: Mapping[str, Any], runs: Sequence[Mapping[str, Any]]) -> bool | None:
+    """Compares the digests of simulations. Returns None unless all runs have one."""
+    name = "portable_digest" if mapping(recorded_run.get("simulation")).get("portable_digest") else "digest"
+    simulations = [mapping(run.get("simulation")) for run in (recorded_run, *runs)]
+    digests = {simulation.get(name) or simulation.get("digest") for simulation in simulations}
+    return len(digests) == 1 if runs and None not in digests else None
+
+
+def _fault_warnings(verdicts: Sequence[Mapping[str, Any]], scheduled_faults: int) -> Iterator[str]:
+    decoded = [decode_verdict(verdict) for verdict in verdicts]
+    effective = min(verdict.effective_faults for verdict in decoded)
+    if effective < scheduled_faults:
+        where = " in one run" if len(verdicts) > 1 else ""
+        reasons = [kind.reason for verdict in decoded for kind in verdict.faults or () if kind.reason]
+        why = f" ({plain(reasons[0], 120)})" if reasons else ""
+        yield f"only {effective} of {scheduled_faults} scheduled faults took effect{where}{why}."
 
 
 def _patterns(run: Mapping[str, Any]) -> Any:
