@@ -35,6 +35,8 @@ class SearchSettings(msgspec.Struct, kw_only=True, frozen=True):
     """The options that the search chooses for each run."""
     real: bool = False
     """True for a search of real nodes."""
+    max_jobs: int | None = None
+    """The most clusters that the search may choose to run on one machine. A nightly run sets it."""
     learns: bool = False
     """Only true in searches stored by the first release, whose trials could be forks of other trials."""
     signatures: dict[str, str] | None = None

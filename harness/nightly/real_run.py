@@ -106,14 +106,14 @@ def _given_options(run: PlannedRun, search: Search) -> dict[str, Any]:
 def _prepare_search(run: PlannedRun, search: Search) -> list[str]:
     """Creates a search that holds the cell's record, and returns the command that continues it."""
     options = _given_options(run, search)
-    settings = SearchSettings(options=options, first_seed=run.seed, real=True, version=run.tested.raftstorm)
+    settings = SearchSettings(
+        options=options, first_seed=run.seed, real=True, version=run.tested.raftstorm, max_jobs=search.jobs
+    )
     store = create_search(_search_folder(run), settings)
     with store.journal as journal:
         for outcome in search.record or ():
             journal.append(outcome)
     flags = {"resume": store.folder, "minutes": f"{search.seconds / 60:.3f}", **explicit_options(options)}
-    if search.jobs:
-        flags["jobs"] = search.jobs
     return ["explore", *(f"--{name}={value}" for name, value in flags.items())]
 
 

@@ -16,11 +16,13 @@ import msgspec
 from raftstorm.checkers.fault_effects import CRASHES
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import plugins
+from raftstorm.harness.exploring.real_search.log_events import POINT
 from raftstorm.harness.exploring.real_search.reach import CRASH
 from raftstorm.harness.exploring.real_search.rewards import Rewards
 from raftstorm.harness.exploring.real_search.schedule import ScheduleWriter, calibration_script
 from raftstorm.harness.exploring.real_search.space import Move, SearchSpace, read_space
 from raftstorm.harness.exploring.real_search.timing import (
+    Observed,
     Timing,
     calibration_s,
     estimate_timing,
@@ -62,7 +64,7 @@ GENTLE: Final = "no crashes, and long outages"
 """A restart wipes out a wrong state in a server's memory, such as a deposed leader's timers, before it can do harm."""
 CRASH_POINTS: Final = "triggers at disk calls"
 EVENTS: Final = "triggers at log lines and changes of status"
-STYLES: Final = (GENTLE, CRASH_POINTS, EVENTS)
+STYLES: Final = (GENTLE, EVENTS, CRASH_POINTS)
 CHANGED_SHARES: Final = (1, 1, 1, 0.5, 1, 1, 0)
 """The share of parameters that successive runs change. A small threshold can hide a bug too: a snapshot from the leader
 repairs a replica that has diverged."""
@@ -128,7 +130,7 @@ class RealStrategy:
         rewards = Rewards(space.moves, [run.reach for run in runs], timing.failover_s)
         moves = self._moves(style, rewards, rng)
         staged = self._staged(rng)
-        choices = self._load(timing, rng) | self._disks(style, rng)
+        choices = self._load(timing, rng) | self._disks(style, runs, rng)
         choices["final-restart"] = any(move.effects & CRASHES for move in moves) and rng.random() < 0.3
         if staged:  # every node must get its turn, and the schedule ends the run after that
             choices["time-limit"] = LENGTH_S[1]
@@ -186,10 +188,12 @@ class RealStrategy:
         names = [name for name, kind in kinds if stage_of(kind)]
         return [rng.choice([move for move in self._space.moves if move.kind == name]) for name in names]
 
-    def _disks(self, style: str, rng: Random) -> dict[str, float]:
-        """Faulty disks cost CPU, so a run without crash points has them only to make them slow."""
+    def _disks(self, style: str, runs: Sequence[Observed], rng: Random) -> dict[str, float]:
+        """Faulty disks cost CPU, so a run has them only to make them slow, or to learn or use crash points."""
         delay_s = rng.choice(SYNC_DELAYS_S)
-        return {"sync-delay": delay_s} if self._space.has_faulty_disks and (delay_s or style == CRASH_POINTS) else {}
+        knows_points = any(event.startswith(POINT) for run in runs for event in run.reach.events)
+        is_needed = delay_s or style == CRASH_POINTS or not knows_points
+        return {"sync-delay": delay_s} if self._space.has_faulty_disks and is_needed else {}
 
     def _load(self, timing: Timing, rng: Random) -> dict[str, Any]:
         choices = {name: rng.choice(values) for name, values in LOAD.items()}

@@ -75,7 +75,8 @@ class RealTrials:
             self._show(result.notices)
             if result.cpu is not None and self._fixed_jobs is None:
                 machines = self._executor.machines
-                self._jobs = machines * affordable_jobs(result.cpu, max(1, self._jobs // machines))
+                cap = self._store.settings.max_jobs
+                self._jobs = machines * affordable_jobs(result.cpu, self._jobs // machines, cap)
             if result.outcome is not None:
                 self._finish(result, result.outcome)
                 yield trial, result.outcome

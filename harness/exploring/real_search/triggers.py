@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from math import sqrt
 from random import Random
+from statistics import fmean
 from typing import Any, Final
 
 from raftstorm.harness.exploring.real_search.log_events import LOG, POINT
@@ -24,6 +25,13 @@ DELAY_S: Final = (0.0003, 0.02)
 """A line is often logged just before the step that it describes, so half of the triggers wait about this long."""
 POWER_SHARE: Final = 0.7
 """Of the actions at crash points. A power failure there stands for every crash since the previous sync."""
+UNSEEN_POINT_SHARE: Final = 0.2
+"""Of the triggers at crash points, those that wait for one that no run has shown yet."""
+
+
+def _parts(point: str) -> list[str]:
+    call, _, unsynced = point.partition("; unsynced: ")
+    return [call, *filter(None, unsynced.split(", "))]
 
 
 class TriggerChooser:
@@ -34,6 +42,12 @@ class TriggerChooser:
         self._own = [LOG + pattern for pattern in traits(space.plan.system).log_events.values()]
         self._tries = Counter(pair for run in runs for pair in (*run.reach.armed, *run.reach.interrupted))
         """A trigger for a line that fired counts twice."""
+        self._part_tries = Counter(
+            (part, action)
+            for event, action in self._tries.elements()
+            if event.startswith(POINT)
+            for part in _parts(event.removeprefix(POINT))
+        )
         runs = [run for run in runs if run.reach.build == runs[-1].reach.build]
         self._odds: dict[str, dict[str, float]] = {}
         """For each event and class of fault, the share of those faults that it followed. For ANY_TIME, of the runs."""
@@ -46,25 +60,34 @@ class TriggerChooser:
                 self._odds[event] = {cause: min(1.0, followed[cause] / count) for cause, count in faults.items()}
 
     def at_crash_points(self) -> Steps:
-        """Returns steps that fire at whichever crash points come first, even at ones that no run has seen."""
+        """Returns steps that fire at whichever of some crash points come first.
+
+        Tasks of a server that overlap by chance make many points from a few parts: the call, and each thing that is
+        unsynced. One part is drawn, and armed with all that deserve it more. A frequent part would hide the others."""
         others = [action for action in CALL_ACTIONS if action in self._actions]
         action = self._rng.choice(others) if others and self._rng.random() > POWER_SHARE else POWER
         # Only a sync makes anything durable, but any call can fail or stall.
         call = "sync" if action == POWER else ""
         points = [event.removeprefix(POINT) for event in self._odds if event.startswith(POINT + call)]
-        passed = [point for point in points if self._rng.random() > self._chance_to_repeat(POINT + point, action)]
         step: dict[str, Any] = {"on": f"{DISK_PREFIX}{call}".strip(), "do": action}
-        if passed:
-            step["other_than"] = passed
+        if points and self._rng.random() < UNSEEN_POINT_SHARE:
+            step["other_than"] = points
         elif points:
-            step["points"] = points
+            weights = self._part_weights(points, action)
+            [drawn] = self._rng.choices(list(weights), list(weights.values()))
+            self._part_tries[drawn, action] += 1
+            wanted = {part for part, weight in weights.items() if weight >= weights[drawn]}
+            step["points"] = [point for point in points if not wanted.isdisjoint(_parts(point))]
         return [step] * (STEPS_PER_TRIGGER if action == POWER else 1)
 
-    def _chance_to_repeat(self, event: str, action: str) -> float:
-        """A point that occurs all the time would otherwise use up every trigger before a rare one comes."""
-        odds = self._odds[event]
-        frequency = sum(odds.values()) / len(odds) + odds[ANY_TIME]
-        return 1 / (1 + self._tries[event, action] * frequency) ** 2
+    def _part_weights(self, points: Sequence[str], action: str) -> dict[str, float]:
+        frequencies: dict[str, float] = {}
+        for point in points:
+            odds = self._odds[POINT + point]
+            frequency = fmean(odds.values()) + odds[ANY_TIME]
+            for part in _parts(point):
+                frequencies[part] = max(frequencies.get(part, 0.0), frequency)
+        return {part: 1 / (1 + each * (1 + self._part_tries[part, action])) ** 2 for part, each in frequencies.items()}
 
     def at_event(self, cause: str | None) -> Steps:
         """Returns a step for a line or a change of status that a fault of this class may cause, if there is one."""

@@ -195,10 +195,14 @@ def test_a_new_version_is_noticed_and_its_own_events_are_awaited():
     assert version_notice(outcomes[:1]) is None
 
 
-def test_routine_crash_points_are_passed_over_once_tried_and_untried_ones_never():
-    events = {"disk sync wal": {ANY_TIME: 1, CUT: 4}, "disk sync snap": {CUT: 1}}
-    runs = [run(events=events, causes={CUT: 4}, interrupted=(("disk sync wal", "power"),) * 5)]
-    chooser = TriggerChooser(replace(space_of(), actions={"power": "power"}), runs, frozenset(), Random(1))
-    passed = Counter(point for _ in range(20) for point in chooser.at_crash_points()[0].get("other_than", ()))
-    assert passed.keys() == {"sync wal"}
-    assert passed["sync wal"] > 15
+def test_a_rare_crash_point_is_armed_without_the_routine_ones_that_would_come_first():
+    rare = ["sync wal; unsynced: new data of snap", "sync db; unsynced: new data of snap"]
+    events = {f"disk {point}": {CUT: 1} for point in rare} | {
+        f"disk sync {file}": {ANY_TIME: 1, CUT: 4} for file in ("wal", "db")
+    }
+    runs = [run(events=events, causes={CUT: 4}, interrupted=(("disk sync wal", "power"), ("disk sync db", "power")))]
+    space = replace(space_of(), actions={"power": "power"})
+    steps = [TriggerChooser(space, runs, frozenset(), Random(seed)).at_crash_points()[0] for seed in range(40)]
+    assert sum(step.get("points") == rare for step in steps) > 20
+    assert any(len(step.get("points", ())) == 4 for step in steps)
+    assert any(len(step.get("other_than", ())) == 4 for step in steps)
