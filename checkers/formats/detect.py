@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from itertools import islice
 from typing import Any, Final
 
@@ -72,7 +73,10 @@ def _json_format(data: bytes, given: FieldMap) -> str:
         return "etcd-report" if is_etcd_request(first[argument]) else "porcupine-json"
     if not first.keys() >= {*REQUIRED}:
         return "jepsen-json"
-    sample = [each for _, each in islice(parse_objects(data), SAMPLE_SIZE)]
+    sample = []
+    with suppress(HistoryError):  # the reader reports a bad line, or drops a truncated last one
+        for _, each in islice(parse_objects(data), SAMPLE_SIZE):
+            sample.append(each)
     native = is_json_lines(data) or any(each.keys() & NATIVE_ONLY for each in sample)
     return "raftstorm" if native and not any(map(_is_foreign, sample)) else "jepsen-json"
 

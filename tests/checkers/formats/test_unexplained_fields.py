@@ -136,6 +136,11 @@ def test_capital_operations_and_epoch_milliseconds():
     assert load(json_lines(changed).encode(), None)[0].events[1].time == 1_000_000
 
 
+def test_looking_for_capitals_tolerates_a_truncated_last_line():
+    text = json_lines([each | {"index": at} for at, each in enumerate(events(STALE))]) + '{"index": 6, "ti'
+    assert load(text.encode(), None)[0].cut
+
+
 def test_kind_may_name_the_operation():
     operations = [{"kind": "write", "value": 1}, {"kind": "write", "value": 2}, {"kind": "read", "value": 1}]
     assert outcome(rows(*operations)).strip() == "<invalid>"
