@@ -11,7 +11,7 @@ import pytest
 
 import raftstorm
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.execution import real_runner
+from raftstorm.harness.execution import startup
 from tests.command import RUN_NAME
 from tests.end_to_end.processes import finish, lines, run, run_extended, start, wait
 from tests.harness.systems.custom import dictionary
@@ -55,7 +55,7 @@ def test_a_system_can_be_passed_as_an_object(tmp_path: Path, monkeypatch: pytest
 
 def test_a_cluster_without_a_leader_is_recorded_as_not_ready(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A nightly run blames the tested commit for that."""
-    monkeypatch.setattr(real_runner, "LEADER_DEADLINE_S", 1.0)
+    monkeypatch.setattr(startup, "LEADER_DEADLINE_S", 1.0)
     members = {"startup_timeout_s": 1.0, "status": lambda self: "follower"}
     system = dictionary.Dictionary(type("NoLeader", (dictionary.DictionaryClient,), members))
     with pytest.raises(CannotRun, match="within 1 s"):
