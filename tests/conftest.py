@@ -10,7 +10,6 @@ import gc
 from collections.abc import Generator, Iterator
 from functools import cache
 from pathlib import Path
-from random import Random
 from uuid import uuid4
 
 import docker
@@ -34,10 +33,6 @@ settings.load_profile("raftstorm")
 
 NEEDS = ("docker", "processes", "heavy", "slow")
 """A test is `quick` unless it has one of these markers or uses a browser. pyproject.toml describes them."""
-
-
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--shuffle", metavar="SEED", help="Run the tests in an order that this text determines.")
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Scheduling | None:
@@ -71,11 +66,8 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 @pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if seed := config.getoption("shuffle"):
-        Random(seed).shuffle(items)
-    else:
-        sort_tests(items)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    sort_tests(items)
 
 
 @pytest.fixture

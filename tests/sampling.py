@@ -1,4 +1,4 @@
-"""Keeps repetitions of a test out of the default run. `pytest -m slow` and CI's rotation still run them."""
+"""Keeps repetitions of a test out of the default run. `pytest -m slow` still runs them."""
 
 import pytest
 
