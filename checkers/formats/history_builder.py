@@ -164,11 +164,16 @@ def reject_unusable_values(history: History, mapping: FieldMap, unused: Sequence
         raise HistoryError(history.line_of(event.index), f"no {event.f} has a value{where}")
     # Recorders that number their events (ours and Jepsen) keep types, so there a changed type is an anomaly.
     if "index" not in mapping.fields and (written - {NoneType}, read - {NoneType}) in (({int}, {str}), ({str}, {int})):
-        texts = {str(event.value) for event in history.events if event.f in ("write", "put")}
-        for event in history.events:
-            if event.f in READS and event.value is not None and str(event.value) in texts:
-                why = f"{event.f} returns {as_text(event.value)[:40]}, which was written with another type"
-                raise HistoryError(history.line_of(event.index), f"{why}: record both as numbers or both as strings")
+        _reject_retyped_reads(history)
+
+
+def _reject_retyped_reads(history: History) -> None:
+    """Raises HistoryError at the first read that returns a written value, whose type is known to differ."""
+    texts = {str(event.value) for event in history.events if event.f in ("write", "put")}
+    for event in history.events:
+        if event.f in READS and event.value is not None and str(event.value) in texts:
+            why = f"{event.f} returns {as_text(event.value)[:40]}, which was written with another type"
+            raise HistoryError(history.line_of(event.index), f"{why}: record both as numbers or both as strings")
 
 
 def _recorded_times(records: Sequence[Record]) -> list[int]:

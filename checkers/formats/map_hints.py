@@ -162,7 +162,8 @@ def describe_fields(table: Table) -> str:
     """Returns the fields with sample values and the syntax of --map, for a file that has no suggested mapping."""
     fields = ", ".join(f"{short_repr(name)} ({_samples(table, name)})" for name in islice(table.columns, MAX_LISTED))
     return (
-        f"the fields are {fields}{', ...' * (len(table.columns) > MAX_LISTED)}: name them with --map MEANING=FIELD,... "
+        f"the fields are {fields}{', ...' if len(table.columns) > MAX_LISTED else ''}: "
+        "name them with --map MEANING=FIELD,... "
         "(process, f, key, value, status, and either two of start, end and duration, or type and time)"
     )
 

@@ -103,10 +103,8 @@ def nightly(
         _report(*_merge(results, night, merge), interrupted=False, as_json=as_json)
     if part.of > 1 and seed is None and not resume:
         echo("warning: without a common --seed, the shards of this night cannot be merged", err=True)
-    if resume and seed is not None:
-        raise BadInput("--seed cannot be combined with --resume, which keeps the original seed.")
-    if resume and cells:
-        raise BadInput("--cell cannot be combined with --resume, which keeps the original cells.")
+    if resume:
+        _check_resume_options(seed, cells)
     budget_s = _parse_budget(budget)
     cluster = connect_workers(workers)
     store, config = (
@@ -199,6 +197,13 @@ def _check_workers(config: NightlyConfig, cluster: DaskCluster | None) -> None:
     if cluster is not None:
         for cell in config.cells:
             cluster.check_backend(load_backend(cell.experiment.cluster, cell.experiment.compose), f"Cell {cell.name}")
+
+
+def _check_resume_options(seed: int | None, cells: tuple[str, ...]) -> None:
+    if seed is not None:
+        raise BadInput("--seed cannot be combined with --resume, which keeps the original seed.")
+    if cells:
+        raise BadInput("--cell cannot be combined with --resume, which keeps the original cells.")
 
 
 def _parse_budget(budget: str | None) -> float | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -61,22 +61,8 @@ def merge_shards(store: NightlyStore, shards: Mapping[Path, Manifest]) -> Nightl
     weakest = min(range(len(plans)), key=lambda index: plans[index].canary is not False)
     for entry in results[weakest].canary:
         store.add(msgspec.structs.replace(entry, run=None))
-    entries = sorted(((entry, each.folder) for each in results for entry in each.runs), key=lambda pair: pair[0].ended)
-    used, simulated = set[tuple[str, int]](), set[tuple[str, int]]()
-    for entry, folder in entries:
-        if entry.simulated and (entry.cell, entry.seed) in simulated:  # each shard replays the seeds that once failed
-            continue
-        number = next(number for number in count(entry.number) if (entry.cell, number) not in used)
-        store.add(msgspec.structs.replace(entry, number=number, run=entry.run and _copy_run(folder, entry.run, store)))
-        used.add(run_id(store.entries[-1]))
-        simulated.add((entry.cell, entry.seed))
-    with Journal[JournalEntry](store.folder / PAIRS, JournalEntry) as pairs:
-        for entry in (entry for each in results for entry in each.pairs):
-            pairs.append(entry)
-    with Journal[Bisection](store.folder / BISECTIONS, Bisection) as journal:
-        steps = [step for each in results for step in each.bisections]
-        for step in sorted(steps, key=lambda step: (step.confirmed, -step.candidates)):  # the last one counts
-            journal.append(step)
+    _merge_runs(store, results)
+    _merge_investigations(store, results)
     cells = {cell: pattern for plan in plans for cell, pattern in plan.cells.items()}
     for file in (file for folder in shards for file in _search_files(folder)):
         write_atomically(store.folder / file.name, file.read_bytes())
@@ -91,6 +77,30 @@ def merge_shards(store: NightlyStore, shards: Mapping[Path, Manifest]) -> Nightl
         skipped={cell: reason for plan in plans for cell, reason in plan.skipped.items()},
         missing_shards=tuple(str(shard) for shard in every if shard not in found),
     )
+
+
+def _merge_runs(store: NightlyStore, results: Sequence[NightlyResult]) -> None:
+    """Adds the shards' runs in the order in which they ended, and renumbers those that collide."""
+    entries = sorted(((entry, each.folder) for each in results for entry in each.runs), key=lambda pair: pair[0].ended)
+    used, simulated = set[tuple[str, int]](), set[tuple[str, int]]()
+    for entry, folder in entries:
+        if entry.simulated and (entry.cell, entry.seed) in simulated:  # each shard replays the seeds that once failed
+            continue
+        number = next(number for number in count(entry.number) if (entry.cell, number) not in used)
+        store.add(msgspec.structs.replace(entry, number=number, run=entry.run and _copy_run(folder, entry.run, store)))
+        used.add(run_id(store.entries[-1]))
+        simulated.add((entry.cell, entry.seed))
+
+
+def _merge_investigations(store: NightlyStore, results: Sequence[NightlyResult]) -> None:
+    """Copies the paired runs and the steps of bisections."""
+    with Journal[JournalEntry](store.folder / PAIRS, JournalEntry) as pairs:
+        for entry in (entry for each in results for entry in each.pairs):
+            pairs.append(entry)
+    with Journal[Bisection](store.folder / BISECTIONS, Bisection) as journal:
+        steps = [step for each in results for step in each.bisections]
+        for step in sorted(steps, key=lambda step: (step.confirmed, -step.candidates)):  # the last one counts
+            journal.append(step)
 
 
 def _search_files(folder: Path) -> list[Path]:

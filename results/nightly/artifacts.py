@@ -68,15 +68,31 @@ def _by_priority(result: NightlyResult, failures: Sequence[CurrentFailure]) -> I
         yield run, [file for file in files if file.name not in (*REPLAY_FILES, REPORT)], True
     for run, files in examples.items():
         yield run, [file for file in files if file.name == REPORT], True
-    in_turns = (run for runs in zip_longest(*(failure.runs[1:] for failure in failures)) for run in runs)
-    for run in dict.fromkeys(run for run in in_turns if run and run not in examples):
+    for run in _further_runs(failures):
         yield run, [file for file in run_files(folder, run) if file.name != REPORT], False
-        yield run, [file for file in run_files(folder, run) if file.name == REPORT], True
+        yield run, _report_of(folder, run), True
     replayable = {run for failure in failures for run in failure.runs}  # these need more than a report
-    for run in (each.run for each in result.reproductions() if each.run and each.run not in replayable):
-        yield run, [file for file in run_files(folder, run) if file.name == REPORT], False
-    for run in {each.cell: each.run for each in result.runs if each.run and not each.has_verdict}.values():
+    for reproduction in result.reproductions():
+        if reproduction.run and reproduction.run not in replayable:
+            yield reproduction.run, _report_of(folder, reproduction.run), False
+    for run in _inconclusive_runs(result):
         yield run, [*run_files(folder, run)], False
+
+
+def _further_runs(failures: Sequence[CurrentFailure]) -> list[str]:
+    """Returns the runs that are no failure's first example. The failures take turns."""
+    examples = {failure.runs[0] for failure in failures if failure.runs}
+    in_turns = (run for runs in zip_longest(*(failure.runs[1:] for failure in failures)) for run in runs)
+    return list(dict.fromkeys(run for run in in_turns if run and run not in examples))
+
+
+def _inconclusive_runs(result: NightlyResult) -> list[str]:
+    """Returns the last stored run without a verdict of each cell."""
+    return list({each.cell: each.run for each in result.runs if each.run and not each.has_verdict}.values())
+
+
+def _report_of(folder: Path, run: str) -> list[Path]:
+    return [file for file in run_files(folder, run) if file.name == REPORT]
 
 
 def run_files(folder: Path, run: str) -> Iterator[Path]:

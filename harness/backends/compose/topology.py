@@ -154,7 +154,8 @@ def _best_ranked_roles(layout: _Layout, roles: Sequence[str], declared: Sequence
     best = max(roles, key=lambda role: (ranks[role], len(layout.members[role])))
     port = layout.best_port(best)
     serving = [role for role in roles if ranks[role] == ranks[best] and layout.best_port(role) == port]
-    is_well_known = layout.software(best).port in (declared or [port])
+    usual_port = layout.software(best).port
+    is_well_known = usual_port in declared if declared else usual_port == port
     outranks_others = all(layout.tier(role) < layout.tier(best) for role in roles if role != best)
     return serving, is_well_known and bool(port) and outranks_others
 

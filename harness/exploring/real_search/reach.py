@@ -126,13 +126,12 @@ def measure(folder: RunFolder, failovers: Sequence[Failover], variants: Mapping[
     service = _Service(run, main)
     triggers = [fault for fault in run.faults if STEPS in fault.details]
     faults = [fault for fault in run.faults if fault.effective and STEPS not in fault.details]
-    active = [Gap(*fault.surely_ns(main.end)) for fault in faults]
-    calm = sorted(op.done_ns - op.invoke.time for op in service.writes if not _within(op.done_ns, active))
+    calm = _calm_latencies_ns(service, faults, main)
     elections = _elections(run, main)
     followed = _attribute([*_moments(run, folder, elections, main)], faults, main)
     events = sorted(followed, key=lambda event: (None in followed[event], len(followed[event])))[:MAX_EVENTS]
     causes = {fault.id: cause_of(fault.effects) for fault in faults}
-    measured = {row.fault: row.failover_ms / 1000 for row in failovers if row.failover_ms and not row.meanwhile}
+    measured = _undisturbed_failovers_s(failovers)
     return Reach(
         seconds=_seconds(main.length),
         stalled_s=_seconds(service.stalled_ns(main)),
@@ -146,12 +145,26 @@ def measure(folder: RunFolder, failovers: Sequence[Failover], variants: Mapping[
         attempts=tuple(_attempts(faults, triggers, variants, service, [followed[event] for event in events])),
         build=_build(run),
         causes=dict(Counter(filter(None, causes.values()))),
-        events={
-            event: dict(Counter(causes.get(each or "") or ANY_TIME for each in followed[event])) for event in events
-        },
+        events={event: _count_causes(followed[event], causes) for event in events},
         armed=tuple(pair for trigger in triggers for pair in _awaited(trigger)),
         interrupted=tuple(pair for trigger in triggers for pair in _fired(trigger)),
     )
+
+
+def _calm_latencies_ns(service: _Service, faults: Sequence[Fault], main: Gap) -> list[int]:
+    """Returns the latencies of the writes that were acknowledged while no fault was active, shortest first."""
+    active = [Gap(*fault.surely_ns(main.end)) for fault in faults]
+    return sorted(op.done_ns - op.invoke.time for op in service.writes if not _within(op.done_ns, active))
+
+
+def _undisturbed_failovers_s(failovers: Sequence[Failover]) -> dict[str, float]:
+    """Returns the failover times that no other fault prolonged, by fault id."""
+    return {row.fault: row.failover_ms / 1000 for row in failovers if row.failover_ms and not row.meanwhile}
+
+
+def _count_causes(fault_ids: Iterable[str | None], causes: Mapping[str, str | None]) -> dict[str, int]:
+    """Counts the classes of the faults that an event followed. None stands for an occurrence without a fault."""
+    return dict(Counter(causes.get(each or "") or ANY_TIME for each in fault_ids))
 
 
 class _Service:

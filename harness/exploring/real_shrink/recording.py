@@ -28,6 +28,7 @@ from raftstorm.harness.schedules.observed_conditions import with_observed_condit
 from raftstorm.harness.schedules.timeline import TimedCommand
 from raftstorm.results.analysis.cause.circumstances import LAGGING_NODE
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
+from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain, whole
@@ -139,9 +140,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recordin
     positions = [position for position, each in signatures(run, verdict).items() if is_same_failure(each, target)]
     causes = [cause for cause in verdict.causes if not set(cause.anomalies).isdisjoint(positions)]
     # The first cause is about the failure itself. Later ones may be about another symptom of the same kind.
-    blamed = frozenset(claim.fault for cause in causes[:1] for claim in cause.claims if claim.fault)
-    actions = (event.value for event in history.nemesis if event.fault in blamed and isinstance(event.value, dict))
-    blamed |= {value[TRIGGERED_BY] for value in actions if TRIGGERED_BY in value}  # a schedule has only the trigger
+    blamed = _blamed_faults(causes[0].claims if causes else (), history)
     times_ns = _times_of([verdict.anomalies[position] for position in positions], history)
     moments_s = [(time_ns - begins_ns) / NS for time_ns in times_ns if begins_ns <= time_ns <= ends_ns]
     tiers = _tiers(metadata)
@@ -163,6 +162,13 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recordin
         blamed=blamed,
         explained_without_faults=any(cause.circumstance == LAGGING_NODE for cause in causes[:1]),
     )
+
+
+def _blamed_faults(claims: Sequence[Claim], history: History) -> frozenset[str]:
+    """Returns the ids of the faults that a cause names, and of their triggers: a schedule has only the trigger."""
+    blamed = frozenset(claim.fault for claim in claims if claim.fault)
+    actions = (event.value for event in history.nemesis if event.fault in blamed and isinstance(event.value, dict))
+    return blamed | {value[TRIGGERED_BY] for value in actions if TRIGGERED_BY in value}
 
 
 def _last_known(roles: Roles, statuses: Sequence[Mapping[str, Any]]) -> Roles:

@@ -169,20 +169,26 @@ def _gone(miss: Miss) -> Claim:
     return operation_claim(", and the write was gone" if miss.is_lost else read, miss.reader)
 
 
+def _holders(miss: Miss, writer: str | None, gone_ns: int, evidence: Evidence) -> set[str | None]:
+    """Returns the nodes whose crash would explain a miss. `writer` is the node that served the write."""
+    reader = miss.reader.node
+    holders = {writer, *(read.node for read in miss.sightings if read.returned < miss.reader.invoked)}
+    if miss.is_lost:
+        return holders | {reader}
+    if all(each.node != reader for each in last_leaders(gone_ns, evidence)):
+        return holders & {reader}  # a follower may simply lag, unless it had the write
+    return holders
+
+
 def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a write that vanished while the node that held it crashed, lost power or changed its version."""
     write, (sent, written) = miss.write, miss.write.span_ns
     if not miss.is_lost and miss.seen_after(miss.reader.invoke.time):
         return None
     leader = serving_leader(write.node or "", sent, evidence)
-    holders = {write.node if leader is None else leader.node}
-    holders |= {read.node for read in miss.sightings if read.returned < miss.reader.invoked}
     last, first = disappearance(miss, evidence)
-    reader, begin, end = miss.reader.node, last.invoke.time, first.done_ns
-    if miss.is_lost:
-        holders.add(reader)
-    elif all(each.node != reader for each in last_leaders(end, evidence)):
-        holders &= {reader}  # a follower may simply lag, unless it had the write
+    begin, end = last.invoke.time, first.done_ns
+    holders = _holders(miss, write.node if leader is None else leader.node, end, evidence)
     later = [fault for fault in evidence.during(begin, end, crashes(evidence)) if fault.surely_ns(end)[0] >= sent]
     if not (hits := [fault for fault in later if holders & {*fault.names("targets")}]):
         return None
