@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import signal
 import socket
 import subprocess
@@ -209,6 +210,24 @@ def test_a_compose_project_travels_to_the_worker(cluster: Cluster, node_image: s
     run = json.loads((LATEST / entry.run / "run.json").read_text())
     assert (run["options"]["compose"], run["options"]["system"]) == ("compose.yml", "system.py")
     assert (run["tested"]["commit"], run["tested"]["built"]) == (commit, run["images"]["db"]["id"])
+
+
+@pytest.mark.slow
+@needs_dask
+@pytest.mark.docker
+@pytest.mark.usefixtures("in_tmp_path", "compose_installed")
+def test_a_failure_that_a_search_found_on_workers_replays(cluster: Cluster, node_image: str, capsys) -> None:
+    create_compose(node_image)
+    change("Break reads", "# READ", "return -1")
+    options = ["--compose=compose.yml", "--system=system.py", "--nemesis=pause", "--time-limit=4", "--keep-going"]
+    assert command("explore", *options, "--runs=3", "--name=s", "--workers", cluster.address) == 1
+    assert "3 runs (3 invalid" in (output := capsys.readouterr().out)
+    [line] = [line for line in output.splitlines() if "raftstorm replay " in line]
+    [_, _, found, *named] = shlex.split(line)
+    assert command("replay", found, *named) == 1
+    [with_faults] = Path("results/explore/s/runs").glob("trial-2-*")
+    assert "end_when" in (with_faults / "schedule.toml").read_text()
+    assert command("replay", str(with_faults), *named) == 1
 
 
 @needs_dask
