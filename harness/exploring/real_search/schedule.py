@@ -100,7 +100,7 @@ class ScheduleWriter:
             moves = [move for move in moves if not move.needs_deposed_leader] or moves
         if sparing:
             moves = [move for move in moves if self._rewards.cost(move, armed=armed).surplus_s > 0] or moves
-        if previous in moves and self._rng.random() < REPEAT_PROBABILITY:
+        if previous is not None and previous in moves and self._rng.random() < REPEAT_PROBABILITY:
             moves = [previous]
         [move] = self._rng.choices(moves, [self._rewards.promise(move) for move in moves])
         self._rewards.plan(move)
