@@ -54,7 +54,7 @@ class Availability:
         width = width_s(end_ns)
         groups = {name: list(filter(owns, operations)) for name, owns in self.workloads.items()}
         recovery = Recovery(operations, recording.history.nemesis)
-        pauses = [Gap(pause.begin_ns, pause.end_ns) for pause in recovery.pauses]
+        pauses = [Gap(*pause) for pause in recovery.pauses]
         rows = [
             served_row(name, own, width, end_ns, pauses) for name, own in (groups or {ALL: list(operations)}).items()
         ]

@@ -186,7 +186,7 @@ class _Service:
         if self._stalls[-1:] == gaps[-1:]:
             self._times[-1] = max(resumed_ns, main.end)
             self._stalls[-1] = Gap(gaps[-1].begin, self._times[-1])
-        self._pauses = [Gap(pause.begin_ns, pause.end_ns) for pause in load_pauses(run.nemesis)]
+        self._pauses = [Gap(*pause) for pause in load_pauses(run.nemesis)]
 
     def stalled_ns(self, period: Gap) -> int:
         """Leaves out the time in which no client sent anything."""

@@ -221,7 +221,8 @@ def test_a_failure_that_a_search_found_on_workers_replays(cluster: Cluster, node
     change("Break reads", "# READ", "return -1")
     options = ["--compose=compose.yml", "--system=system.py", "--nemesis=pause", "--time-limit=4", "--keep-going"]
     assert command("explore", *options, "--runs=3", "--name=s", "--workers", cluster.address) == 1
-    assert "3 runs (3 invalid" in (output := capsys.readouterr().out)
+    output = capsys.readouterr().out
+    assert "3 runs (3 invalid" in output
     [line] = [line for line in output.splitlines() if "raftstorm replay " in line]
     [_, _, found, *named] = shlex.split(line)
     assert command("replay", found, *named) == 1
