@@ -84,6 +84,20 @@ def test_a_server_that_cannot_recover_from_a_kill_has_crashed(tmp_path):
     assert ("n1 keeps crashing" in report, "Harness error" in report) == (True, False)
 
 
+def test_a_failed_restart_is_reported_before_the_attempts_run_out(tmp_path):
+    server = """
+starts = os.path.getsize("starts") if os.path.exists("starts") else 0
+open("starts", "a").write("x")
+if starts in (1, 2):
+    print("ERROR the lock is still held", flush=True)
+    os._exit(1)
+"""
+    write_system(tmp_path, server=server)
+    _, verdict, err = outcome(tmp_path, *RUN, *kill_schedule(tmp_path))
+    assert err.count("It logged: the lock is still held (a restart failed") == 1
+    assert not checker(verdict, "server-exits")["anomalies"]
+
+
 def test_a_panic_ends_the_run_although_a_fault_excuses_the_exit(tmp_path):
     """The first attempt to restart the server fails, which is no crash in itself. The second succeeds."""
     panic = "print('panic: out of range', flush=True); os.remove('once'); os._exit(2)"
