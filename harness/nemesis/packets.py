@@ -133,7 +133,8 @@ class PacketFault:
             name: positive_seconds(details, name) for name in ("slow_s", "delay_s", "jitter_s") if name in details
         }
         bandwidth = {"bytes_per_s": bytes_per_s(details)} if "bytes_per_s" in details else {}
-        impairment = Impairment(**probabilities, **delays, **bandwidth, clogged=clogged)
+        effects: dict[str, Any] = probabilities | delays | bandwidth
+        impairment = Impairment(**effects, clogged=clogged)
         if hold := _parse_hold(details):
             if impairment != Impairment():
                 raise BadInput("a packets fault that holds a 'connection' has no other effect: add a second fault")

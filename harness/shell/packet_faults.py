@@ -65,8 +65,9 @@ class ShellPackets:
 
     async def impair(self, fault: str, links: Collection[Link], impairment: Impairment) -> Evidence:
         try:
-            async with self._baseline_lock:
-                await self._measure_baseline()
+            if not impairment.connection:  # a hold does not change how pings travel
+                async with self._baseline_lock:
+                    await self._measure_baseline()
             # Recorded first, so that a partly applied fault is healed too.
             self._active[fault] = dict.fromkeys(links, impairment)
             return await self._impair(fault, sorted(links))

@@ -10,15 +10,17 @@ from __future__ import annotations
 
 import select
 import ssl
+import struct
 import threading
 from contextlib import closing, suppress
 from typing import Any, Final
 
 import docker
-from docker.utils.socket import SocketError, next_frame_header, read, read_exactly
 
 PATH: Final = "/var/tmp/raftstorm-service.log"
 RETRY_INTERVAL_S: Final = 0.02
+_FRAME_HEADER: Final = struct.Struct(">BxxxL")
+"""The stream and the length of the data that follows."""
 _OUTPUT: Final = {"stdout": 1, "stderr": 1, "stream": 1}
 
 
@@ -38,7 +40,7 @@ def _mirror(api: docker.APIClient, container: str, output: Any, sink: Any, tty: 
     with suppress(OSError), closing(_raw(sink)), closing(sink):
         while True:
             if output is not None:
-                with suppress(SocketError), closing(_raw(output)), closing(output):
+                with suppress(EOFError), closing(_raw(output)), closing(output):
                     _forward(output, sink, tty)
             if select.select([sink], [], [], RETRY_INTERVAL_S)[0]:  # `cat` prints nothing, so it has ended
                 return
@@ -60,10 +62,25 @@ def _attach_again(api: docker.APIClient, container: str, is_podman: bool) -> Any
 def _forward(output: Any, sink: Any, tty: bool) -> None:
     """Returns when either side ends."""
     while _is_buffered(output) or sink not in select.select([output, sink], [], [])[0]:
-        data = read(output) if tty else read_exactly(output, max(0, next_frame_header(output)[1]))
+        data = _raw(output).recv(4096) if tty else _read_frame(_raw(output))
         if not data:
             return
         _raw(sink).sendall(data)
+
+
+def _read_frame(output: Any) -> bytes:
+    _, size = _FRAME_HEADER.unpack(_read_exactly(output, _FRAME_HEADER.size))
+    return _read_exactly(output, size)
+
+
+def _read_exactly(output: Any, size: int) -> bytes:
+    """Raises EOFError. The library's function polls before each read, and so misses what TLS has buffered."""
+    data = b""
+    while len(data) < size:
+        if not (more := output.recv(size - len(data))):
+            raise EOFError
+        data += more
+    return data
 
 
 def _is_buffered(connection: Any) -> bool:
