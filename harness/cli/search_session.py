@@ -112,7 +112,8 @@ class Session(ABC):
                 outcomes = [outcome for outcome in totals.failures if any(map(group.matches, outcome.groups))]
                 path = self._first_stored(outcomes)
                 yield f"  {group.title}, in {len(outcomes)} of {conclusive}: {group.text}"
-                if path and (cause := _stored_cause(path, group)):
+                # The title of a simulated failure is its cause.
+                if path and self.store.settings.real and (cause := _stored_cause(path, group)):
                     yield f"    cause: {cause}"
                 yield f"    {replay_command(path) if path else self._run_command(outcomes[0]) or 'its run is gone'}"
             if totals.errors:
@@ -310,4 +311,4 @@ def _stored_cause(path: Path, group: FailureGroup) -> str:
         stored = failure_groups({}, RunFolder(path).verdict() or {})
     except StoreError:
         return ""
-    return next((each.cause for each in stored if each.matches(group)), "")
+    return next((each.cause for each in stored if each.title == group.title), "")
