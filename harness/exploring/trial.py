@@ -72,13 +72,16 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     expected: str = ""
     """The `--expected` pattern that covers it."""
     id: str = ""
+    site: str = ""
+    """The error and the location of a crash."""
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "id", self.failure.id)
 
     @property
     def failure(self) -> Failure:
-        return failure("", StoredAnomaly(self.kind, self.text, self.checker, expected=self.expected), self.rule)
+        signature = failure("", StoredAnomaly(self.kind, self.text, self.checker, expected=self.expected), self.rule)
+        return msgspec.structs.replace(signature, site=self.site)
 
 
 # Extracts how much a run tested, so that a search can judge its coverage as a whole.
@@ -235,9 +238,8 @@ def findings_in(verdict: Mapping[str, Any]) -> tuple[Finding, ...]:
     for observed in flatten_groups(failure_groups({}, verdict)):
         signature = observed.failure
         checker = ": ".join(filter(None, (signature.workload, signature.checker)))
-        findings.append(
-            Finding(checker, signature.kind, observed.text, signature.rule, observed.group, signature.pattern)
-        )
+        finding = Finding(checker, signature.kind, observed.text, signature.rule, observed.group, signature.pattern)
+        findings.append(msgspec.structs.replace(finding, site=signature.site))
     return tuple(findings)
 
 
