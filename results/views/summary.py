@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.results.analysis.cause.direct_violations import SIMULATION
 from raftstorm.results.analysis.read_consistency import Mode, modes
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.stored_verdict import (
@@ -64,6 +65,8 @@ def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | Non
     if verdict.anomalies and not verbose:
         # What a run left untested matters less than its anomalies, but a warning may be another symptom.
         evidence = [field._replace(optional=5) for field in evidence if field.label == "Warning"]
+        if any(anomaly.checker == SIMULATION for anomaly in verdict.anomalies):
+            evidence = []  # a violation ends a simulation, which explains the steps that were not done
     remarks = [*isolation, *_notes(verdict), *evidence]
     if verbose:
         body = [_join(_wrap([*_findings(verdict, None), *remarks], columns)), *tables(verdict, columns)]
