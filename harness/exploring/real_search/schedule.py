@@ -118,21 +118,23 @@ class ScheduleWriter:
         triggers = self._trigger_steps(move)
         begin_s = at_s + (6 * TICK_S if triggers else 0.0)  # arming takes a moment
         fault = self._fault(move, begin_s)
-        faults = [fault if triggers else replace(fault, begin_when=ready)]
-        partners = [each for each in moves if each.spares_service and (each.cause is None or move.cause is None)]
-        if self._rng.random() < OVERLAP_PROBABILITY * (2 if partners else 1):
-            second = self._choose(partners or moves, move, sparing=False)
-            # Two outages may leave no quorum, so neither can wait for writes.
-            if second.cause and move.cause:
-                faults = [replace(faults[0], until_s=round(fault.until_s + self._timing.failover_s, 3))]
-                faults = [replace(faults[0], end_when=Condition())]
-            overlap = _scripted(second, begin_s + TICK_S, faults[0].until_s - begin_s)
-            faults.append(replace(overlap, end_when=Condition()))
+        faults = self._with_overlap(fault if triggers else replace(fault, begin_when=ready), move, moves)
         until_s = round(max(each.until_s for each in faults) + TICK_S, 3)
         for steps in triggers:
             details = {STEPS: steps, "optional": True}
             yield ScriptedFault(round(at_s, 3), until_s, TRIGGER.name, exact=details, begin_when=ready, end_when=ready)
         yield from faults
+
+    def _with_overlap(self, fault: ScriptedFault, move: Move, moves: Sequence[Move]) -> list[ScriptedFault]:
+        """Perhaps adds a second fault, and more often if there is one that does not take another node away."""
+        partners = [each for each in moves if not each.may_stall and None in (each.cause, move.cause)]
+        if self._rng.random() > OVERLAP_PROBABILITY * (2 if partners else 1):
+            return [fault]
+        second = self._choose(partners or moves, move, sparing=False)
+        if second.cause and move.cause:  # two outages may leave no quorum, so neither can wait for writes
+            fault = replace(fault, until_s=round(fault.until_s + self._timing.failover_s, 3), end_when=Condition())
+        overlap = _scripted(second, fault.at_s + TICK_S, fault.until_s - fault.at_s)
+        return [fault, replace(overlap, begin_when=Condition())]
 
     def _fault(self, move: Move, at_s: float) -> ScriptedFault:
         rng, failover_s = self._rng, self._timing.failover_s

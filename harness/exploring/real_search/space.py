@@ -82,10 +82,6 @@ class Move:
         return self.traits.brief or (self.cause is not None and self.details is None)
 
     @property
-    def spares_service(self) -> bool:
-        return not self.may_stall
-
-    @property
     def needs_deposed_leader(self) -> bool:
         return self.variant.partition(IN_ROLE)[0].endswith(DEPOSED)
 
