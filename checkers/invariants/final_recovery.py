@@ -37,6 +37,14 @@ def check_final_recovery(recording: Recording, limit_s: float, *, overloaded: bo
     return Result(checker=NAME, verdict=Verdict.INVALID, anomalies=anomalies, details={"promise": promise})
 
 
+def excuse_slow_recovery(result: Result) -> Result:
+    """For a run on an overloaded machine, makes a result unknown if all that it found is slow recoveries."""
+    if {anomaly.kind for anomaly in result.anomalies} != {"slow-recovery"}:
+        return result
+    reason = f"{result.anomalies[0].text}, but the machine was overloaded"
+    return Result(checker=result.checker, verdict=Verdict.UNKNOWN, reason=reason, details=result.details)
+
+
 def _anomalies(recording: Recording, limit_s: float) -> Iterator[Anomaly]:
     nemesis = recording.history.nemesis
     healed_ns = next((event.time for event in nemesis if event.f == HEAL and event.type is EventType.OK), None)

@@ -23,7 +23,7 @@ from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.checkers.history import History, HistoryError, Operation
 from raftstorm.checkers.invariants import Availability, UnhandledExceptions
-from raftstorm.checkers.invariants.final_recovery import check_final_recovery
+from raftstorm.checkers.invariants.final_recovery import check_final_recovery, excuse_slow_recovery
 from raftstorm.checkers.replica_agreement import ReplicaAgreement
 from raftstorm.checkers.servers.assertions import check_assertions
 from raftstorm.checkers.servers.server_exits import check_exits
@@ -127,6 +127,8 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
         results.insert(0, check_exits(exits, recording.history.nemesis, recording.logs))
     if stored.experiment.longest_recovery is not None and simulation is None:
         overloaded = metadata.scheduling_delay is not None and metadata.scheduling_delay.overloaded
+        if overloaded:
+            results = [excuse_slow_recovery(result) for result in results]
         if unrecovered := check_final_recovery(recording, stored.experiment.longest_recovery, overloaded=overloaded):
             results.append(unrecovered)
     results += incomplete_run_results(metadata.trouble, metadata.interrupted)

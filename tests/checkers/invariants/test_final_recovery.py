@@ -5,8 +5,8 @@ import pytest
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.checkers.invariants.final_recovery import check_final_recovery
-from raftstorm.checkers.verdict import Verdict
+from raftstorm.checkers.invariants.final_recovery import check_final_recovery, excuse_slow_recovery
+from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 NS = 10**9
 ROLES = {"L": "leader", "f": "follower", "u": "unavailable", "r": "ready"}
@@ -56,3 +56,14 @@ def test_anomalies(before, after, kinds):
 def test_an_overloaded_machine_is_not_blamed_on_the_cluster():
     result = check_final_recovery(recording("Lff", ("uuu", 20)), 15, overloaded=True)
     assert (result.verdict, list(result.anomalies)) == (Verdict.UNKNOWN, [])
+
+
+def test_only_a_slow_recovery_is_excused_on_an_overloaded_machine():
+    def verdict(*kinds):
+        anomalies = [Anomaly(kind=kind, text="late") for kind in kinds]
+        return excuse_slow_recovery(
+            Result(checker="availability", verdict=Verdict.INVALID, anomalies=anomalies)
+        ).verdict
+
+    assert verdict("slow-recovery") is Verdict.UNKNOWN
+    assert verdict("slow-recovery", "long-gap") is Verdict.INVALID
