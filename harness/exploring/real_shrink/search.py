@@ -148,8 +148,11 @@ class RealShrinker:
     @property
     def attempts(self) -> str:
         """Says what was tried, if no trial showed the failure."""
-        whole = sum(len(self._outcomes[each]) for each in self._whole_runs)
-        parts = sum(map(len, self._outcomes.values())) - whole
+        outcomes = [outcome for each in self._whole_runs for outcome in self._outcomes[each]]
+        whole = sum(outcome.verdict is not Verdict.UNKNOWN for outcome in outcomes)
+        parts = sum(map(len, self._outcomes.values())) - len(outcomes)
+        if outcomes and not whole:
+            return f"the whole schedule was inconclusive in {plural(len(outcomes), 'run')} ({outcomes[-1].text})"
         if whole:
             others = f", or in {plural(parts, 'run')} of parts of it" if parts else ""
             return f"its failure did not recur in {plural(whole, 'run')} of the whole schedule{others}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 import shutil
 import signal
@@ -152,7 +153,7 @@ def test_a_signal_keeps_the_best_result(cluster, capsys, number):
 def test_nothing_is_stored_unless_the_failure_recurs(cluster, capsys, monkeypatch):
     monkeypatch.setattr(search, "GUESS_ROUNDS", 1)
     assert command(*SHRINK, "--param=bug=false") == 2
-    assert "did not recur in 2 runs of the whole schedule" in capsys.readouterr().err
+    assert re.search("was not shrunk: .*whole schedule", capsys.readouterr().err)
     assert command(*SHRINK, "--minutes=0.001") == 2
     assert "no trial was completed; the time limit" in capsys.readouterr().err
 

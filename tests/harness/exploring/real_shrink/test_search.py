@@ -141,6 +141,9 @@ def test_a_failure_is_not_called_gone_unless_the_whole_schedule_ran():
     cluster = Cluster(lambda schedule: 0, budget_s=50)
     assert cluster.shrinker.shrink() is None
     assert cluster.shrinker.attempts.startswith("the whole schedule was never run")
+    cluster = Cluster(lambda schedule: Outcome(Verdict.UNKNOWN, text="too few writes"), budget_s=80)
+    assert cluster.shrinker.shrink() is None
+    assert cluster.shrinker.attempts == "the whole schedule was inconclusive in 1 run (too few writes)"
 
 
 def test_only_the_necessary_settings_remain():
