@@ -73,7 +73,7 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     writes: int = 0
     writes_during_faults: int = 0
     served_per_s: float = 0.0
-    """The rate of served operations, including reads."""
+    """The rate of responses outside stalls, including those to reads and the refusals of followers."""
     latency_s: float | None = None
     """The upper quartile, of the writes outside faults."""
     failovers_s: tuple[float, ...] = ()
@@ -176,7 +176,6 @@ class _Service:
         during = [op for op in served if _within(op.done_ns, [main])]
         updates = [op for op in during if is_write(op)]
         self.writes = [op for op in updates if op.outcome is EventType.OK]
-        self.served_per_s = round(len(during) * NS / max(main.length, NS), 1)
         # If the main phase ends in a stall, the final reads show how long that went on.
         resumed_ns = min((op.done_ns for op in served if op.invoke.time > main.end), default=run.end_ns)
         self._times = [main.begin, *sorted(op.done_ns for op in updates), main.end]
@@ -187,6 +186,8 @@ class _Service:
             self._times[-1] = max(resumed_ns, main.end)
             self._stalls[-1] = Gap(gaps[-1].begin, self._times[-1])
         self._pauses = [Gap(*pause) for pause in load_pauses(run.nemesis)]
+        responses = sum(_within(op.done_ns, [main]) and not _within(op.done_ns, self._stalls) for op in run.operations)
+        self.served_per_s = round(responses * NS / max(main.length - self.stalled_ns(main), NS), 1)
 
     def stalled_ns(self, period: Gap) -> int:
         """Leaves out the time in which no client sent anything."""

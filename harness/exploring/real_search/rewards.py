@@ -13,6 +13,7 @@ from math import sqrt
 from statistics import fmean
 from typing import Final, NamedTuple
 
+from raftstorm.harness.exploring.real_search.log_events import POINT
 from raftstorm.harness.exploring.real_search.reach import Attempt, Reach
 from raftstorm.harness.exploring.real_search.space import Move
 
@@ -38,12 +39,17 @@ class Rewards:
         self._planned: Counter[Move] = Counter()
         by_name = {(move.kind, move.variant): move for move in moves}
         pairs: Counter[tuple[Move, str]] = Counter()
+        sizes: defaultdict[str, list[int]] = defaultdict(list)
         for run in runs:
             events = list(run.events)
             for attempt in run.attempts:
                 if move := by_name.get((attempt.kind, attempt.variant)):
                     self._attempts[move].append(attempt)
-                    pairs.update((move, events[index]) for index in attempt.events)
+                    # Most crash points are chance meetings of a server's tasks, which time brings without any fault.
+                    followed = [events[index] for index in attempt.events if not events[index].startswith(POINT)]
+                    pairs.update((move, event) for event in followed)
+                    sizes[move.kind].append(len(followed))
+        self._usual_events = {kind: fmean(counts) for kind, counts in sizes.items()}
         self._seen_once = _count_seen_once(pairs)
         self._similar: defaultdict[object, list[Attempt]] = defaultdict(list)
         for move, attempts in self._attempts.items():
@@ -55,8 +61,7 @@ class Rewards:
 
     def promise(self, move: Move) -> float:
         """Returns a weight in proportion to the new features per second. A stall also costs the rest that it needs."""
-        like = self._similar[_likeness(move)] or [each for own in self._attempts.values() for each in own]
-        usual = fmean([len(attempt.events) for attempt in like] or [0])
+        usual = self._usual_events.get(move.kind, fmean(self._usual_events.values() or [0]))
         # The root, because most lines of a restart or an election mark the same few moments.
         features = sqrt(1 + usual + self._seen_once[move])
         tries = len(self._attempts[move]) + self._planned[move]

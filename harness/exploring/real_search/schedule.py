@@ -30,6 +30,7 @@ MISSED_WRITES: Final = 80
 SERVED_WRITES: Final = 20
 """After this many, the cluster serves again."""
 MAX_WRITING_S: Final = 1.5
+OUTAGE_PROBABILITY: Final = 0.6
 SHORT_PROBABILITY: Final = 0.25
 OVERLAP_PROBABILITY: Final = 0.2
 REPEAT_PROBABILITY: Final = 0.3
@@ -81,7 +82,7 @@ class ScheduleWriter:
             if waiting and (previous not in staged or not moves):
                 move = waiting.pop(0)
             else:
-                move = self._choose(moves, previous, sparing=credit_s < 0)
+                move = self._choose(self._main_moves(moves), previous, sparing=credit_s < 0)
             cost = self._rewards.cost(move, armed=self._triggers is not None)
             rest_s = self._rest_s(cost.seconds, min(0.0, credit_s) if cost.surplus_s < 0 else 0.0)
             episode = [*self._episode(move, moves, clock_s + rest_s)]
@@ -93,6 +94,11 @@ class ScheduleWriter:
             credit_s += MAX_STALLED_SHARE * rest_s + cost.surplus_s
             previous = move
         return Script(tuple(faults))
+
+    def _main_moves(self, moves: Sequence[Move]) -> Sequence[Move]:
+        """A fault that takes no node away does most harm during an outage, so it comes on its own less often."""
+        outages = [move for move in moves if move.cause is not None]
+        return outages if outages and self._rng.random() < OUTAGE_PROBABILITY else moves
 
     def _choose(self, moves: Sequence[Move], previous: Move | None, *, sparing: bool) -> Move:
         armed = self._triggers is not None
