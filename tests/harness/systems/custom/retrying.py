@@ -1,4 +1,4 @@
-"""A counter server, and a driver that repeats an addition when its connection breaks.
+"""A durable counter server, and a driver that repeats an addition when its connection breaks.
 
 With `--param request_ids=true`, the driver sends an id with which the server recognises a repetition."""
 
@@ -9,16 +9,30 @@ import uuid
 from raftstorm.client import Client, ClientSystem, parameter, start_server
 
 SERVER = """
-import collections, json, socketserver, sys, threading
+import collections, json, os, socketserver, sys, threading
 counters, seen, lock = collections.Counter(), set(), threading.Lock()
+def apply(key, amount, request):
+    if request is None or request not in seen:
+        counters[key] += amount
+    seen.add(request)
+    return counters[key]
+log = open(sys.argv[2] + "/log", "a+b", buffering=0)
+log.seek(0)
+complete = log.read().rpartition(b"\\n")[0]
+log.truncate(len(complete) + 1 if complete else 0)
+os.fsync(log.fileno())
+os.fsync(os.open(sys.argv[2], os.O_RDONLY))
+for line in complete.splitlines():
+    apply(*json.loads(line))
 class Handler(socketserver.StreamRequestHandler):
     def handle(self):
-        for key, amount, request in map(json.loads, self.rfile):
+        for line in self.rfile:
+            key, amount, request = json.loads(line)
             with lock:
-                if request is None or request not in seen:
-                    counters[key] += amount
-                seen.add(request)
-                total = counters[key]
+                if amount:
+                    log.write(line)
+                    os.fsync(log.fileno())
+                total = apply(key, amount, request)
             self.wfile.write(b"%d\\n" % total)
 class Server(socketserver.ThreadingTCPServer):
     request_queue_size, allow_reuse_address = 64, True
@@ -30,7 +44,6 @@ Server(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
 
 class RetryingDriver(Client):
     request_ids = parameter(False)
-    durable = False
 
     def counter_add(self, key, amount):
         self.send([key, amount, uuid.uuid4().hex if self.request_ids else None])
@@ -49,7 +62,9 @@ class RetryingDriver(Client):
 
 class Counters(ClientSystem):
     async def start(self, node):
-        return await start_server(node, [node.layout.python, "-c", SERVER, str(node.layout.client_port)])
+        return await start_server(
+            node, [node.layout.python, "-c", SERVER, str(node.layout.client_port), node.layout.data]
+        )
 
 
 SYSTEM = Counters(RetryingDriver)
