@@ -18,12 +18,16 @@ def apply(key, amount, request):
     return counters[key]
 log = open(sys.argv[2] + "/log", "a+b", buffering=0)
 log.seek(0)
-complete = log.read().rpartition(b"\\n")[0]
-log.truncate(len(complete) + 1 if complete else 0)
+intact = 0
+for line in log.read().split(b"\\n")[:-1]:
+    try:
+        apply(*json.loads(line.decode()))
+    except (ValueError, TypeError):  # a power failure tore the last write
+        break
+    intact += len(line) + 1
+log.truncate(intact)
 os.fsync(log.fileno())
 os.fsync(os.open(sys.argv[2], os.O_RDONLY))
-for line in complete.splitlines():
-    apply(*json.loads(line))
 class Handler(socketserver.StreamRequestHandler):
     def handle(self):
         for line in self.rfile:
