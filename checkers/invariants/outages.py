@@ -21,13 +21,9 @@ from numpy.typing import NDArray
 
 from raftstorm.checkers.events import NOT_LEADER, EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operations.operation import is_read_only
+from raftstorm.checkers.operations.operation import REJECTIONS, is_read_only
 
 Times = NDArray[np.int64]
-REJECTIONS: Final = frozenset(
-    {"mismatch", "held", "not-held", "insufficient", "stale-token", "condition-failed", "wrong-type", "out-of-range"}
-)
-"""The errors with which a working system rejects a request. These count as served."""
 WIDTHS_S: Final = (1, 2, 5, 10, 30, 60, 300, 600, 3600)
 MAX_BUCKETS: Final = 120
 NS: Final = 1_000_000_000

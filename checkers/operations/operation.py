@@ -51,6 +51,12 @@ def is_declared_read(f: str, read_mode: str | None) -> bool:
     return read_mode is not None and f not in BLIND_WRITES and f not in ("cas", "txn")
 
 
+REJECTIONS: Final = frozenset(
+    {"mismatch", "held", "not-held", "insufficient", "stale-token", "condition-failed", "wrong-type", "out-of-range"}
+)
+"""The errors with which a working system rejects a request. These count as served."""
+
+
 def is_read_only(f: str, value: Any, read: str | None = None) -> bool:
     """Returns whether an operation only reads, so that it has no effect even if its response is lost."""
     return f in OBSERVING or is_declared_read(f, read) or (f == "txn" and all(step[0] == "r" for step in value or ()))

@@ -35,6 +35,8 @@ from raftstorm.results.analysis.failure_signature import FailureGroup, failure_g
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.storage.untrusted_values import plain
 
 
 @dataclass
@@ -308,7 +310,10 @@ class RealSession(Session):
 
 def _stored_cause(path: Path, group: FailureGroup) -> str:
     try:
-        stored = failure_groups({}, RunFolder(path).verdict() or {})
+        verdict = RunFolder(path).verdict() or {}
     except StoreError:
         return ""
-    return next((each.cause for each in stored if each.title == group.title), "")
+    stored = {each.title: each.cause for each in failure_groups({}, verdict)}
+    main_cause = decode_verdict(verdict).cause
+    is_main = group.title == next(iter(stored), None)
+    return stored.get(group.title) or (plain(main_cause.text, 4000) if main_cause and is_main else "")

@@ -100,14 +100,25 @@ def test_generated_histories(workload, bug, level, tmp_path: Path) -> None:
     assert first_violated(workload, Run(workload.WORKLOAD, tmp_path, bug=bug, seconds=1.2).history)[0] == level
 
 
-def test_the_summary_names_the_strongest_level(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    skew = parse("0 0-9 rx ay1; 1 0-9 ry ax1; 2 10-11 rx1 ry1")
+@pytest.mark.parametrize(
+    ("readers", "exit_code", "line"),
+    [
+        (1, 2, "too few transactions succeeded to establish a level"),
+        (
+            40,
+            0,
+            "strong-snapshot-isolation held (strongest found); expected read-committed; found but allowed: G2-item",
+        ),
+    ],
+)
+def test_the_summary_names_the_strongest_level(readers, exit_code, line, tmp_path: Path, capsys) -> None:
+    reads = "; ".join(f"2 {10 + 2 * number}-{11 + 2 * number} rx1 ry1" for number in range(readers))
+    skew = parse(f"0 0-9 rx ay1; 1 0-9 ry ax1; {reads}")
     keys = {"x": "append0", "y": "append1"}
     recorded = history(replace(txn, steps=[[f, keys[key], value] for f, key, value in txn.steps]) for txn in skew)
     path, report = tmp_path / "history.jsonl", tmp_path / "report.html"
     path.write_bytes(b"".join(map(encode, recorded.events)))
-    assert command("check", str(path), "--expect", "READ COMMITTED", "--out", str(report)) == 2  # too few operations
-    line = "strong-snapshot-isolation held (strongest found); expected read-committed; found but allowed: G2-item"
+    assert command("check", str(path), "--expect", "READ COMMITTED", "--out", str(report)) == exit_code
     assert f"Isolation append: {line}" in " ".join(capsys.readouterr().out.split())
     assert line in report.read_text()
     assert command("check", str(path), "--expect", "serializable") == 1

@@ -14,12 +14,12 @@ from typing import Final
 
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.invariants.outages import NS, REJECTIONS
-from raftstorm.checkers.operations.operation import is_read_only
+from raftstorm.checkers.operations.operation import REJECTIONS, is_read_only
 from raftstorm.harness.nemesis.commands import Begin, Command, End
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.leadership import LEADER
 from raftstorm.harness.nemesis.schedule import Condition, ScheduledCommand
+from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.system import SUPPORTING, UNAVAILABLE
 from raftstorm.harness.run.driver.status_monitor import FAST_INTERVAL_S, Monitor
 from raftstorm.harness.world import World

@@ -125,7 +125,7 @@ class Controller:
             raise BadInput(parser.NO_COMMAND)
         verb, *rest = request
         verb = parser.EARLIER_VERBS.get(verb, verb)
-        if verb in _VERBS:
+        if verb in _VERBS and verb not in self._kinds:  # a client's fault may be older than a command of its name
             response: dict[str, Any] = await _VERBS[verb](self, rest)
             return response
         if verb not in self._kinds and verb not in parser.SHORTCUTS and not verb.startswith("-"):

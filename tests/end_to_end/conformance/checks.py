@@ -54,7 +54,7 @@ def offers(claimed: Collection[str]) -> Check:
 
     async def check(site: Site) -> None:
         available = {name for name, capability in vars(site.capabilities).items() if capability is not None}
-        assert available == set(claimed)
+        assert available == set(claimed) - {"clients"}  # a run adds that one, if it has faults that need it
 
     return check
 
