@@ -278,6 +278,8 @@ def _moments(run: RunModel, folder: RunFolder, elections: Iterable[int], main: G
         yield from (Moment(time_ns, "", event) for event in STATUS_EVENTS)
     for seen in read_crash_points(folder.path):
         yield from (Moment(each, seen.node, POINT + seen.point) for each in seen.times_ns if _within(each, [main]))
+        if seen.count > len(seen.times_ns):  # too frequent for all its times to be kept
+            yield Moment(None, seen.node, POINT + seen.point)
     for node in run.nodes:
         lines = (line for line in run.log_lines(node)[:MAX_LINES] if line.time is None or _within(line.time, [main]))
         events = [(line, event) for line in lines if (event := log_event(line.text, run.nodes))]

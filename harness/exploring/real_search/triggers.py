@@ -48,6 +48,7 @@ class TriggerChooser:
             if event.startswith(POINT)
             for part in _parts(event.removeprefix(POINT))
         )
+        self._hit_parts = set(self._part_tries)
         runs = [run for run in runs if run.reach.build == runs[-1].reach.build]
         self._odds: dict[str, dict[str, float]] = {}
         """For each event and class of fault, the share of those faults that it followed. For ANY_TIME, of the runs."""
@@ -63,7 +64,8 @@ class TriggerChooser:
         """Returns steps that fire at whichever of some crash points come first.
 
         Tasks of a server that overlap by chance make many points from a few parts: the call, and each thing that is
-        unsynced. One part is drawn, and armed with all that deserve it more. A frequent part would hide the others."""
+        unsynced. One part is drawn, and armed with all that deserve it more or have never been hit. A part that occurs
+        all the time is armed only when it is drawn, because it would hide the others."""
         others = [action for action in CALL_ACTIONS if action in self._actions]
         action = self._rng.choice(others) if others and self._rng.random() > POWER_SHARE else POWER
         # Only a sync makes anything durable, but any call can fail or stall.
@@ -77,6 +79,9 @@ class TriggerChooser:
             [drawn] = self._rng.choices(list(weights), list(weights.values()))
             self._part_tries[drawn, action] += 1
             wanted = {part for part, weight in weights.items() if weight >= weights[drawn]}
+            routine = {part for point in points if self._odds[POINT + point][ANY_TIME] > 0 for part in _parts(point)}
+            untried = {part for part in weights if (part, action) not in self._hit_parts}
+            wanted = {drawn} | ((wanted | untried) - routine)
             step["points"] = [point for point in points if not wanted.isdisjoint(_parts(point))]
         return [step] * (STEPS_PER_TRIGGER if action == POWER else 1)
 

@@ -204,5 +204,5 @@ def test_a_rare_crash_point_is_armed_without_the_routine_ones_that_would_come_fi
     space = replace(space_of(), actions={"power": "power"})
     steps = [TriggerChooser(space, runs, frozenset(), Random(seed)).at_crash_points()[0] for seed in range(40)]
     assert sum(step.get("points") == rare for step in steps) > 20
-    assert any(len(step.get("points", ())) == 4 for step in steps)
+    assert any("sync wal" in step.get("points", ()) for step in steps)
     assert any(len(step.get("other_than", ())) == 4 for step in steps)

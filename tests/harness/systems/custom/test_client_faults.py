@@ -18,7 +18,7 @@ for = 2
 kind = "client-network"
 shape = "drop-responses"
 nodes = ["n1"]
-probability = 0.3
+probability = 0.2
 """
 
 
@@ -26,6 +26,7 @@ probability = 0.3
 def test_lost_responses_expose_a_retry_without_a_request_id(tmp_path, request_ids, exit_code):
     (tmp_path / "faults.toml").write_text(SCHEDULE)
     options = ["--cluster=local", "--nodes=1", "--concurrency=4", "--time-limit=3", "--schedule=faults.toml"]
+    options += ["--rate=40", "--keys=1", "--seed=1"]  # a short history, since the search for a cause has a time limit
     code, out, err = run(
         tmp_path, "run", f"--system={retrying.__file__}", f"--param=request_ids={request_ids}", *options
     )
