@@ -52,6 +52,7 @@ MAX_CANDIDATES: Final = 40
 """The number of writes of a key on which each kind of hypothesis is tried, the most suspicious first."""
 TIME_LIMIT_S: Final = 4.0
 """The processor time for all hypotheses of a run."""
+MIN_RECHECK_S: Final = 0.05
 SLOW_FACTOR: Final = 5
 """A write that took this many times the median may have been retried."""
 
@@ -112,7 +113,7 @@ class _Key:
     def fitting(self) -> list[Hypothesis]:
         """Returns the likeliest hypothesis of each kind that makes the key valid."""
         recording = Recording(_history(self._operations, "", ()))
-        verdicts = [(checker, self._verdict(checker, recording)) for checker in self._checkers]
+        verdicts = [(checker, _verdict(checker, recording, self._budget)) for checker in self._checkers]
         failing = [checker for checker, verdict in verdicts if verdict is Verdict.INVALID]
         if not failing:  # the anomaly needs other keys, or log indexes
             return []
@@ -163,22 +164,29 @@ class _Key:
 
     def _minimal(self, kind: str, assumption: str, needed: list[Operation]) -> Hypothesis | None:
         """Drops the writes without which the key stays valid."""
+        began_s = time.process_time()
+        self._is_valid(assumption, needed)
+        # An invalid history takes far longer, because the checker then looks for its smallest counterexample.
+        limit_s = MIN_RECHECK_S + SLOW_FACTOR * (time.process_time() - began_s)
         for position in reversed(range(len(needed))):
             fewer = needed[:position] + needed[position + 1 :]
-            if self._is_valid(assumption, fewer):
+            if self._is_valid(assumption, fewer, limit_s):
                 needed = fewer
         if self._budget.seconds_left() <= 0:
             return None
         return Hypothesis(kind, needed[0], _duration(needed[0]) > self._slow_ns, needed[1:])
 
-    def _is_valid(self, kind: str, writes: Sequence[Operation]) -> bool:
+    def _is_valid(self, kind: str, writes: Sequence[Operation], limit_s: float = TIME_LIMIT_S) -> bool:
         if self._budget.seconds_left() <= 0:
             return False
         recording = Recording(_history(self._operations, kind, writes))
-        return all(self._verdict(checker, recording) is Verdict.VALID for checker in self._checkers)
+        deadline_s = time.process_time() + min(limit_s, self._budget.seconds_left())
+        budget = Budget(lambda: deadline_s - time.process_time())
+        return all(_verdict(checker, recording, budget) is Verdict.VALID for checker in self._checkers)
 
-    def _verdict(self, checker: Checker, recording: Recording) -> Verdict:
-        return run_checker(checker, recording, self._budget, time.process_time).verdict
+
+def _verdict(checker: Checker, recording: Recording, budget: Budget) -> Verdict:
+    return run_checker(checker, recording, budget, time.process_time).verdict
 
 
 def _history(operations: Sequence[Operation], kind: str, writes: Sequence[Operation]) -> History:
