@@ -1,8 +1,8 @@
 """Writes the faults of one run as a schedule that waits for the cluster.
 
 A fault begins when the cluster serves, and most end once the remaining nodes have committed writes that the absent ones
-must fetch. More faults are written than fit into the run, whose time limit cuts them off. While the expected stalls
-exceed their share, only faults that spare the service are chosen, or the schedule rests.
+must fetch. More faults are written than fit into the run, whose time limit cuts them off. Faults that may stall the
+cluster come first. While the expected stalls exceed their share, the others fill the time, or the schedule rests.
 """
 
 from __future__ import annotations
@@ -77,45 +77,45 @@ class ScheduleWriter:
         waiting, previous = list(staged), None
         clock_s, elapsed_s = START_S, 0.0
         allowance_s = MAX_STALLED_SHARE * length_s
-        credit_s = min(max(self._timing.surplus_s, -0.7 * allowance_s), allowance_s / 2)
+        credit_s = min(max(self._timing.surplus_s, -allowance_s / 2), allowance_s)
         while waiting or (moves and elapsed_s < 2 * length_s):
             if waiting and (previous not in staged or not moves):
                 move = waiting.pop(0)
             else:
-                move = self._choose(self._main_moves(moves), previous, sparing=credit_s < 0)
+                move = self._choose(self._candidates(moves, in_debt=credit_s < 0), previous)
             cost = self._rewards.cost(move, armed=self._triggers is not None)
-            rest_s = self._rest_s(cost.seconds, min(0.0, credit_s) if cost.surplus_s < 0 else 0.0)
+            rest_s = self._rest_s(cost.seconds, -credit_s if move.may_stall else 0.0)
             episode = [*self._episode(move, moves, clock_s + rest_s)]
             clock_s = max(fault.until_s for fault in episode) + TICK_S
             if clock_s > length_s:
                 break
             faults += episode
             elapsed_s += rest_s + cost.seconds
-            credit_s += MAX_STALLED_SHARE * rest_s + cost.surplus_s
+            # What triggers stall is left to later runs, or a run could not afford any fault beside them.
+            own_cost = cost._replace(stalled_s=self._rewards.cost(move).stalled_s)
+            credit_s += MAX_STALLED_SHARE * rest_s + own_cost.surplus_s
             previous = move
         return Script(tuple(faults))
 
-    def _main_moves(self, moves: Sequence[Move]) -> Sequence[Move]:
+    def _candidates(self, moves: Sequence[Move], *, in_debt: bool) -> Sequence[Move]:
         """A fault that takes no node away does most harm during an outage, so it comes on its own less often."""
-        outages = [move for move in moves if move.cause is not None]
-        return outages if outages and self._rng.random() < OUTAGE_PROBABILITY else moves
+        fitting = [move for move in moves if move.may_stall != in_debt] or moves
+        outages = [move for move in fitting if move.cause is not None]
+        return outages if outages and self._rng.random() < OUTAGE_PROBABILITY else fitting
 
-    def _choose(self, moves: Sequence[Move], previous: Move | None, *, sparing: bool) -> Move:
-        armed = self._triggers is not None
+    def _choose(self, moves: Sequence[Move], previous: Move | None) -> Move:
         if previous is None or not previous.takes_leader:
             moves = [move for move in moves if not move.needs_deposed_leader] or moves
-        if sparing:
-            moves = [move for move in moves if self._rewards.cost(move, armed=armed).surplus_s > 0] or moves
         if previous is not None and previous in moves and self._rng.random() < REPEAT_PROBABILITY:
             moves = [previous]
         [move] = self._rng.choices(moves, [self._rewards.promise(move) for move in moves])
         self._rewards.plan(move)
         return move
 
-    def _rest_s(self, cost_s: float, credit_s: float) -> float:
+    def _rest_s(self, cost_s: float, debt_s: float) -> float:
         if self._interval_s is not None:
             return max(0.0, self._interval_s * self._rng.uniform(0.5, 1.5) - cost_s)
-        return -credit_s / MAX_STALLED_SHARE
+        return max(0.0, debt_s) / MAX_STALLED_SHARE
 
     def _episode(self, move: Move, moves: Sequence[Move], at_s: float) -> Iterator[ScriptedFault]:
         """Yields a fault, the triggers that are armed from before it until the cluster is whole, and perhaps a second
@@ -136,7 +136,7 @@ class ScheduleWriter:
         partners = [each for each in moves if not each.may_stall and None in (each.cause, move.cause)]
         if self._rng.random() > OVERLAP_PROBABILITY * (2 if partners else 1):
             return [fault]
-        second = self._choose(partners or moves, move, sparing=False)
+        second = self._choose(partners or moves, move)
         if second.cause and move.cause:  # two outages may leave no quorum, so neither can wait for writes
             fault = replace(fault, until_s=round(fault.until_s + self._timing.failover_s, 3), end_when=Condition())
         overlap = _scripted(second, fault.at_s + TICK_S, fault.until_s - fault.at_s)

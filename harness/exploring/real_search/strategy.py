@@ -47,7 +47,7 @@ LOAD: Final[Mapping[str, Sequence[Any]]] = {
     "ops-per-key": (100, 300, 300),
 }
 NODES: Final = (3, 3, 3, 5)
-SYNC_DELAYS_S: Final = (0.0, 0.0, 0.01)
+SYNC_DELAYS_S: Final = (0.0, 0.0, 0.0, 0.01)
 """Slow syncs widen the time between a commit and its application."""
 KINDS_PER_RUN: Final = (2, 3, 3)
 LENGTH_S: Final = (20.0, 120.0)

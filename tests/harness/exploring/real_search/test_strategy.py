@@ -163,11 +163,12 @@ def test_the_failover_time_follows_the_setting_that_explains_it():
 
 
 def test_stalls_slow_the_search_down_and_are_reported():
-    def first_stalling_fault_s(**figures):
-        trials = search(space_of(nemesis="partition", **{"time-limit": 60}), 6, **figures)[0]
-        return sum(next(fault.at_s for fault in trial.script.faults if fault.variant) for trial in trials[1:])
+    def first_faults(**figures):
+        trials = search(space_of(nemesis="partition"), 8, **figures)[0][1:]
+        return [next(fault for fault in trial.script.faults if fault.kind == "partition") for trial in trials]
 
-    assert first_stalling_fault_s(stalled_s=15) > 1.5 * first_stalling_fault_s()
+    assert all(fault.exact == {"groups": [["follower-1"]]} for fault in first_faults(stalled_s=15))
+    assert all(fault.variant for fault in first_faults())
     space = space_of()
     assert any("75% of the time" in text for text in warnings(search(space, 2, stalled_s=15)[1], space))
 
