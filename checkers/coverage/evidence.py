@@ -187,7 +187,7 @@ def _single_leader_changes(group: ReplicationGroup, run: RunOutline, disturbed: 
     elif disturbed and len(held := {(each.node, each.term) for each in _during_main(group.leaderships, run)}) == 1:
         node, (begin, end) = held.pop()[0], run.main
         deposed = any(begin <= each.time <= end and each.role != LEADER for each in group.timelines[node].states)
-        led = f"No node but {node} was seen as leader" if deposed else f"{node} stayed leader throughout"
+        led = f"No node but {node} was seen to lead before healing" if deposed else f"{node} stayed leader throughout"
         yield Gap("undisturbed-leader", f"{led}, so no failover was tested. {advice}")
 
 
