@@ -35,7 +35,7 @@ from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.plugins.fault import stage_of
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.run.config.load_shapes import REREADS, supported_load_shapes
+from raftstorm.harness.run.config.load_shapes import DELETES, REREADS, supported_load_shapes
 from raftstorm.harness.run.driver.coordinator import LEADER_AFTER_HEAL_S
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.random_streams import stream
@@ -47,6 +47,8 @@ LOAD: Final[Mapping[str, Sequence[Any]]] = {
     "ops-per-key": (100, 300, 300),
 }
 NODES: Final = (3, 3, 3, 5)
+USUAL_SHAPES: Final = (REREADS, DELETES)
+"""These only add operations, so they hide nothing. Half of the runs have each of the other shapes."""
 SYNC_DELAYS_S: Final = (0.0, 0.0, 0.0, 0.01)
 """Slow syncs widen the time between a commit and its application."""
 KINDS_PER_RUN: Final = (2, 3, 3)
@@ -65,7 +67,7 @@ GENTLE: Final = "no crashes, and long outages"
 CRASH_POINTS: Final = "triggers at disk calls"
 EVENTS: Final = "triggers at log lines and changes of status"
 STYLES: Final = (GENTLE, EVENTS, CRASH_POINTS)
-CHANGED_SHARES: Final = (1, 1, 1, 0.5, 1, 1, 0)
+CHANGED_SHARES: Final = (1, 1, 1, 1, 0.5, 1, 1, 0)
 """The share of parameters that successive runs change. A small threshold can hide a bug too: a snapshot from the leader
 repairs a replica that has diverged."""
 
@@ -210,6 +212,6 @@ class RealStrategy:
         return choices | {
             "call-timeout": round(timeout_s * rng.choice((1, 1, 3)), 2),
             "time-limit": round(min(max(LENGTH_S[0], FAILOVERS_PER_RUN * timing.failover_s), LENGTH_S[1]), 1),
-            "load-shape": [shape for shape in shapes if shape == REREADS or rng.random() < 0.5],
+            "load-shape": [shape for shape in shapes if shape in USUAL_SHAPES or rng.random() < 0.5],
             "judge-time-limit": CHECK_TIMEOUT_S,
         }
