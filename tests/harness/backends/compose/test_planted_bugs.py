@@ -53,7 +53,7 @@ def test_a_search_finds_a_planted_bug(tmp_path, node_image, monkeypatch, bug, sy
     write_project(tmp_path, node_image, bug)
     code, out, err = run(tmp_path, "explore", "raftstorm.toml", f"--minutes={SEARCH_MINUTES}", "--seed=1")
     assert code == 1, out + err
-    [replay] = [line for line in out.splitlines() if "raftstorm replay " in line]
+    replay = next(line for line in out.splitlines() if "raftstorm replay " in line)  # one bug may have several symptoms
     failed = tmp_path / shlex.split(replay.partition("raftstorm replay ")[2])[0]
     assert symptom in (failed / "run.json").read_text()
 
