@@ -21,10 +21,7 @@ class Store(Protocol):
         """Reads up to `size` bytes of a file. The result is shorter at the end of the file."""
 
     def apply(self, inode: Inode, changes: Sequence[Change]) -> None:
-        """Applies changes to a file and returns once they are durable.
-
-        Other threads may change other files concurrently.
-        """
+        """Applies changes to a file, so that they survive the power failures of the faulty disk."""
 
     def remove(self, inode: Inode) -> None: ...
 
@@ -32,6 +29,7 @@ class Store(Protocol):
 class FolderStore:
     """A store that keeps each inode in a file of a real directory. Its methods raise OSError if the real disk fails.
 
+    It never syncs, because the real disk keeps its power.
     No file stays open: a database has thousands, and Docker Engine 29 allows a process 1,024 descriptors."""
 
     def __init__(self, folder: Path) -> None:
@@ -52,7 +50,6 @@ class FolderStore:
                     os.ftruncate(file, change.size)
                 else:
                     _write_all(file, change.data, change.offset)
-            os.fdatasync(file)
 
     def remove(self, inode: Inode) -> None:
         with suppress(FileNotFoundError):

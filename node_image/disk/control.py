@@ -123,12 +123,10 @@ class Control:
             with trio.move_on_after(within_s):
                 await trigger.fired.wait()
             triggered = self._disk.trigger is not trigger
-            if triggered:
-                await trigger.fired.wait()  # the outage may still be in progress
-            else:
-                await self._disk.lose_power(pid, rng, tear=tear)
+            if not triggered:
+                self._disk.lose_power(pid, rng, tear=tear)
         else:
-            await self._disk.lose_power(pid, rng)
+            self._disk.lose_power(pid, rng)
         outage = self._disk.outage
         assert outage is not None
         return {

@@ -1,7 +1,7 @@
 """Serves FUSE requests from the volume, subject to the active faults.
 
-One event loop handles all requests, and only syncs run in threads. A power failure therefore kills the server and
-switches off the disk in one atomic step, and requests that the kernel has already queued fail.
+One event loop handles all requests. A power failure therefore kills the server and switches off the disk in one atomic
+step, and requests that the kernel has already queued fail.
 
 The kernel caches nothing beyond one open of a file, so the next process sees the full effect of a crash or fault.
 """
@@ -103,19 +103,13 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         self._write_through: set[int] = set()
         self._last_handle = 0
         self._probe = b""
-        self._locks: dict[Inode, trio.Lock] = {}
-        self._storing = 0
-        self._stored = trio.Condition()
 
-    async def lose_power(self, pid: int, rng: Random, *, tear: bool = False) -> Outage:
+    def lose_power(self, pid: int, rng: Random, *, tear: bool = False) -> Outage:
         """Kills the server, discards unsynced data and switches the disk off."""
         _kill_session(pid)
         self.faults.off = True
         self.calls.release_all()
         trigger, self.trigger = self.trigger, None
-        async with self._stored:
-            while self._storing:
-                await self._stored.wait()
         self._handles.clear()
         self.outage = self.volume.lose_power(rng, tear=tear)
         if trigger is not None:
@@ -216,7 +210,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
                 self.volume.write(inode, off, buf)
                 self.volume.node(inode).mtime_ns = time.time_ns()
                 if fh in self._write_through:
-                    await self._make_durable(inode)
+                    self._make_durable(inode)
             return len(buf)
 
     async def setattr(self, inode: Inode, attr: Any, fields: Any, fh: int | None, ctx: Any) -> Any:
@@ -268,7 +262,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         if self.faults.sync_fails:
             self._fail_sync(inode, is_probe)
         if not is_probe:
-            await self._make_durable(inode)
+            self._make_durable(inode)
             self.syncs.count += 1
             self.syncs.slowest_s = max(self.syncs.slowest_s, time.monotonic() - began)
 
@@ -280,24 +274,11 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
                 self.volume.fail_sync(inode)
         raise pyfuse3.FUSEError(error)
 
-    async def _make_durable(self, inode: Inode) -> None:
+    def _make_durable(self, inode: Inode) -> None:
         if self.volume.node(inode).is_folder:
             self.volume.sync_folder(inode)
-            return
-        async with self._locks.setdefault(inode, trio.Lock()):
-            self._fail_if(self.faults.off, errno.EIO)
-            changes = self.volume.begin_sync(inode)
-            self._storing += 1
-            try:
-                await trio.to_thread.run_sync(self.volume.store.apply, inode, changes)
-            finally:
-                await self._end_storing()
-            self.volume.end_sync(inode, len(changes))
-
-    async def _end_storing(self) -> None:
-        self._storing -= 1
-        async with self._stored:
-            self._stored.notify_all()
+        else:
+            self.volume.sync_file(inode)
 
     # Fault injection
 
@@ -305,14 +286,14 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         if inode != PROBE:
             if error := await self._admit(call, inode, name):
                 raise pyfuse3.FUSEError(error)
-            await self._advance_trigger(syncing=False)
+            self._advance_trigger(syncing=False)
         self._fail_if(self.faults.off or self.faults.write_fails, errno.EIO)
         self._fail_if(grows and self.faults.no_space, errno.ENOSPC)
 
     async def _before_sync(self, inode: Inode) -> None:
         if error := await self._admit("sync", inode):
             self._fail_sync(inode, is_probe=False, error=error)
-        await self._advance_trigger(syncing=True)
+        self._advance_trigger(syncing=True)
 
     async def _admit(self, name: str, inode: Inode, entry: bytes | None = None) -> int | None:
         """Records a call and lets triggers act on it. Returns the errno with which it must fail, if any."""
@@ -325,13 +306,13 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         self._fail_if(self.faults.off or self.outage is not outage, errno.EIO)
         return error
 
-    async def _advance_trigger(self, *, syncing: bool) -> None:
+    def _advance_trigger(self, *, syncing: bool) -> None:
         """Counts one operation toward the pending power failure, and cuts the power when it is due."""
         trigger = self.trigger
         if trigger is None or (trigger.tear and not (syncing and self.volume.can_tear())):
             return
         if trigger.left == 0:
-            await self.lose_power(trigger.pid, trigger.rng, tear=trigger.tear)
+            self.lose_power(trigger.pid, trigger.rng, tear=trigger.tear)
         trigger.left -= 1
 
     def _fail_if(self, fails: bool, number: int) -> None:

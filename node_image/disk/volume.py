@@ -1,8 +1,6 @@
 """The file system model: what processes see, what is durable, and what survives a power failure.
 
-It does no I/O except through its store. A sync takes time, so it has two phases: `begin_sync` returns the changes to
-store, and `end_sync` marks them durable. Each file has at most one sync in progress. Errors are OSErrors with the errno
-that the kernel would return.
+It does no I/O except through its store. Errors are OSErrors with the errno that the kernel would return.
 """
 
 from __future__ import annotations
@@ -204,18 +202,14 @@ class Volume:
 
     # Durability
 
-    def begin_sync(self, inode: Inode) -> list[Change]:
-        """Starts a sync of a file, and returns the changes that it must store."""
-        return list(self.node(inode).changes)
-
-    def end_sync(self, inode: Inode, synced: int) -> None:
-        """Marks the first `synced` changes as durable, unless a power failure has lost the file."""
-        if (node := self._nodes.get(inode)) is not None:
-            node.settled = settled_after(node.settled, node.changes[:synced])
-            del node.changes[:synced]
-            if node.resized:
-                self._names.implied = len(self._names.journal)
-            node.risk, node.resized = None, False
+    def sync_file(self, inode: Inode) -> None:
+        node = self.node(inode)
+        self.store.apply(inode, node.changes)
+        node.settled = settled_after(node.settled, node.changes)
+        node.changes.clear()
+        if node.resized:
+            self._names.implied = len(self._names.journal)
+        node.risk, node.resized = None, False
 
     def sync_folder(self, folder: Inode) -> None:
         self._names.sync(self._names.steps_to_sync(folder))

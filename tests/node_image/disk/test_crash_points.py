@@ -8,12 +8,6 @@ from raftstorm.node_image.disk.volume import ROOT, Node, Volume
 from tests.node_image.disk.memory_store import MemoryStore
 
 
-def sync(volume, inode):
-    changes = volume.begin_sync(inode)
-    volume.store.apply(inode, changes)
-    volume.end_sync(inode, len(changes))
-
-
 def point(volume, inode):
     return describe_call(volume, "sync", volume.path(inode)).point
 
@@ -24,7 +18,7 @@ def test_a_point_names_the_file_and_what_is_at_risk():
     file = volume.create(folder, b"tmp8812", Node(stat.S_IFREG))
     volume.write(file, 0, b"data")
     assert point(volume, file) == "sync snap/tmp#; unsynced: new data of snap/tmp#"
-    sync(volume, file)
+    volume.sync_file(file)
     volume.rename(folder, b"tmp8812", folder, b"00a7.db")
     assert point(volume, folder) == "sync snap; unsynced: renaming snap/tmp# to snap/#.db"
     volume.sync_folder(folder)
@@ -40,7 +34,7 @@ def test_an_outage_tells_which_names_ext4_would_have_kept():
         volume = Volume(MemoryStore())
         file = volume.create(ROOT, b"synced", Node(stat.S_IFREG))
         volume.write(file, 0, b"data")
-        sync(volume, file)
+        volume.sync_file(file)
         volume.create(ROOT, b"later", Node(stat.S_IFREG))
         outage = volume.lose_power(Random(seed))
         outcomes.add((len(outage.names), *outage.kept_by_ext4))

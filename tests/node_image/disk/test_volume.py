@@ -30,16 +30,10 @@ def make(disk: Volume, name: bytes, folder: Inode = ROOT) -> Inode:
     return disk.create(folder, name, Node(stat.S_IFREG | 0o644))
 
 
-def sync(disk: Volume, inode: Inode) -> None:
-    changes = disk.begin_sync(inode)
-    disk.store.apply(inode, changes)
-    disk.end_sync(inode, len(changes))
-
-
 def durable(disk: Volume, name: bytes, content: bytes) -> Inode:
     inode = make(disk, name)
     disk.write(inode, 0, content)
-    sync(disk, inode)
+    disk.sync_file(inode)
     disk.sync_folder(ROOT)
     return inode
 
@@ -117,7 +111,7 @@ class VolumeFuzzer(RuleBasedStateMachine):
     @rule(data=st.data())
     def fsync(self, data: st.DataObject) -> None:
         inode = data.draw(st.sampled_from(sorted(self.tree.values())))
-        sync(self.disk, inode)
+        self.disk.sync_file(inode)
         self.since[inode] = [self.contents[inode]]
 
     @rule()
@@ -184,7 +178,7 @@ def test_synced_file_in_an_unsynced_directory_may_vanish() -> None:
     def create(disk: Volume) -> None:
         inode = make(disk, b"a")
         disk.write(inode, 0, b"x")
-        sync(disk, inode)
+        disk.sync_file(inode)
 
     assert outcomes(create) == {(), ((b"a", b"x"),)}
 
@@ -220,7 +214,7 @@ def test_failed_sync_discards_its_changes() -> None:
     inode = durable(disk, b"a", b"old")
     disk.write(inode, 0, b"new")
     disk.fail_sync(inode)
-    assert disk.begin_sync(inode) == []
+    assert disk.node(inode).changes == []
     assert content(disk, inode) == b"old"
 
 
@@ -304,15 +298,15 @@ def test_settled_size_excludes_the_last_sync() -> None:
 
     assert settled() == 0
     disk.write(inode, 5, b"second")
-    sync(disk, inode)
+    disk.sync_file(inode)
     assert settled() == 5
-    sync(disk, inode)
+    disk.sync_file(inode)
     assert settled() == 5, "nothing was new"
     disk.resize(inode, 8)
-    sync(disk, inode)
+    disk.sync_file(inode)
     assert settled() == 0, "the end is an older one"
     disk.write(inode, 8, b"third")
-    sync(disk, inode)
+    disk.sync_file(inode)
     assert settled() == 8
     disk.write(inode, 13, b"fourth")
     disk.lose_power(Random(1))
@@ -324,6 +318,6 @@ def test_rewritten_file_is_not_repaired() -> None:
     inode = durable(disk, b"1", b"x" * 100)
     done = damage(disk, "1", 40, 3)
     disk.write(inode, 0, b"y" * 100)
-    sync(disk, inode)
+    disk.sync_file(inode)
     assert not repair(disk, done)
     assert content(disk, inode) == b"y" * 100
