@@ -64,9 +64,8 @@ def transcode_lines(source: Bytes, at: int, end: int, target: Bytes, max_line_by
             depth += 1
             brackets[depth], items[depth] = byte, 0
         elif byte == QUOTE:
-            while at < end and _is_plain_text(source[at]):
-                target[size + length] = source[at]
-                at, length = at + 1, length + 1
+            copied = _copy_plain_text(source, at, end, target, size + length)
+            at, length = at + copied, length + copied
             if at == end or source[at] != QUOTE:
                 break
             at += 1
@@ -110,8 +109,14 @@ def _separator(opener: int, items: int) -> int:
 
 
 @compiled
-def _is_plain_text(byte: int) -> bool:
-    return byte >= SPACE and byte != QUOTE and byte != BACKSLASH
+def _copy_plain_text(source: Bytes, start: int, end: int, target: Bytes, to: int) -> int:
+    """Copies up to the first quote, backslash or control character. Returns the number of bytes."""
+    for at in range(start, end):
+        byte = source[at]
+        if byte < SPACE or byte in (QUOTE, BACKSLASH):
+            return at - start
+        target[to + at - start] = byte
+    return end - start
 
 
 @compiled

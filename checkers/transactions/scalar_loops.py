@@ -95,30 +95,36 @@ def nearest(
 
     Returns the index in `starts` (or -1), the last state of the cycle, its closing relation, and the remaining budget.
     """
+
+    def is_out_of_bounds(state: int, source: int) -> bool:  # numba can call no other plain function than a nested one
+        return bool(label[state] != label[2 * source] or level[state >> 1] > level[source])
+
+    turning = rw if alternate else 0
     queue, between = np.zeros(len(seen), np.int64), np.zeros(len(seen), np.int64)
     chosen, closing, relation, best = -1, -1, 0, len(seen) + 1
     for at in range(len(starts)):
         edge, source, origin = starts[at], sources[at], 2 * sources[at]
-        state = 2 * targets[edge] + (1 if alternate and relations[edge] & rw else 0)
-        if edge_budget <= 0 or best <= 2 or label[state] != label[origin] or level[state >> 1] > level[source]:
+        state = 2 * targets[edge] + int(relations[edge] & turning != 0)
+        if edge_budget <= 0 or best <= 2 or is_out_of_bounds(state, source):
             continue
         stamp += 1
         seen[state], parent[state], entered[state], depth[state] = stamp, origin, relations[edge], 1
         begin = end = waiting = 0
         going = True
         while going:
-            node, step = state >> 1, 1 if state >> 1 < txns else 0
+            node = state >> 1
+            step = int(node < txns)
             reached = depth[state] + step
             for out in range(offsets[node], offsets[node + 1]) if reached < best else range(0, 0):
                 edge_budget, kind = edge_budget - 1, relations[out]
-                turn = 1 if alternate and kind & rw else 0
+                turn = int(kind & turning != 0)
                 if step == 1 and (kind & mask == 0 or (turn == 1 and state & 1 == 1)):
                     continue
                 target = 2 * targets[out] + (turn if step == 1 else state & 1)
                 if target == origin or (targets[out] == source and not alternate):
                     chosen, closing, relation, best = at, state, kind, reached
                     break
-                if seen[target] == stamp or label[target] != label[origin] or level[target >> 1] > level[source]:
+                if seen[target] == stamp or is_out_of_bounds(target, source):
                     continue
                 seen[target], parent[target], entered[target], depth[target] = stamp, state, kind, reached
                 if target >> 1 < txns:
