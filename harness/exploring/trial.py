@@ -74,6 +74,8 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     id: str = ""
     site: str = ""
     """The error and the location of a crash."""
+    returned: bool = False
+    """True if the value that the anomaly calls lost was read again."""
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "id", self.failure.id)
@@ -157,7 +159,9 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def groups(self) -> list[FailureGroup]:
-        return restore_groups(ObservedFailure(each.failure, each.text, each.group) for each in self.findings)
+        return restore_groups(
+            ObservedFailure(each.failure, each.text, each.group, returned=each.returned) for each in self.findings
+        )
 
 
 TrialRunner = BatchRunner[Trial, Outcome]
@@ -239,7 +243,7 @@ def findings_in(verdict: Mapping[str, Any]) -> tuple[Finding, ...]:
         signature = observed.failure
         checker = ": ".join(filter(None, (signature.workload, signature.checker)))
         finding = Finding(checker, signature.kind, observed.text, signature.rule, observed.group, signature.pattern)
-        findings.append(msgspec.structs.replace(finding, site=signature.site))
+        findings.append(msgspec.structs.replace(finding, site=signature.site, returned=observed.returned))
     return tuple(findings)
 
 

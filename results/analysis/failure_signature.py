@@ -104,6 +104,8 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     """Symptoms of the same bug in a run share this number. 0 means that they were stored without grouping."""
     cause: str = ""
     """The cause, followed by the most unusual events of its account. Only the first symptom of a group has it."""
+    returned: bool = False
+    """True if the value that the anomaly calls lost was read again."""
 
 
 @dataclass(frozen=True)
@@ -130,7 +132,8 @@ class FailureGroup:
 
     @property
     def title(self) -> str:
-        return failure_title(self.primary)
+        title = failure_title(self.primary)
+        return title.replace("lost", "temporarily missing", 1) if self.evidence[0].returned else title
 
     def matches(self, other: FailureGroup) -> bool:
         """Returns True if two groups, usually from different runs, can be the same bug."""
@@ -334,7 +337,8 @@ def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anom
         signature = failure(system, anomaly, rule)
         if rule == CRASH and index in sites:
             signature = msgspec.structs.replace(signature, site=sites[index])
-        observed = ObservedFailure(signature, plain(anomaly.text, 1200), cause=explanation)
+        returned = "returned_ns" in anomaly.details and not signature.rule
+        observed = ObservedFailure(signature, plain(anomaly.text, 1200), cause=explanation, returned=returned)
         yield _Anomaly(observed, anomaly.operations, "" if cause is None else cause.circumstance, index)
 
 

@@ -136,14 +136,14 @@ def inconclusive_reasons(result: NightlyResult) -> list[tuple[str, int]]:
 
 def title(failure: Failure, comparison: Comparison) -> str:
     """Names a failure, adding its system or workload if another failure has the same name."""
-    name = failure_title(failure)
+    name = next((each.group.title for each in comparison.failures if each.failure == failure), failure_title(failure))
     pattern, text = split_pattern(failure.pattern)
     if failure.pattern and not is_named(failure, pattern):
         return f"{name} (after {plain(failure.pattern, 40)})"
     if text:
         return f"{name} ({plain(text, 40)})"
     listed = [each.failure for each in comparison.failures] + [each.failure for each in comparison.absent]
-    namesakes = [other for other in listed if other != failure and failure_title(other) == name]
+    namesakes = [other for other in listed if other != failure and failure_title(other) == failure_title(failure)]
     namesakes = [other for other in namesakes if other.pattern == failure.pattern]
     system = comparison.system_names.get(failure.system, failure.system)
     qualifiers = [system] if any(other.system != failure.system for other in namesakes) else []

@@ -24,15 +24,20 @@ from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.simulation import safety
 from raftstorm.harness.simulation.message_log import MessageLog
 from raftstorm.harness.simulation.simulate import simulate
+from raftstorm.node_image.raft.types import EntryKind
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.views.headline import anomaly_title
 
 pytestmark = pytest.mark.heavy
 
 MS = 1_000_000
+ADD = 6
+"""The first field of a command that adds to a counter."""
 RESPONSE_NS = 100 * MS
 """A response or a poll shows the state of a node a little earlier."""
+HYPOTHESES = ("applied-twice", "refused-but-applied", "never-applied")
 STALE_READS = {
     "workload": "register",
     "nemesis": "partition,pause",
@@ -41,10 +46,12 @@ STALE_READS = {
 }
 SCENARIOS = {
     "stale reads": STALE_READS,
+    "stale sets": STALE_READS | {"workload": "set"},
     "restarts": STALE_READS | {"nemesis": "kill"},
     "deposed leader": {"workload": "register", "nemesis": "partition,pause", "bug": "read-without-confirming"},
     "early response": {"workload": "set", "nemesis": "partition,kill", "bug": "answer-on-append"},
     "refused write": {"workload": "set", "nemesis": "partition,pause", "bug": "deny-what-may-come"},
+    "retries": {"workload": "counter", "nemesis": "partition,kill", "bug": "forward-again", "rate": 100},
     "no sync": {"workload": "set", "nemesis": "kill", "bug": "never-sync"},
     "small quorum": {"workload": "register,set", "nemesis": "partition", "bug": "short-majority"},
 }
@@ -101,7 +108,8 @@ class Run:
         withheld = replace(simulated, traces={}, logs={}, findings=[], states=None)
         withheld.statuses = [*map(msgspec.json.encode, polls)]
         self.model = Evidence.of(history, {}, {"nodes": [{"name": node} for node in self.traces]}, polls)
-        self.model = replace(self.model, checkers={"set": [ObjectLinearizability("set"), SetFull()]})
+        checkers = {"set": [ObjectLinearizability("set"), SetFull()], "counter": [ObjectLinearizability("counter")]}
+        self.model = replace(self.model, checkers=checkers)
         verdict = verdict_object(check_simulated(withheld, history), history, ())
         self.verdict = decode_verdict(with_causes(verdict, self.model))
 
@@ -117,6 +125,13 @@ class Run:
 
     def done(self, *names):
         return [op for op in self.operations.values() if op.outcome is EventType.OK and op.f in names]
+
+    def repeated_additions(self):
+        """Returns the key and the amount of each addition that was committed more often than it was acknowledged."""
+        entries = (each.entry for each in self.truth.cluster.safety.committed if each.entry.kind is EntryKind.COMMAND)
+        commands = (msgspec.msgpack.decode(entry.data) for entry in entries)
+        committed = Counter((command[4], command[5]) for command in commands if command[0] == ADD)
+        return {*committed - Counter((op.key, op.invoke.value) for op in self.done("add"))}
 
     def is_visibly_stale(self, read):
         """Returns True if the order of the requests alone shows that the read missed an update."""
@@ -140,12 +155,14 @@ class Run:
 
 def is_hypothesis_true(fact, write, run):
     """Every element of a set is added by one write, so the reads show whether that write was applied."""
+    if fact == "applied-twice":
+        return (write.key, write.invoke.value) in run.repeated_additions()
+    if write.key.startswith("counter"):  # such as the loss of a subtraction, which looks like a repeated addition
+        return False
     seen = any(read.key == write.key and write.value in read.value for read in run.done("read"))
     if fact == "refused-but-applied":
         return write.outcome is EventType.FAIL and (seen or write.f == "remove")
-    if fact == "never-applied":
-        return write.outcome is EventType.OK and seen == (write.f == "remove")
-    return write.outcome is not EventType.FAIL
+    return write.outcome is EventType.OK and seen == (write.f == "remove")
 
 
 def is_true(claim, run):
@@ -155,8 +172,6 @@ def is_true(claim, run):
         recorded = (operation.completion.node, operation.invoke.time, operation.completion.time)
         led = claim.fact != "served-by-leader" or run.led(claim.node, begin, end)
         return led and recorded == (claim.node, begin, end)
-    if claim.fact in ("applied-twice", "refused-but-applied", "never-applied"):
-        return is_hypothesis_true(claim.fact, operation, run)
     if claim.fact == "leader":
         return run.led(claim.node, begin - RESPONSE_NS, end)
     if claim.fact == "cut-off":  # the network is sampled whenever a message is sent
@@ -197,14 +212,28 @@ def check_summary(run):
         yield "gap"
 
 
+def check_losses(run):
+    """An element is called lost exactly if no later read of its set has it."""
+    for anomaly in run.verdict.anomalies:
+        operations = [run.operations[each] for each in anomaly.operations]
+        if anomaly.kind == "lost-element" and operations[0].f == "add" and operations[-1].f == "read":
+            add, miss = operations[0], operations[-1]
+            later = [read for read in run.done("read") if read.key == add.key and read.invoke.time > miss.done_ns]
+            returned = any(add.value in read.value for read in later)
+            assert anomaly_title(anomaly) == ("Temporarily missing element" if returned else "Lost element")
+            yield "returned element" if returned else "lost element"
+
+
 def checked_facts(scenario, seed, *, indexes):
     run = Run(SCENARIOS[scenario], seed, indexes=indexes)
-    facts = Counter(check_summary(run))
+    facts = Counter([*check_summary(run), *check_losses(run)])
     for cause in run.verdict.causes:
         assert "the analysis failed" not in cause.text
         for claim in cause.claims:
-            assert not claim.fact or is_true(claim, run), (scenario, seed, indexes, claim, cause.text)
+            assert claim.fact in ("", *HYPOTHESES) or is_true(claim, run), (scenario, seed, indexes, claim, cause.text)
             facts[claim.fact] += 1
+        if alternatives := [claim for claim in cause.claims if claim.fact in HYPOTHESES]:
+            assert any(is_hypothesis_true(each.fact, run.operations[each.operation], run) for each in alternatives)
         for event in cause.account:
             assert not event.fact or is_true(event, run), (scenario, seed, indexes, event)
             facts.update(["account", event.fact])
@@ -217,10 +246,19 @@ def test_claims_agree_with_the_simulator():
     assert facts["account"]
 
 
-def test_a_hypothesis_names_what_the_deliberate_bug_did():
-    facts = checked_facts("refused write", 2, indexes=False)
-    assert facts["refused-but-applied"]
-    assert not facts["applied-twice"] + facts["never-applied"]
+@pytest.mark.parametrize(
+    ("scenario", "seed", "hypothesis"),
+    [("refused write", 2, "refused-but-applied"), ("retries", 8, "applied-twice"), ("no sync", 2, "never-applied")],
+)
+def test_a_hypothesis_names_what_the_deliberate_bug_did(scenario, seed, hypothesis):
+    facts = checked_facts(scenario, seed, indexes=False)
+    assert {*facts} & {*HYPOTHESES} == {hypothesis}
+    assert bool(facts["lost element"]) == (hypothesis == "never-applied")
+
+
+def test_an_element_that_a_stale_read_misses_is_not_called_lost():
+    facts = checked_facts("stale sets", 1, indexes=False)
+    assert facts["returned element"]
 
 
 def test_a_write_between_two_polls_is_not_attributed_to_the_earlier_leader():

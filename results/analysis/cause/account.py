@@ -1,4 +1,4 @@
-"""Tells what happened to a node between the last moment at which it was right and the first at which it was wrong.
+"""Describes what happened to a node between the last moment at which it was right and the first at which it was wrong.
 
 No rule knows a user's bug, but a bug needs something to happen that seldom does, or it would show all the time. So the
 account gathers the node's faults, roles, exits and log messages in that period, and ranks them by how rare they are in
@@ -8,6 +8,7 @@ the rest of the run. It states what happened, and never that this was the reason
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from math import log2
 from typing import Any, Final
@@ -16,7 +17,7 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.node_timelines import Leadership
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.fault_effects import Effect, Effects
 from raftstorm.results.analysis.cause.disruptions import CRASH_VERBS, NEAR_NS, crash_effect, fault_claim
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_duration, format_time
@@ -51,18 +52,23 @@ def with_account(cause: Cause, periods: Periods, evidence: Evidence) -> Cause:
 
 
 def _faults(node: str, begin: int, end: int, evidence: Evidence) -> Iterator[Ranked]:
-    for fault in evidence.during(begin, end):
+    """Only the last fault with the same effects ranks high, or a burst of them would crowd out everything else."""
+    later: Counter[Effects] = Counter()
+    for fault in reversed(evidence.during(begin, end)):
         if not _hits(fault, node, evidence):
             continue
         alike = [each for each in evidence.faults if each.in_force and each.effects == fault.effects]
         damage = [*damage_clauses(fault, node)]
         clauses = "; ".join([*_effect(fault, node, evidence), *damage])
         name = f"{fault.label} {fault.kind}" if fault.id else "the final restart"
-        claim = replace(fault_claim(f"{clauses} ({name})", fault, evidence), node=node)
+        text = ". ".join([f"{clauses} ({name})", *(() if later[fault.effects] else caveats(fault, node))])
+        claim = replace(fault_claim(text, fault, evidence), node=node)
         if not fault.effects and fault.begun is not None:  # a trigger waits from its request until it fires
             claim = replace(claim, fact="", time=fault.begun.time, until=None)
         if begin <= (claim.until or claim.time or 0) and (claim.time or 0) <= end:
-            yield Ranked(DECISIVE if damage else log2(max(1, len(alike))) / 2, claim)
+            is_decisive = damage and not later[fault.effects]
+            yield Ranked(DECISIVE if is_decisive else log2(max(1, len(alike))) / 2 + later[fault.effects], claim)
+            later[fault.effects] += 1
 
 
 def _hits(fault: Fault, node: str, evidence: Evidence) -> bool:
@@ -102,7 +108,7 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> Iterator[str]:
 
 
 def damage_clauses(fault: Fault, node: str) -> Iterator[str]:
-    """Describes what the evidence of a fault says about a node's files, followed by any caveat."""
+    """Describes what the evidence of a fault says about a node's files."""
     reports = [mapping(mapping(event.evidence).get(node)) for event in fault.events]
     for report in reports:
         files = sorted(mappings(report.get("files")), key=lambda file: not file.get("kept_bytes"))
@@ -116,12 +122,17 @@ def damage_clauses(fault: Fault, node: str) -> Iterator[str]:
             yield f"it undid {join_and([*names[:MAX_FILES], *more])}"
         if "file" in report:
             yield f"{_path(report['file'])} was damaged"
-        yield from (plain(report[name], 400).rstrip(".") for name in ("summary", "caveat") if report.get(name))
+        if report.get("summary"):
+            yield plain(report["summary"], 400).rstrip(".")
 
 
-def lost_a_name(fault: Fault, node: str) -> bool:
-    """Returns True if a power failure undid a change of name that ext4 would have kept."""
-    return bool(mapping(_evidence(fault).get(node)).get("names_kept_by_ext4"))
+def caveats(fault: Fault, node: str) -> Iterator[str]:
+    """Yields a sentence for each way in which a real disk might have lost less in this power failure."""
+    report = mapping(_evidence(fault).get(node))
+    if report.get("caveat"):
+        yield plain(report["caveat"], 400).rstrip(".")
+    if report.get("names_kept_by_ext4"):
+        yield DIRECTORY_CAVEAT
 
 
 def _file_loss(file: Mapping[str, Any]) -> str:

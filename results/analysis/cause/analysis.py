@@ -257,7 +257,7 @@ def unknown(
     elif (period := disappearance(miss, evidence))[0] is miss.write:
         claims += _fault_claims([*operations, miss.write], "these operations", evidence)
     else:  # the write survived the faults before its last sighting
-        claims[1:] = [last_seen(period[0]), *_fault_claims(period, "that read and the first miss", evidence)]
+        claims += [last_seen(period[0]), *_fault_claims(period, "that read and the first miss", evidence)]
     claims += disagreement(miss, evidence) if miss else []
     return cause(UNKNOWN, [*claims, *(() if evidence.traces else logged(last, evidence))])
 

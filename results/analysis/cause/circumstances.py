@@ -296,9 +296,8 @@ def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
 
 
 def last_seen(read: Operation) -> Claim:
-    return operation_claim(
-        f". {read.node} last returned the missing value at {format_time(read.done_ns)}", read, "last-seen"
-    )
+    what = "showed the key as unset" if read.value is None else "returned the missing value"
+    return operation_claim(f". {read.node} last {what} at {format_time(read.done_ns)}", read, "last-seen")
 
 
 def disagreement(miss: Miss, evidence: Evidence) -> list[Claim]:

@@ -21,11 +21,18 @@ def format_time(nanoseconds: int, decimals: int = 1) -> str:
     return f"{nanoseconds / 1e9:.{decimals}f} s"
 
 
+def is_delete(operation: Operation) -> bool:
+    """A delete is recorded as a write of null."""
+    return operation.f == "write" and operation.invoke.value is None
+
+
 def describe_operation(operation: Operation) -> str:
     """Returns a label such as "write 51 of r8" or "compare-and-set 3→4 of r8"."""
     value = operation.invoke.value
     if operation.f == "cas" and isinstance(value, list) and len(value) == 2:
         what = f"compare-and-set {show(value[0])}→{show(value[1])}"
+    elif is_delete(operation):
+        what = "delete"
     else:
         what = plain(operation.f) + ("" if value is None else f" {show(value)}")
     return f"{what}{'' if operation.key is None else f' of {plain(operation.key)}'}"

@@ -87,8 +87,8 @@ def logged(operation: Operation, evidence: Evidence) -> Iterator[Claim]:
 def unusual_lines(periods: Periods, evidence: Evidence) -> list[Ranked]:
     """Returns the messages that the nodes logged in their periods, except those that are routine without faults.
 
-    Messages that differ only in their numbers count as one. Sidecars and other tiers are quoted only on data and
-    roles."""
+    Of messages that differ only in their numbers, the last is quoted. Sidecars and other tiers are quoted only on data
+    and roles."""
     if not periods:
         return []
     whole = min(begin for begin, _ in periods.values()), max(end for _, end in periods.values())
@@ -103,14 +103,16 @@ def unusual_lines(periods: Periods, evidence: Evidence) -> list[Ranked]:
             if not begin <= line.time <= end:
                 elsewhere[template][log, line.time // NEAR_NS] = line.time  # a burst counts once
             elif log in watched and (line.time >= 0 or end < NEAR_NS):
-                near.setdefault((log, template), line)
+                near[log, template] = line
     found, from_supporting = [], []
     for (log, template), line in near.items():
         topic = _topic(line.text)
         if not template or (topic and _is_routine(elsewhere[template].values(), evidence)):
             continue
         claim = Claim(text=log_message(line.text), time=line.time, node=log, log_line=line.number)
-        ranked = Ranked(topic + log2(1 + len(elsewhere[template])), claim)
+        frequency = log2(1 + len(elsewhere[template]))
+        # Replaced data may explain a wrong result, even in a run that replaces it all the time.
+        ranked = Ranked(topic + frequency if topic else frequency / 4, claim)
         if log in periods:
             found.append(ranked)
         elif topic < len(_TOPICS):

@@ -9,10 +9,10 @@ from raftstorm.checkers.cluster.node_timelines import UNAVAILABLE
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import BLIND_WRITES
-from raftstorm.results.analysis.cause.account import DIRECTORY_CAVEAT, damage_clauses, lost_a_name, with_account
+from raftstorm.results.analysis.cause.account import caveats, damage_clauses, with_account
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS, fault_claim, serving_leader
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.formatting import format_time, operation_claim
+from raftstorm.results.analysis.cause.formatting import format_time, is_delete, operation_claim
 from raftstorm.results.analysis.cause.log_messages import Periods
 from raftstorm.results.analysis.cause.missed_writes import disappearance, find_miss
 from raftstorm.results.storage.claims import Cause, Claim, cause
@@ -33,7 +33,8 @@ def servers_of(operation: Operation, evidence: Evidence) -> list[str]:
 def wrong_result(kind: str, operations: Sequence[Operation], evidence: Evidence) -> tuple[list[Claim], Periods]:
     """Describes the first wrong result of an anomaly, and returns when each of its servers may have gone wrong.
 
-    A replica can be wrong for long before it serves a read, so its period begins when it last served the key."""
+    A replica can be wrong for long before it serves a read, so its period begins when it last served the key. A read
+    that it may only have forwarded does not count."""
     miss = find_miss(kind, operations, evidence)
     wrong = disappearance(miss, evidence)[1] if miss else max(operations, key=lambda operation: operation.done_ns)
     if not (servers := servers_of(wrong, evidence)):
@@ -41,7 +42,7 @@ def wrong_result(kind: str, operations: Sequence[Operation], evidence: Evidence)
     on_key = evidence.on_key(wrong.key)
     observed = [op for op in on_key if op.outcome is EventType.OK and op.f not in BLIND_WRITES]
     earlier = [op for op in reversed(observed) if op.returned < wrong.invoked and op not in operations[-1:]]
-    previous = {node: next((op for op in earlier if node in servers_of(op, evidence)), None) for node in servers}
+    previous = {node: next((op for op in earlier if servers_of(op, evidence)[-1:] == [node]), None) for node in servers}
     first_ns = min(operation.invoke.time for operation in operations)
     periods = {
         node: (min(first_ns, (last or on_key[0]).invoke.time) - NEAR_NS, wrong.done_ns)
@@ -50,9 +51,8 @@ def wrong_result(kind: str, operations: Sequence[Operation], evidence: Evidence)
     what = plain(wrong.f, 40) + ("" if wrong.key is None else f" of {plain(wrong.key, 200)}")
     under = f", under the leader {servers[1]}," if len(servers) > 1 else ""
     claims = [operation_claim(f"{wrong.node}{under} served the {what} at {format_time(wrong.done_ns)}", wrong)]
-    if (last := previous[servers[0]]) is not None and wrong.key is not None:
-        text = f". Before that, it last took part in reading the key at {format_time(last.done_ns)}"
-        claims.append(operation_claim(text, last))
+    if miss is not None and is_delete(miss.write) and miss.write.outcome is EventType.OK:
+        claims.append(operation_claim(f". The key had been deleted at {format_time(miss.write.done_ns)}", miss.write))
     return claims, periods
 
 
@@ -81,8 +81,8 @@ def crash_cause(found: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evid
 def _damage(node: str, begin: int, end: int, evidence: Evidence) -> list[Claim]:
     for fault in reversed(evidence.during(begin, end)):
         if clauses := "; ".join(damage_clauses(fault, node)):
-            caveat = f". {DIRECTORY_CAVEAT}" if lost_a_name(fault, node) else ""
-            return [fault_claim(f". In {fault.label} {fault.kind}, {clauses}{caveat}", fault, evidence)]
+            text = ". ".join([f". In {fault.label} {fault.kind}, {clauses}", *caveats(fault, node)])
+            return [fault_claim(text, fault, evidence)]
     return []
 
 

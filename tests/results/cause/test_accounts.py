@@ -73,7 +73,8 @@ def test_an_element_that_returns_is_not_called_lost():
     assert headlines(explained("set", missed))[0].title == "Lost element on r1"
     returned = explained("set", [*missed, op(40, 50, "read", [1])])
     assert headlines(returned)[0].title == "Temporarily missing element on r1"
-    assert returned["failures"][0]["id"] == "own:lost-element"
+    [failure] = returned["failures"]
+    assert (failure["id"], failure["title"]) == ("own:lost-element", "temporarily missing element")
 
 
 def traceback(function, line, index):
