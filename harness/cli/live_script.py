@@ -21,7 +21,7 @@ Event = dict[str, Any]
 REDUNDANT_EVENTS: Final = ("status", "back")
 """Events that only repeat a response."""
 CLOSING_COMMANDS: Final = ("wait until healed", "wait until serving --for 20s")
-"""On real nodes, the last fault of a script lasts as long as it was told to, and clients see its aftermath."""
+"""On real nodes, the last fault of a script lasts as long as the script asks, and clients see its aftermath."""
 
 
 class LiveScript:

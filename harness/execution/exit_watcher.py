@@ -73,7 +73,7 @@ class ExitWatcher:
         self._reported: list[ServerExit] = []
         self._failed_restarts: set[tuple[str, int | None]] = set()
         self.on_failed_restart: Callable[[ServerExit], None] = lambda exited: None
-        """Is told of a fault's first failed attempt to start a server, long before the attempts run out."""
+        """Handles a fault's first failed attempt to start a server, long before the attempts run out."""
         self._watchdog = Watchdog(world, system, self.is_held, self._follows_disk_fault)
 
     @property

@@ -176,6 +176,12 @@ class FaultLifecycle:
         return self.targets if self._kind.exclusive else held_by(self._injection)
 
     @property
+    def absent(self) -> tuple[str, ...]:
+        """The nodes that the fault holds or has cut off."""
+        cut_off: tuple[str, ...] = getattr(self._injection, "cut_off", ())
+        return self.held or cut_off
+
+    @property
     def label(self) -> str:
         return f"{self._kind.name} {self._recorded_variant} {self.fault}"
 
@@ -192,7 +198,7 @@ class FaultLifecycle:
         return not self.is_healing and Effect.PAUSES_PROCESS in (declared_by(self._kind, self._injection) or ())
 
     def postpone_healing(self, interruption: Task[None]) -> None:
-        """Tells a fault that is healing that another one has taken a node from it, until this task ends."""
+        """Delays healing until this task ends, because another fault has taken one of the nodes."""
         self._interruptions.append(interruption)
 
     def request_end(self) -> None:

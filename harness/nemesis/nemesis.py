@@ -164,6 +164,9 @@ class Nemesis:
     def holders(self, node: str) -> list[FaultLifecycle]:
         return [lifecycle for lifecycle in self._lifecycles.values() if node in lifecycle.held]
 
+    def absent_nodes(self) -> list[str]:
+        return [node for lifecycle in self._lifecycles.values() for node in lifecycle.absent]
+
     def _on_idle(self, idle: Begin) -> None:
         task = f"extra-{idle.kind}"
         if task not in self._tasks:

@@ -27,7 +27,7 @@ from raftstorm.harness.nemesis.trigger_actions import action_details, action_kin
 from raftstorm.harness.nemesis.trigger_actions import action_kinds as action_kinds
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.node.capabilities import NodeEvent, NodeEvents
-from raftstorm.harness.plugins.node.trigger_steps import APPLIED, CALL_ACTIONS, CHAIN_EVENTS, Step
+from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, CALL_ACTIONS, CHAIN_EVENTS, Step
 from raftstorm.harness.world import Future, Task
 from raftstorm.harness.world.sync import gather, wait_at_most
 
@@ -47,6 +47,7 @@ class Faults(Protocol):
 
     def start(self, lifecycle: FaultLifecycle) -> Task[None]: ...
     def holders(self, node: str) -> list[FaultLifecycle]: ...
+    def absent_nodes(self) -> list[str]: ...
 
 
 class Action(FaultLifecycle):
@@ -92,6 +93,7 @@ class NodeTrigger(FaultLifecycle):
         super().__init__(context, kinds[command.kind], command)
         self._events, self._kinds, self._faults = events, kinds, faults
         self._variant = EXACT
+        self._absent = faults.absent_nodes()
         self._actions: list[tuple[Action, Task[None]]] = []
         self._fired: list[dict[str, Any]] = []
         self._begun: LoggedAction | None = None
@@ -167,8 +169,8 @@ class NodeTrigger(FaultLifecycle):
                 await wait_at_most(self._context.world, self._disarm, POLL_INTERVAL_S)
 
     def _narrowed(self, step: Step) -> Step:
-        """A step that is open to several crash points passes over those at which this run's triggers have fired."""
-        if len(step.points) == 1 or not (step.points or step.other_than):
+        """A step that names no file or single crash point passes over those at which this run's triggers have fired."""
+        if step.disk_call is None or step.disk_call[1] is not None or len(step.points) == 1:
             return step
         return msgspec.structs.replace(step, other_than=(*step.other_than, *self._context.fired_points))
 
@@ -200,8 +202,13 @@ class NodeTrigger(FaultLifecycle):
 
     def _is_watched(self, step: Step, name: str) -> bool:
         view = self._context.get_view()
-        followers = [each for each in view.replicas if each != view.leader]
-        named = {"any": view.nodes, "leader": [view.leader], "follower": followers, "same": self._previous_targets}
+        named: Mapping[str, Collection[str | None]] = {
+            "any": view.nodes,
+            "leader": [view.leader],
+            "follower": [each for each in view.replicas if each != view.leader],
+            "same": self._previous_targets,
+            ABSENT: self._absent,
+        }
         return name in named.get(step.node, [step.node])
 
     @property

@@ -33,6 +33,11 @@ class Cut:
     def targets(self) -> tuple[str, ...]:
         return partition_shapes.endpoints(self.links)
 
+    @property
+    def cut_off(self) -> tuple[str, ...]:
+        """The smaller of two sides."""
+        return min(self.groups, key=len) if len(self.groups) == 2 else ()
+
     def describe(self) -> Mapping[str, Any]:
         return {"groups": self.groups, "cut": partition_shapes.labels(self.links)}
 

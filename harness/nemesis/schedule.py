@@ -75,6 +75,8 @@ class Condition:
     all_nodes: bool = False
     """Every node that served at the start does again, and has applied what was committed before the last healing."""
     timeout_s: float | None = None
+    served_share: float = 0.0
+    """The cluster has served writes for at least this share of the main phase so far."""
 
 
 @dataclass(frozen=True)

@@ -14,6 +14,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.trigger import parse_steps
 from raftstorm.harness.plugins.fault import ClusterView, NoTarget
 from raftstorm.harness.plugins.node.trigger_steps import (
+    ABSENT,
     ACTIONS,
     CALL_ACTIONS,
     CHAIN_EVENTS,
@@ -95,6 +96,8 @@ def _check_simulated(step: Step) -> None:
         raise BadInput(f"Only real nodes can wait for {step.on!r}. In the simulator, use sync or save-snapshot.")
     if step.do not in _SIMULATED_ACTIONS:
         raise BadInput(f"Only real nodes have the action {step.do!r}.")
+    if step.node == ABSENT:
+        raise BadInput(f"Only real nodes can be selected as {ABSENT!r}.")
     if step.arguments is not None:
         raise BadInput("Only the actions of real nodes take 'arguments'.")
 

@@ -43,8 +43,8 @@ def _fault_lines(fault: ScriptedFault) -> Iterator[str]:
 
 
 def _condition_table(condition: Condition) -> str:
-    parts = {"new_leader": condition.new_leader, "all_nodes": condition.all_nodes, "writes": condition.writes}
-    given: dict[str, float] = {name: value for name, value in parts.items() if value}
+    names = ("new_leader", "all_nodes", "writes", "served_share")
+    given = {name: value for name in names if (value := getattr(condition, name))}
     if condition.timeout_s is not None:
         given["timeout"] = condition.timeout_s
     return "{" + ", ".join(f"{name} = {toml(value)}" for name, value in given.items()) + "}"

@@ -6,15 +6,15 @@ from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise, zip_longest
-from statistics import median
 from typing import Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.cluster.node_timelines import NodeTimeline
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect, Effects
-from raftstorm.checkers.invariants.outages import NS, Gap, is_served, is_write
+from raftstorm.checkers.invariants.outages import NS, Gap, is_served, is_write, stall_limit_ns
 from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.harness.execution.crash_points import read_crash_points
 from raftstorm.harness.exploring.real_search.log_events import POINT, STATUS_EVENTS, log_event
@@ -27,9 +27,6 @@ from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import Failover
 from raftstorm.results.storage.untrusted_values import mapping, mappings
 
-STALL_IN_GAPS: Final = 10
-STALL_NS: Final = (NS // 4, NS)
-"""A stall is STALL_IN_GAPS times as long as the usual time between two writes, within these bounds."""
 MOSTLY_STALLED: Final = 0.5
 """A run that was stalled for a larger share of its time is inconclusive."""
 AFTERMATH_NS: Final = 2 * NS
@@ -70,6 +67,8 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The time in which no write was served."""
     elections: int = 0
     """The changes of leader that status polls saw."""
+    followers: int = 0
+    """How many the smallest replication group has."""
     writes: int = 0
     writes_during_faults: int = 0
     served_per_s: float = 0.0
@@ -136,6 +135,7 @@ def measure(folder: RunFolder, failovers: Sequence[Failover], variants: Mapping[
         seconds=_seconds(main.length),
         stalled_s=_seconds(service.stalled_ns(main)),
         elections=len(elections),
+        followers=_followers(run),
         writes=len(service.writes),
         writes_during_faults=len(service.writes) - len(calm),
         served_per_s=service.served_per_s,
@@ -180,7 +180,7 @@ class _Service:
         resumed_ns = min((op.done_ns for op in served if op.invoke.time > main.end), default=run.end_ns)
         self._times = [main.begin, *sorted(op.done_ns for op in updates), main.end]
         gaps = [Gap(*each) for each in pairwise(self._times)]
-        limit_ns = min(max(STALL_NS[0], STALL_IN_GAPS * median(gap.length for gap in gaps)), STALL_NS[1])
+        limit_ns = stall_limit_ns([gap.length for gap in gaps])
         self._stalls = [gap for gap in gaps if gap.length > limit_ns]
         if self._stalls[-1:] == gaps[-1:]:
             self._times[-1] = max(resumed_ns, main.end)
@@ -233,6 +233,14 @@ def _attempts(
 def _elections(run: RunModel, main: Gap) -> list[int]:
     changes = (each.begin for group in run.groups.values() for each in group.elections)
     return sorted(time_ns for time_ns in changes if main.begin < time_ns <= main.end)
+
+
+def _followers(run: RunModel) -> int:
+    def is_replica(timeline: NodeTimeline) -> bool:
+        return any(state.role in ("leader", "follower") for state in timeline.states)
+
+    sizes = [sum(map(is_replica, group.timelines.values())) for group in run.groups.values()]
+    return max(0, min(sizes, default=0) - 1)
 
 
 def is_leader_outage(effects: Effects, variant: str) -> bool:

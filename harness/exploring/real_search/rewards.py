@@ -26,11 +26,6 @@ class Cost(NamedTuple):
     """From the request to inject a fault until the cluster serves again after it."""
     stalled_s: float
 
-    @property
-    def surplus_s(self) -> float:
-        """How much less it stalls than its length allows."""
-        return MAX_STALLED_SHARE * self.seconds - self.stalled_s
-
 
 class Rewards:
     def __init__(self, moves: Sequence[Move], runs: Sequence[Reach], failover_s: float) -> None:

@@ -47,13 +47,19 @@ ACTIONS: Final = {
     "kill": ("processes", Effect.STOPS_PROCESS),
     "pause": ("processes", Effect.PAUSES_PROCESS),
     "isolate": ("network", Effect.CUTS_LINKS),
+    "hold": ("packets", Effect.IMPAIRS_LINKS),
     "terminate": ("shutdowns", Effect.STOPS_PROCESS),
     **dict.fromkeys(CALL_ACTIONS, ("disks", Effect.IMPAIRS_DISK)),
 }
 """The actions of triggers. Each is used if some kind of fault in the pool has this capability and effect."""
 
-FOLLOWER_DETAILS: Final = ({"nodes": ["follower-1"]}, {"groups": [["follower-1"]]})
-"""The ways in which a kind of fault may accept one follower as its target."""
+TARGET_KEYS: Final = ("nodes", "groups")
+"""The keys under which a kind of fault may accept one follower as its target."""
+
+
+def follower_details(key: str, number: int = 1) -> dict[str, Any]:
+    nodes = [f"follower-{number}"]
+    return {key: nodes if key == "nodes" else [nodes]}
 
 
 @dataclass(frozen=True)
@@ -66,8 +72,8 @@ class Move:
     effects: Effects = field(compare=False)
     share: float = field(compare=False)
     """Its part of the kind's weight."""
-    details: Mapping[str, Any] | None = field(default=None, compare=False)
-    """The targets, for the variant that the search adds."""
+    target_key: str | None = field(default=None, compare=False)
+    """One of TARGET_KEYS, for the variant that the search adds."""
 
     @property
     def cause(self) -> str | None:
@@ -79,7 +85,7 @@ class Move:
 
     @property
     def may_stall(self) -> bool:
-        return self.traits.brief or (self.cause is not None and self.details is None)
+        return self.traits.brief or (self.cause is not None and self.target_key is None)
 
     @property
     def needs_deposed_leader(self) -> bool:
@@ -117,12 +123,17 @@ def _moves(name: str, kind: FaultKind, nodes: Sequence[str]) -> Iterator[Move]:
         yield Move(name, variant, each, effects.get(variant, frozenset()), weights[variant] / total)
     # An absent follower stalls nothing, and must catch up. No variant of `run` is sure to spare the leader.
     if cause_of(effects_of_kind(kind)) in (CRASH, FREEZE, CUT) and not stage_of(kind) and len(nodes) > 2:
-        for details in FOLLOWER_DETAILS:
-            with suppress(BadInput):
-                check_command(Begin("it", name, exact=details), {name: kind}, nodes)
-                if any(is_leader_outage(effects[variant], variant) for variant in kind.variants):
-                    yield Move(name, FOLLOWER, Variant(1), effects_of_kind(kind), 1 / 3, details)
-                return
+        key = next((each for each in TARGET_KEYS if _accepts(name, kind, each, nodes)), None)
+        if key and any(is_leader_outage(effects[variant], variant) for variant in kind.variants):
+            yield Move(name, FOLLOWER, Variant(1), effects_of_kind(kind), 1 / 3, key)
+
+
+def _accepts(name: str, kind: FaultKind, target_key: str, nodes: Sequence[str]) -> bool:
+    try:
+        check_command(Begin("it", name, exact=follower_details(target_key)), {name: kind}, nodes)
+    except BadInput:
+        return False
+    return True
 
 
 def effects_of_kind(kind: FaultKind) -> Effects:
@@ -146,12 +157,7 @@ def read_space(options: Mapping[str, Any]) -> tuple[SearchSpace, str]:
         plan, _ = prepare_plan({**options, "nemesis": _claimed_faults(plan, unclaimed) or [NONE]})
     claimed = {name: without_effects(kind, unclaimed) for name, kind in plan.kinds.items() if not is_triggered(kind)}
     kinds = {name: kind for name, kind in claimed.items() if kind is not None}
-    actions = {
-        action: name
-        for action, (needs, effect) in ACTIONS.items()
-        for name, kind in reversed(kinds.items())
-        if kind.needs == needs and effect in effects_of_kind(kind)
-    }
+    actions = _actions(kinds, plan)
     fixed_size = plan.backend.provides_servers or plan.experiment.inventory or isinstance(plan.system, AssignsRoles)
     space = SearchSpace(
         options=options,
@@ -163,6 +169,20 @@ def read_space(options: Mapping[str, Any]) -> tuple[SearchSpace, str]:
         resizable=not fixed_size,
     )
     return space, notice
+
+
+def _actions(kinds: Mapping[str, FaultKind], plan: Plan) -> dict[str, str]:
+    """Returns the built-in actions that the pool allows, and those of the system's own faults that can take a node."""
+    actions = {
+        action: name
+        for action, (needs, effect) in ACTIONS.items()
+        for name, kind in reversed(kinds.items())
+        if kind.needs == needs and effect in effects_of_kind(kind)
+    }
+    for own in plugins.contributed(plan.system, "fault"):
+        if own.name in kinds and not stage_of(own) and _accepts(own.name, own, "nodes", plan.node_names):
+            actions.setdefault(own.name, own.name)
+    return actions
 
 
 def _prefers_local(options: Mapping[str, Any]) -> bool:

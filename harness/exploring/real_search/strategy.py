@@ -16,13 +16,11 @@ import msgspec
 from raftstorm.checkers.fault_effects import CRASHES
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import plugins
-from raftstorm.harness.exploring.real_search.log_events import POINT
 from raftstorm.harness.exploring.real_search.reach import CRASH
 from raftstorm.harness.exploring.real_search.rewards import Rewards
 from raftstorm.harness.exploring.real_search.schedule import ScheduleWriter, calibration_script
 from raftstorm.harness.exploring.real_search.space import Move, SearchSpace, read_space
 from raftstorm.harness.exploring.real_search.timing import (
-    Observed,
     Timing,
     calibration_s,
     estimate_timing,
@@ -41,7 +39,7 @@ from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.random_streams import stream
 
 LOAD: Final[Mapping[str, Sequence[Any]]] = {
-    "concurrency": ("2n", "4n", "6n", "6n"),
+    "concurrency": ("2n", "3n", "4n", "4n"),
     "rate": (60.0, 300.0, 300.0, 300.0, 600.0, 600.0, 600.0, 1000.0),
     "keys": (2, 5, 5, 10, 10),
     "ops-per-key": (100, 300, 300),
@@ -49,12 +47,13 @@ LOAD: Final[Mapping[str, Sequence[Any]]] = {
 NODES: Final = (3, 3, 3, 5)
 USUAL_SHAPES: Final = (REREADS, DELETES)
 """These only add operations, so they hide nothing. Half of the runs have each of the other shapes."""
-SYNC_DELAYS_S: Final = (0.0, 0.0, 0.0, 0.01)
-"""Slow syncs widen the time between a commit and its application."""
+SYNC_DELAYS_S: Final = (0.01, 0.0)
+"""Those of successive runs. Slow syncs widen the time between a commit and its application."""
+WORKLOADS_PER_RUN: Final = 3
 KINDS_PER_RUN: Final = (2, 3, 3)
-LENGTH_S: Final = (20.0, 120.0)
-FAILOVERS_PER_RUN: Final = 8
-"""A run lasts as long as this many failovers, within LENGTH_S."""
+LENGTH_S: Final = (20.0, 90.0)
+FAILOVERS_PER_RUN: Final = 10
+"""A run is planned to last as long as this many failovers, within LENGTH_S. Its time limit is twice that."""
 CALIBRATION_LOAD: Final = {"call-timeout": 1.0, "concurrency": "4n", "rate": 400.0}
 BUSY_LATENCY_S: Final = 0.1
 """With slower writes than this, the machine may be too busy for more nodes and clients."""
@@ -62,18 +61,15 @@ MIN_TIMEOUT_S: Final = 0.3
 CHECK_TIMEOUT_S: Final = 10.0
 MEMORY: Final = 100
 """The search plans from this many of its latest runs."""
-GENTLE: Final = "no crashes, and long outages"
-"""A restart wipes out a wrong state in a server's memory, such as a deposed leader's timers, before it can do harm."""
-CRASH_POINTS: Final = "triggers at disk calls"
-EVENTS: Final = "triggers at log lines and changes of status"
-STYLES: Final = (GENTLE, EVENTS, CRASH_POINTS)
 CHANGED_SHARES: Final = (1, 1, 1, 1, 0.5, 1, 1, 0)
 """The share of parameters that successive runs change. A small threshold can hide a bug too: a snapshot from the leader
 repairs a replica that has diverged."""
 
 
-def _style(number: int) -> str:
-    return STYLES[(number - 1) % len(STYLES)]
+def _is_gentle(number: int) -> bool:
+    """Every third run has no crashes or triggers, and long outages. A restart wipes out a wrong state in a server's
+    memory, such as a deposed leader's timers, before it can do harm."""
+    return number % 3 == 1
 
 
 class RealStrategy:
@@ -124,55 +120,58 @@ class RealStrategy:
         return choices | {"workload": [*usual, *space.workloads][:1], "time-limit": length_s, "param": []}, script
 
     def _search(self, number: int, outcomes: Sequence[Outcome], rng: Random) -> tuple[dict[str, Any], Script]:
-        space, runs, style = self._space, observed(outcomes), _style(number)
+        space, runs, is_gentle = self._space, observed(outcomes), _is_gentle(number)
         share = CHANGED_SHARES[(number - 1) % len(CHANGED_SHARES)]
         settings = [rng.choice([safe[0], *safe]) for safe in space.settings.values() if rng.random() < share]
         changed = setting_names(settings)
         timing = estimate_timing(runs, changed)
         rewards = Rewards(space.moves, [run.reach for run in runs], timing.failover_s)
-        moves = self._moves(style, rewards, rng)
+        moves = self._moves(rewards, rng, is_gentle=is_gentle)
         staged = self._staged(rng)
-        choices = self._load(timing, rng) | self._disks(style, runs, rng)
+        choices = self._load(timing, rng) | self._disks(number)
         choices["final-restart"] = any(move.effects & CRASHES for move in moves) and rng.random() < 0.3
-        if staged:  # every node must get its turn, and the schedule ends the run after that
-            choices["time-limit"] = LENGTH_S[1]
-        choices = self._unless_given(choices) | {"workload": self._workloads(style, outcomes, rng), "param": settings}
+        length_s = round(min(max(LENGTH_S[0], FAILOVERS_PER_RUN * timing.failover_s), LENGTH_S[1]), 1)
+        choices["time-limit"] = 2 * length_s + (LENGTH_S[1] if staged else 0)  # every node must get its turn
+        workloads = self._workloads(outcomes, rng, is_gentle=is_gentle)
+        choices = self._unless_given(choices) | {"workload": workloads, "param": settings}
         options = {**space.options, **choices}
         interval_s = space.plan.experiment.nemesis_interval
-        writer = ScheduleWriter(rewards, timing, rng, interval_s=interval_s, patient=style == GENTLE)
-        if style != GENTLE and space.actions:
-            crash_points = style == CRASH_POINTS and space.has_faulty_disks
-            writer.arm(TriggerChooser(space, runs, changed, rng), crash_points=crash_points)
+        length_s = space.options.get("time-limit", length_s)
+        writer = ScheduleWriter(
+            moves, rewards, timing, rng, length_s=length_s, interval_s=interval_s, patient=is_gentle
+        )
+        if space.actions and not is_gentle:
+            writer.arm(TriggerChooser(space, runs, changed, rng), crash_points=space.has_faulty_disks)
         nodes = options.get("nodes", len(space.plan.node_names))
         stages = [move for move in staged for _ in range(nodes)]
-        return choices, writer.write(moves, stages, options["time-limit"])
+        return choices, writer.write(stages, options["time-limit"])
 
     def _unless_given(self, choices: Mapping[str, Any]) -> dict[str, Any]:
         return {name: value for name, value in choices.items() if name not in self._space.options}
 
-    def _workloads(self, style: str, outcomes: Sequence[Outcome], rng: Random) -> list[str]:
-        """Chooses the two with the fewest turns, with or without crashes. Those that use the same operations share
+    def _workloads(self, outcomes: Sequence[Outcome], rng: Random, *, is_gentle: bool) -> list[str]:
+        """Chooses those with the fewest turns, with or without crashes. Those that use the same operations share
         their turns."""
         needs = {
             name: tuple(getattr(plugins.load("workload", name), "needs", ())) or name for name in self._space.workloads
         }
         turns = dict.fromkeys(needs, 0.0)
         for outcome in outcomes:
-            if outcome.number and (_style(outcome.number) == GENTLE) == (style == GENTLE):
+            if outcome.number and _is_gentle(outcome.number) == is_gentle:
                 for name in turns.keys() & outcome.choices.get("workload", ()):
                     turns[name] += max(0.3, 1 - outcome.reach.stalled_share) if outcome.reach else 1.0
-        # The random part keeps the same two workloads from always meeting.
+        # The random part keeps the same workloads from always meeting.
         shared = {need: 0.8 * rng.random() for need in needs.values()}
         for name, need in needs.items():
             shared[need] += turns[name]
         order = sorted(needs, key=lambda name: (shared[needs[name]], turns[name], rng.random()))
         firsts = [next(name for name in order if needs[name] == need) for need in dict.fromkeys(map(needs.get, order))]
-        return [*dict.fromkeys([*firsts, *order])][:2]
+        return [*dict.fromkeys([*firsts, *order])][:WORKLOADS_PER_RUN]
 
-    def _moves(self, style: str, rewards: Rewards, rng: Random) -> list[Move]:
+    def _moves(self, rewards: Rewards, rng: Random, *, is_gentle: bool) -> list[Move]:
         """Chooses a few kinds by their promise, each from another class. The first two take nodes away, if any can."""
         moves = [move for move in self._space.moves if not stage_of(self._space.kinds[move.kind])]
-        if style == GENTLE and any(move.cause not in (CRASH, None) for move in moves):
+        if is_gentle and any(move.cause not in (CRASH, None) for move in moves):
             moves = [move for move in moves if not move.effects & CRASHES]
         chosen: list[Move] = []
         for turn in range(rng.choice(KINDS_PER_RUN)):
@@ -190,11 +189,10 @@ class RealStrategy:
         names = [name for name, kind in kinds if stage_of(kind)]
         return [rng.choice([move for move in self._space.moves if move.kind == name]) for name in names]
 
-    def _disks(self, style: str, runs: Sequence[Observed], rng: Random) -> dict[str, float]:
-        """Faulty disks cost CPU, so a run has them only to make them slow, or to learn or use crash points."""
-        delay_s = rng.choice(SYNC_DELAYS_S)
-        knows_points = any(event.startswith(POINT) for run in runs for event in run.reach.events)
-        is_needed = delay_s or style == CRASH_POINTS or not knows_points
+    def _disks(self, number: int) -> dict[str, float]:
+        """Faulty disks cost CPU, so a run has them only to make them slow, or for triggers."""
+        delay_s = SYNC_DELAYS_S[(number - 1) % len(SYNC_DELAYS_S)]
+        is_needed = delay_s or not _is_gentle(number)
         return {"sync-delay": delay_s} if self._space.has_faulty_disks and is_needed else {}
 
     def _load(self, timing: Timing, rng: Random) -> dict[str, Any]:
@@ -211,7 +209,6 @@ class RealStrategy:
         shapes = supported_load_shapes(self._space.plan.system)
         return choices | {
             "call-timeout": round(timeout_s * rng.choice((1, 1, 3)), 2),
-            "time-limit": round(min(max(LENGTH_S[0], FAILOVERS_PER_RUN * timing.failover_s), LENGTH_S[1]), 1),
             "load-shape": [shape for shape in shapes if shape in USUAL_SHAPES or rng.random() < 0.5],
             "judge-time-limit": CHECK_TIMEOUT_S,
         }

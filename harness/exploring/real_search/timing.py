@@ -47,6 +47,12 @@ class Timing:
     writes_per_s: float
     surplus_s: float
     """How much less the recent runs have stalled than their length allowed."""
+    followers: int
+    """How many every replication group has had."""
+
+    def stalled_share(self, length_s: float) -> float:
+        """Returns the share of a run of this length that may be stalled."""
+        return min(max(MAX_STALLED_SHARE / 2, MAX_STALLED_SHARE + self.surplus_s / length_s), 1.5 * MAX_STALLED_SHARE)
 
     @property
     def effect_s(self) -> float:
@@ -89,6 +95,7 @@ def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timin
         served_per_s=max((run.served_per_s for run in alike), default=0.0),
         writes_per_s=median([run.writes / max(run.seconds - run.stalled_s, 1.0) for run in alike] or [0.0]),
         surplus_s=sum(MAX_STALLED_SHARE * run.reach.seconds - run.reach.stalled_s for run in runs[-RECENT_RUNS:]),
+        followers=min((run.reach.followers for run in runs), default=0),
     )
 
 

@@ -73,7 +73,9 @@ FOCUS_ACTIONS: Final = (BURST, REDELIVER)
 CALL_ACTIONS: Final = ("stall", "eio", "enospc")
 """These affect one call on a real node's disk: the one that the step waited for, or else the next."""
 
-NODE_FILTERS: Final = ("any", "leader", "follower", "same")
+ABSENT: Final = "absent"
+"""On real nodes, those that other faults had stopped or cut off when the trigger began."""
+NODE_FILTERS: Final = ("any", "leader", "follower", "same", ABSENT)
 TARGETS: Final = ("node", "peer", "leader", "same", "others", "all")
 MAX_AGE_S: Final = 10.0
 

@@ -7,13 +7,15 @@ events of the history as they are recorded.
 
 from __future__ import annotations
 
+from collections import Counter, deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from math import inf
 from typing import Final
 
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
-from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
+from raftstorm.checkers.invariants.outages import STALL_NS, stall_limit_ns
 from raftstorm.checkers.operations.operation import REJECTIONS, is_read_only
 from raftstorm.harness.nemesis.commands import Begin, Command, End
 from raftstorm.harness.nemesis.fault_arguments import STEPS
@@ -30,6 +32,7 @@ RETRY_WAIT_S: Final = 1.5
 SERVING: Final = Condition(writes=1)
 FINAL_LOAD_S: Final = 1.0
 """How long the clients continue after the last entry, once the cluster serves."""
+RECENT_WRITES: Final = 100
 
 
 @dataclass
@@ -39,16 +42,41 @@ class _Progress:
     since_ns: int
     committed: int = 0
     """The highest commit index at that time."""
-    writers: set[int | str] = field(default_factory=set)
-    """The processes that are waiting for a write that they sent since then."""
-    writes: dict[str | None, int] = field(default_factory=dict)
-    """The number of those writes that each node has served."""
+    writes: Counter[str | None] = field(default_factory=Counter)
+    """How many writes each node has served that were sent since then."""
+
+
+class _Stalls:
+    """Adds up the periods in which no write was served. A pause of the load is not one."""
+
+    def __init__(self, now_ns: int) -> None:
+        self._began_ns = self._served_ns = now_ns
+        self._gaps_ns: deque[int] = deque(maxlen=RECENT_WRITES)
+        self._stalled_ns = 0
+        self._paused_ns: int | None = None
+
+    def served(self, time_ns: int) -> None:
+        self._gaps_ns.append(gap_ns := time_ns - self._served_ns)
+        self._served_ns = time_ns
+        if gap_ns > STALL_NS[0] and gap_ns > stall_limit_ns(self._gaps_ns):
+            self._stalled_ns += gap_ns
+
+    def load_changed(self, time_ns: int, per_second: float | None) -> None:
+        if self._paused_ns is not None:
+            self._served_ns += time_ns - max(self._paused_ns, self._served_ns)
+        self._paused_ns = time_ns if per_second == 0 else None
+
+    def served_share(self, now_ns: int) -> float:
+        return 1 - self._stalled_ns / max(1, now_ns - self._began_ns)
 
 
 class ConditionalSchedule:
     def __init__(self, world: World, monitor: Monitor, put: Callable[[Command], object]) -> None:
         self._world, self._monitor, self._put = world, monitor, put
         self._progress = _Progress(world.now())
+        self._stalls = _Stalls(world.now())
+        self._writes_sent_ns: dict[int | str, int] = {}
+        """For each process that is waiting for a write, when it sent that."""
         self._injecting: set[str] = set()
         self._active: dict[str, list[str]] = {}
         """The targets of each active fault."""
@@ -80,7 +108,7 @@ class ConditionalSchedule:
         self._put(command)
 
     async def _begin(self, command: Begin, condition: Condition) -> None:
-        if not await self._wait_for(condition) and condition.writes:
+        if not await self._wait_for(condition) and condition.writes and not self._active:
             await self._wait_for(SERVING)  # one more fault would only prolong the outage
         self._send(command)
         if STEPS in (command.exact or {}):  # a trigger takes effect later, if at all
@@ -112,6 +140,8 @@ class ConditionalSchedule:
 
     def _holds(self, condition: Condition, fault: str) -> bool:
         if self._injecting or not self._ending.isdisjoint(self._active):
+            return False
+        if self._stalls.served_share(self._world.now()) < condition.served_share:
             return False
         before = self._leaders_before.get(fault, set()) if condition.new_leader else set()
         # A system that replicates asynchronously acknowledges writes on a leader that is cut off.
@@ -154,19 +184,23 @@ class ConditionalSchedule:
     def observe(self, event: Event) -> None:
         if event.process != NEMESIS:
             self._observe_operation(event)
+        elif event.f == LOAD and event.fault is None:
+            self._stalls.load_changed(event.time, event.value["per_second"])
         elif event.fault is not None and isinstance(event.value, dict) and STEPS not in event.value:
             self._observe_fault(event.fault.partition(".")[0], event)  # retries have the ids f1.2, f1.3, ...
 
     def _observe_operation(self, event: Event) -> None:
-        progress = self._progress
         if event.type is EventType.INVOKE:
             if not is_read_only(event.f, event.value, event.read):
-                progress.writers.add(event.process)
-        elif event.process in progress.writers:
-            progress.writers.remove(event.process)
-            if event.type is EventType.OK or (event.error or "").partition(":")[0] in REJECTIONS:
-                node = event.served_by or event.node
-                progress.writes[node] = progress.writes.get(node, 0) + 1
+                self._writes_sent_ns[event.process] = event.time
+            return
+        sent_ns = self._writes_sent_ns.pop(event.process, None)
+        is_served = event.type is EventType.OK or (event.error or "").partition(":")[0] in REJECTIONS
+        if sent_ns is None or not is_served:
+            return
+        self._stalls.served(event.time)
+        if sent_ns >= self._progress.since_ns:
+            self._progress.writes[event.served_by or event.node] += 1
 
     def _observe_fault(self, fault: str, event: Event) -> None:
         action = event.value.get("action")

@@ -29,7 +29,7 @@ HOLD: Final = "--hold"
 DEFAULT_DURATION_S: Final = 30.0
 MAX_DURATION_S: Final = 86_400.0
 _DURATION: Final = re.compile(r"[+-]?\d[\d.]*([dhms][\d.dhms]*)?")
-"""Tells words that are meant as durations from others."""
+"""Matches the words that are meant as durations."""
 
 
 class FaultRequest(NamedTuple):

@@ -121,6 +121,14 @@ def test_an_action_takes_a_healing_node_and_the_healing_resumes_after_it():
     assert not [line for line in stage.recorder.lines if "fail" in line]
 
 
+@pytest.mark.parametrize(("kind", "details"), [("kill", {"nodes": ["n2"]}), ("partition", {"groups": [["n2"]]})])
+def test_a_step_can_wait_for_the_node_that_was_absent_when_its_trigger_began(kind, details):
+    (_, begin), end = trigger("f1", {"node": "absent"})
+    outage = (0.0, Begin("f2", kind, exact=details)), (1.0, End("f2"))
+    stage = play([(3, "n1", "vote"), (4, "n2", "vote")], (0.5, begin), end, *outage)
+    assert actions(stage) == [("kill", "n2")]
+
+
 def test_a_node_that_another_fault_has_just_paused_stays_paused():
     pause = (0.9995, Begin("f2", "pause", exact={"nodes": ["n2"]})), (3.0, End("f2"))
     assert actions(play([(1, "n2", "vote"), (5, "n2", "vote")], *trigger("f1"), *pause)) == [("kill", "n2")]

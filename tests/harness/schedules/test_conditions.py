@@ -55,6 +55,21 @@ def test_a_condition_that_cannot_hold_ends_at_its_timeout():
 
 
 @pytest.mark.heavy
+def test_a_fault_waits_until_the_cluster_has_made_up_for_a_stall():
+    stall = ScriptedFault(0.25, 3.25, "pause", "all")
+    _, (_, second), _ = simulate(stall, outage(3.5, begin_when=Condition(writes=1, served_share=0.75)))
+    assert 12 <= second.begin.time / NS < 22
+
+
+@pytest.mark.heavy
+def test_a_fault_that_begins_during_an_outage_does_not_wait_for_writes_beyond_its_timeout():
+    stall = ScriptedFault(0.25, 1, "pause", "all")
+    _, faults, length_s = simulate(stall, outage(0.5, "halves", begin_when=Condition(writes=1, timeout_s=1)))
+    assert len(faults) == 2
+    assert length_s < 15
+
+
+@pytest.mark.heavy
 def test_a_replay_repeats_only_the_faults_that_began_and_allows_more_time():
     faults = (outage(0.25, end_when=Condition(writes=10**6)), outage(1, begin_when=Condition(writes=1)))
     history, intervals, length_s = simulate(*faults, time_limit=3)
@@ -69,6 +84,7 @@ def test_a_replay_repeats_only_the_faults_that_began_and_allows_more_time():
         ("end_when = {write = 3}", "writes"),
         ("end_when = {writes = -1}", "whole number"),
         ("end_when = {new_leader = 1}", "true or false"),
+        ("begin_when = {served_share = 1}", "less than 1"),
         ('end_when = {timeout = "soon"}', "takes seconds"),
         ("begin_when = {new_leader = true}", "belongs in 'end_when'"),
     ],
@@ -80,6 +96,6 @@ def test_invalid_conditions(line, message):
 
 
 def test_conditions_are_read_back_as_they_were():
-    script = Script((outage(1, begin_when=Condition(), end_when=Condition(3, True, True, 2.5)),))
+    script = Script((outage(1, begin_when=Condition(), end_when=Condition(3, True, True, 2.5, 0.75)),))
     Path("schedule.toml").write_text(write_script(script))
     assert read_script("schedule.toml", BOUNDS) == script

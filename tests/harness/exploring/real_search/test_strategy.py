@@ -90,7 +90,7 @@ def test_every_run_is_a_valid_small_swarm_and_all_workloads_get_a_turn(tmp_path)
     space = space_of()
     trials, _ = search(space, 25)
     for trial in trials[1:]:
-        assert len(trial.choices["workload"]) == 2
+        assert len(trial.choices["workload"]) == 3
         assert 1 <= len({*trial.script.kinds} - {"trigger"}) <= 3
         (tmp_path / "schedule.toml").write_text(write_script(trial.script))
         experiment = msgspec.structs.replace(trial.experiment, schedule=str(tmp_path / "schedule.toml"))
@@ -163,14 +163,24 @@ def test_the_failover_time_follows_the_setting_that_explains_it():
 
 
 def test_stalls_slow_the_search_down_and_are_reported():
-    def first_faults(**figures):
-        trials = search(space_of(nemesis="partition"), 8, **figures)[0][1:]
-        return [next(fault for fault in trial.script.faults if fault.kind == "partition") for trial in trials]
+    def stalling(**figures):
+        trials = search(space_of(nemesis="partition"), 12, **figures)[0][1:]
+        return [fault for trial in trials for fault in trial.script.faults if fault.variant]
 
-    assert all(fault.exact == {"groups": [["follower-1"]]} for fault in first_faults(stalled_s=15))
-    assert all(fault.variant for fault in first_faults())
+    assert len(stalling(stalled_s=15)) < len(stalling()) / 2
+    assert {fault.begin_when.served_share for fault in stalling(stalled_s=15) if fault.begin_when} <= {0, 0.9}
     space = space_of()
     assert any("75% of the time" in text for text in warnings(search(space, 2, stalled_s=15)[1], space))
+
+
+@pytest.mark.parametrize(("followers", "targets"), [(1, {"follower-1"}), (2, {"follower-1", "follower-2"})])
+def test_a_run_takes_followers_away_and_ends_with_a_failover(followers, targets):
+    trials = search(space_of(nemesis="pause"), 8, followers=followers)[0][1:]
+    for trial in trials:
+        last = trial.script.faults[-1]
+        assert (last.variant, last.end_when.new_leader) == ("leader", True)
+    details = [fault.exact or {} for trial in trials for fault in trial.script.faults]
+    assert {node for each in details for node in each.get("nodes", ())} == targets
 
 
 def test_triggers_wait_for_what_the_fault_and_the_settings_can_cause_least_tried_first():
@@ -196,14 +206,29 @@ def test_a_new_version_is_noticed_and_its_own_events_are_awaited():
     assert version_notice(outcomes[:1]) is None
 
 
-def test_a_rare_crash_point_is_armed_without_the_routine_ones_that_would_come_first():
-    rare = ["sync wal; unsynced: new data of snap", "sync db; unsynced: new data of snap"]
-    events = {f"disk {point}": {CUT: 1} for point in rare} | {
-        f"disk sync {file}": {ANY_TIME: 1, CUT: 4} for file in ("wal", "db")
-    }
-    runs = [run(events=events, causes={CUT: 4}, interrupted=(("disk sync wal", "power"), ("disk sync db", "power")))]
+RARE = ["sync wal; unsynced: new data of snap", "sync db; unsynced: new data of snap"]
+ROUTINE = ["sync wal", "sync db"]
+
+
+def crash_point_steps(*, for_recovery, tried=()):
+    events = {f"disk {point}": {CUT: 1} for point in RARE} | {f"disk {point}": {ANY_TIME: 1} for point in ROUTINE}
+    runs = [run(events=events, causes={CUT: 4}, interrupted=tuple((f"disk {point}", "power") for point in tried))]
     space = replace(space_of(), actions={"power": "power"})
-    steps = [TriggerChooser(space, runs, frozenset(), Random(seed)).at_crash_points()[0] for seed in range(40)]
-    assert sum(step.get("points") == rare for step in steps) > 20
-    assert any("sync wal" in step.get("points", ()) for step in steps)
-    assert any(len(step.get("other_than", ())) == 4 for step in steps)
+    choosers = (TriggerChooser(space, runs, frozenset(), Random(seed)) for seed in range(40))
+    return [chooser.at_crash_points(for_recovery=for_recovery) for chooser in choosers]
+
+
+def test_a_rare_crash_point_is_armed_without_the_routine_ones_that_would_come_first():
+    closed = [step.get("other_than", []) for [step] in crash_point_steps(for_recovery=False)]
+    assert 25 < closed.count(ROUTINE) < 40
+    assert not {*RARE} & {point for points in closed for point in points}
+
+
+def test_a_recovering_node_is_interrupted_repeatedly_and_seldom_where_that_was_tried():
+    chains = crash_point_steps(for_recovery=True, tried=RARE[:1] * 9)
+    assert all(len(chain) > 1 and {step["node"] for step in chain} == {"absent"} for chain in chains)
+    assert Counter(point for chain in chains for point in chain[0].get("other_than", ())).keys() == {RARE[0]}
+
+
+def test_a_hold_and_the_systems_own_faults_are_actions():
+    assert {"hold", "compact"} <= space_of(cluster="docker").actions.keys()
