@@ -138,9 +138,12 @@ class ScheduleWriter:
         self._previous = move
 
     def _add_plain_failover(self, move: Move) -> None:
-        """Nothing disturbs this outage, so it also measures the failover under this run's settings."""
+        """Nothing disturbs this outage, so it also measures the failover under this run's settings. It does not wait
+        until it is affordable: the next run can make up for it, and has faults meanwhile."""
         outage = self._scripted(move, self._clock_s, max(2 * TICK_S, move.traits.min_duration_s))
-        self._episodes.append([replace(outage, begin_when=self._ready(move), end_when=self._effect(move))])
+        if self._patient:
+            outage = replace(outage, until_s=round(outage.until_s + self._long_outage_s(), 3))
+        self._episodes.append([replace(outage, begin_when=self._whole(), end_when=self._effect(move))])
 
     def _prefer_outages(self, moves: Sequence[Move]) -> Sequence[Move]:
         """A fault that takes no node away does most harm during an outage, so it comes on its own less often."""
@@ -162,13 +165,15 @@ class ScheduleWriter:
             return 0.0
         return max(0.0, self._interval_s * self._rng.uniform(0.5, 1.5) - cost_s)
 
+    def _whole(self) -> Condition:
+        return Condition(self._writes(SERVED_WRITES), all_nodes=True, timeout_s=self._timing.timeout_s)
+
     def _ready(self, move: Move) -> Condition:
         """Returns what a fault waits for before it begins. The user's interval overrides the limit on stalls."""
-        ready = Condition(self._writes(SERVED_WRITES), all_nodes=True, timeout_s=self._timing.timeout_s)
         if self._interval_s is not None:
-            return ready
+            return self._whole()
         limit = self._stalled_share + (0 if move.may_stall else MAX_STALLED_SHARE)
-        return replace(ready, served_share=round(1 - limit, 3))
+        return replace(self._whole(), served_share=round(1 - limit, 3))
 
     def _episode(self, move: Move, at_s: float) -> list[ScriptedFault]:
         """Returns a fault, with a trigger that is armed until the cluster is whole, or perhaps a second fault."""
@@ -187,7 +192,7 @@ class ScheduleWriter:
             fault = self._fault(move, at_s + ARMING_S)
         details = {STEPS: steps, "optional": True}
         trigger = ScriptedFault(armed_s, round(fault.until_s + TICK_S, 3), TRIGGER.name, exact=details)
-        trigger = replace(trigger, begin_when=armed_when, end_when=replace(ready, served_share=0.0))
+        trigger = replace(trigger, begin_when=armed_when, end_when=self._whole())
         return sorted([fault, trigger], key=lambda each: each.at_s)
 
     def _with_overlap(self, fault: ScriptedFault, move: Move) -> list[ScriptedFault]:
@@ -208,14 +213,18 @@ class ScheduleWriter:
         if move.traits.brief or (is_outage and move.may_stall and rng.random() < SHORT_PROBABILITY):
             duration_s = 2 * TICK_S + failover_s * rng.uniform(0.0, 0.5 if move.traits.brief else 1.2)
         elif is_outage:
-            duration_s = failover_s + rng.uniform(1.0, 3.0) if self._patient and rng.random() < 0.5 else 2 * TICK_S
+            duration_s = 2 * TICK_S + (self._long_outage_s() if self._patient and move.may_stall else 0.0)
             effect = self._effect(move)
         else:
             duration_s = rng.uniform(0.5, 1.5) + failover_s * (2.5 if move.traits.long else 1.0)
         return replace(self._scripted(move, at_s, max(duration_s, move.traits.min_duration_s)), end_when=effect)
 
+    def _long_outage_s(self) -> float:
+        return self._rng.choice((0.0, self._timing.failover_s + self._rng.uniform(1.0, 3.0)))
+
     def _effect(self, move: Move) -> Condition:
-        return Condition(self._writes(MISSED_WRITES), move.takes_leader, timeout_s=self._timing.effect_s)
+        timeout_s = self._timing.effect_s if move.may_stall else 2 * MAX_WRITING_S
+        return Condition(self._writes(MISSED_WRITES), move.takes_leader, timeout_s=timeout_s)
 
     def _writes(self, wanted: int) -> int:
         return max(1, min(wanted, round(self._timing.writes_per_s * MAX_WRITING_S * wanted / MISSED_WRITES)))

@@ -51,9 +51,12 @@ SYNC_DELAYS_S: Final = (0.01, 0.0)
 """Those of successive runs. Slow syncs widen the time between a commit and its application."""
 WORKLOADS_PER_RUN: Final = 3
 KINDS_PER_RUN: Final = (2, 3, 3)
-LENGTH_S: Final = (20.0, 90.0)
-FAILOVERS_PER_RUN: Final = 10
-"""A run is planned to last as long as this many failovers, within LENGTH_S. Its time limit is twice that."""
+LENGTH_S: Final = (15.0, 80.0)
+FAILOVERS_PER_RUN: Final = 8
+"""A run is planned to last as long as this many failovers, within LENGTH_S. Its time limit is three times that."""
+QUICK_FAILOVER_S: Final = 2.0
+"""A system that fails over this fast is restarted at the end of every run, and a slower one less often. That shows what
+its nodes have stored, and another of them may lead."""
 CALIBRATION_LOAD: Final = {"call-timeout": 1.0, "concurrency": "4n", "rate": 400.0}
 BUSY_LATENCY_S: Final = 0.1
 """With slower writes than this, the machine may be too busy for more nodes and clients."""
@@ -129,9 +132,10 @@ class RealStrategy:
         moves = self._moves(rewards, rng, is_gentle=is_gentle)
         staged = self._staged(rng)
         choices = self._load(timing, rng) | self._disks(number)
-        choices["final-restart"] = any(move.effects & CRASHES for move in moves) and rng.random() < 0.3
+        may_crash = any(move.effects & CRASHES for move in space.moves)
+        choices["final-restart"] = may_crash and rng.random() * timing.failover_s < QUICK_FAILOVER_S
         length_s = round(min(max(LENGTH_S[0], FAILOVERS_PER_RUN * timing.failover_s), LENGTH_S[1]), 1)
-        choices["time-limit"] = 2 * length_s + (LENGTH_S[1] if staged else 0)  # every node must get its turn
+        choices["time-limit"] = round(3 * length_s) + (LENGTH_S[1] if staged else 0.0)  # every node must get its turn
         workloads = self._workloads(outcomes, rng, is_gentle=is_gentle)
         choices = self._unless_given(choices) | {"workload": workloads, "param": settings}
         options = {**space.options, **choices}

@@ -52,7 +52,8 @@ class Timing:
 
     def stalled_share(self, length_s: float) -> float:
         """Returns the share of a run of this length that may be stalled."""
-        return min(max(MAX_STALLED_SHARE / 2, MAX_STALLED_SHARE + self.surplus_s / length_s), 1.5 * MAX_STALLED_SHARE)
+        share = MAX_STALLED_SHARE + self.surplus_s / length_s
+        return min(max(0.7 * MAX_STALLED_SHARE, share), 1.5 * MAX_STALLED_SHARE)
 
     @property
     def effect_s(self) -> float:

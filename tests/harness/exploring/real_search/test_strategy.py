@@ -168,7 +168,7 @@ def test_stalls_slow_the_search_down_and_are_reported():
         return [fault for trial in trials for fault in trial.script.faults if fault.variant]
 
     assert len(stalling(stalled_s=15)) < len(stalling()) / 2
-    assert {fault.begin_when.served_share for fault in stalling(stalled_s=15) if fault.begin_when} <= {0, 0.9}
+    assert {fault.begin_when.served_share for fault in stalling(stalled_s=15) if fault.begin_when} <= {0, 0.86}
     space = space_of()
     assert any("75% of the time" in text for text in warnings(search(space, 2, stalled_s=15)[1], space))
 
