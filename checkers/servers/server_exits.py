@@ -21,6 +21,8 @@ from raftstorm.checkers.formatting.operation_text import fault_label
 from raftstorm.checkers.servers.stack_traces import Crash, bounded, last_crash
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
+ORDERLY_CODES: Final = (None, 0, 137, 143)
+"""A server that was killed or that shut down has not panicked."""
 NAME: Final = "server-exits"
 FORCED: Final = "forced"
 """The evidence key that is true if a server outlasted the grace period of its stop signal, and was killed."""

@@ -27,6 +27,7 @@ from raftstorm.results.storage.store import RunFolder, make_folder, write_atomic
 log = logging.getLogger("raftstorm")
 
 FILE: Final = "crash-points.json"
+UNSYNCED: Final = "unsynced: "
 
 
 class CrashPoint(msgspec.Struct, frozen=True):
@@ -41,6 +42,11 @@ class CrashPoint(msgspec.Struct, frozen=True):
     @property
     def call(self) -> str:
         return self.point.partition(" ")[0]
+
+
+def unsynced_things(point: str) -> list[str]:
+    listed = point.partition(UNSYNCED)[2]
+    return listed.split(", ") if listed else []
 
 
 @asynccontextmanager

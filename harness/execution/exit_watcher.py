@@ -20,7 +20,7 @@ import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event
 from raftstorm.checkers.fault_effects import Effect
-from raftstorm.checkers.servers.server_exits import Downtime, ServerExit, downtimes, is_crash
+from raftstorm.checkers.servers.server_exits import ORDERLY_CODES, Downtime, ServerExit, downtimes, is_crash
 from raftstorm.harness.errors import CannotRun, ControlError, PluginError, StartFailed
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import UNAVAILABLE, System, traits
@@ -37,8 +37,6 @@ SILENT_INTERVAL_NS: Final = 500_000_000
 RESPONSIVE_INTERVAL_NS: Final = 5_000_000_000
 RECORD_DELAY_NS: Final = 5_000_000_000
 """How long the record of an exit may take to appear. After that, the exit counts without an exit code."""
-ORDERLY_CODES: Final = (None, 0, 137, 143)
-"""A server that was killed or that shut down has not panicked."""
 
 CountFailures = Callable[[Node, Sequence[Event]], Awaitable[int]]
 """Returns the number of anomalies in a node's log, given the nemesis's events so far."""

@@ -21,6 +21,7 @@ MAX_LISTED: Final = 3
 MAX_POINTS: Final = 500
 """A server that names its files after keys has any number of them."""
 MAX_TIMES: Final = 50
+_UNSYNCED: Final = "unsynced: "
 _NUMBER: Final = re.compile(r"(?<![a-z])[0-9a-f]*\d[0-9a-f]*(?![a-z])|\d+")
 
 
@@ -33,6 +34,14 @@ class Call(NamedTuple):
     """Relative to the root. For a rename, it is the new path."""
     point: str
 
+    def is_at(self, point: str) -> bool:
+        """Returns whether this is the point's call, if it names one, with at least the point's things unsynced."""
+        call, _, unsynced = self.point.partition(_UNSYNCED)
+        wanted_call, _, wanted = point.partition(_UNSYNCED)
+        if wanted_call and wanted_call.rstrip("; ") != call.rstrip("; "):
+            return False
+        return not wanted or {*wanted.split(", ")} <= {*unsynced.split(", ")}
+
 
 def without_numbers(text: str) -> str:
     return _NUMBER.sub("#", text)
@@ -42,7 +51,7 @@ def describe_call(volume: Volume, name: str, path: str) -> Call:
     point = f"{name} {without_numbers(path)}"
     # Writes are too frequent to examine the volume for each, and a crash at the next sync can lose all that they can.
     if name != WRITE and (at_risk := sorted(set(map(without_numbers, volume.at_risk())))):
-        point += f"; unsynced: {', '.join(at_risk[:MAX_LISTED])}"
+        point += f"; {_UNSYNCED}{', '.join(at_risk[:MAX_LISTED])}"
     return Call(name, path, point)
 
 

@@ -45,7 +45,7 @@ class Watch:
     def matches(self, call: Call) -> bool:
         if self.call not in (None, call.name) or call.point in self.other_than:
             return False
-        if self.points and call.point not in self.points:
+        if self.points and not any(map(call.is_at, self.points)):
             return False
         return self.path is None or fnmatchcase(call.path, self.path) or fnmatchcase(call.path, f"*/{self.path}")
 

@@ -176,7 +176,7 @@ def _actions(kinds: Mapping[str, FaultKind], plan: Plan) -> dict[str, str]:
     actions = {
         action: name
         for action, (needs, effect) in ACTIONS.items()
-        for name, kind in reversed(kinds.items())
+        for name, kind in reversed([*kinds.items()])
         if kind.needs == needs and effect in effects_of_kind(kind)
     }
     for own in plugins.contributed(plan.system, "fault"):

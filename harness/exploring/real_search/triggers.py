@@ -8,6 +8,7 @@ from math import sqrt
 from random import Random
 from typing import Any, Final
 
+from raftstorm.harness.execution.crash_points import unsynced_things
 from raftstorm.harness.exploring.real_search.log_events import LOG, POINT
 from raftstorm.harness.exploring.real_search.reach import ANY_TIME
 from raftstorm.harness.exploring.real_search.space import ACTIONS, SearchSpace
@@ -28,10 +29,9 @@ ROUTINE_SHARE: Final = 0.15
 """Of the triggers on all nodes, those that are open to crash points that need no fault, and so come first."""
 
 
-def _aspects(point: str) -> list[str]:
+def _aspects(point: str) -> list[tuple[str, str]]:
     """Tasks of a server that overlap by chance make many points from a few pairs of a call and one unsynced thing."""
-    call, _, unsynced = point.partition("; unsynced: ")
-    return [f"{call}; {each}" for each in unsynced.split(", ")]
+    return [(point.partition("; ")[0], thing) for thing in unsynced_things(point) or [""]]
 
 
 class TriggerChooser:
@@ -83,9 +83,9 @@ class TriggerChooser:
         return [step | {"node": ABSENT}] * (STEPS_PER_TRIGGER if action == POWER else 1)
 
     def _closed_points(self, points: Sequence[str], action: str, *, with_routine: bool) -> list[str]:
-        aspects = dict.fromkeys(aspect for point in points for aspect in _aspects(point))
+        known = dict.fromkeys(aspect for point in points for aspect in _aspects(point))
         # What a power failure loses is random, so one try does not settle a point.
-        wanted = {each for each in aspects if self._rng.random() < 1 / (1 + self._aspect_tries[each, action])}
+        wanted = {each for each in known if self._rng.random() < 1 / (1 + self._aspect_tries[each, action])}
         if not with_routine:
             routine = [point for point in points if self._is_routine[point]]
             wanted -= {aspect for point in routine for aspect in _aspects(point)}

@@ -16,6 +16,7 @@ from typing import Final
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting
+from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.schedules import Script, ScriptedFault
 
@@ -35,6 +36,7 @@ MIN_LENGTH_S: Final = 1.0
 MIN_SAVING: Final = 0.15
 """A shorter candidate is only worth its trials if it saves this share of the time, and at least a second."""
 TICK_S: Final = 0.01
+REPEATS: Final = 3
 
 
 @dataclass(frozen=True)
@@ -50,6 +52,10 @@ class Candidate:
     final_restart: bool = False
     by_name: bool = False
     removed: frozenset[Setting] = frozenset()
+    pinned: bool = False
+    """True if triggers have their `pinned_steps`."""
+    repeats: int = 1
+    """How often the whole timeline is played."""
 
     def is_within(self, other: Candidate) -> bool:
         """Returns True if this has the same faults as `other`, and is in no respect longer."""
@@ -58,6 +64,7 @@ class Candidate:
             and self.gap_s <= other.gap_s
             and self.stretch <= other.stretch
             and self.end_s <= other.end_s
+            and self.repeats <= other.repeats
             and self.final_restart <= other.final_restart
         )
 
@@ -71,6 +78,7 @@ class Schedule:
     final_restart: bool
     removed: frozenset[Setting] = frozenset()
     """The recorded settings that the trial does without."""
+    pinned: bool = False
 
     def __str__(self) -> str:
         restart = ", final restart" if self.final_restart else ""
@@ -92,10 +100,27 @@ def schedule_of(candidate: Candidate, recording: Recording) -> Schedule:
         tuple(operation for operation in recording.operations if operation.time < length_s * NS),
         tuple(load for load in loads if load.at_s < length_s),
     )
-    return Schedule(script, length_s, candidate.final_restart, candidate.removed)
+    if candidate.repeats > 1:
+        shifts_s = [number * length_s for number in range(candidate.repeats)]
+        copies = (_shifted(fault, shift_s) for shift_s in shifts_s for fault in script.faults)
+        script, length_s = replace(script, faults=tuple(copies)), round(candidate.repeats * length_s, 2)
+    pinned = candidate.pinned and _has_pinned_steps(candidate, recording)
+    return Schedule(script, length_s, candidate.final_restart, candidate.removed, pinned)
+
+
+def _shifted(fault: ScriptedFault, shift_s: float) -> ScriptedFault:
+    return replace(fault, at_s=round(fault.at_s + shift_s, 2), until_s=round(fault.until_s + shift_s, 2))
+
+
+def repeated(candidate: Candidate, recording: Recording) -> Candidate:
+    """Gives a failure that depends on chance, such as on the winner of an election, several chances in one run."""
+    is_small = 0 < len(candidate.faults) <= REPEATS and not recording.operations
+    return replace(candidate, repeats=REPEATS) if is_small else candidate
 
 
 def _spelling(fault: RecordedFault, kept: Sequence[RecordedFault], candidate: Candidate) -> ScriptedFault:
+    if candidate.pinned and fault.pinned_steps:
+        return replace(fault.by_name, exact={STEPS: fault.pinned_steps})
     if candidate.by_name:
         return fault.by_name
     may_lack_leader = any(other.at_s < fault.at_s < other.until_s for other in kept)
@@ -132,7 +157,8 @@ def whole_run(recording: Recording) -> Candidate:
 def guesses(recording: Recording) -> list[Candidate]:
     """Returns the candidates with which to reproduce the failure: the likely and cheap first, the whole run last."""
     whole, suspects = whole_run(recording), _distinct_suspects(recording)
-    alone = [Candidate(frozenset({position}), GAP_S) for position in suspects[:3]]
+    alone = [Candidate(recording.with_outages([position]), GAP_S) for position in suspects[:3]]
+    pinned = [replace(each, pinned=True) for each in alone if _has_pinned_steps(each, recording)]
     ample = [with_ample_time(candidate, recording) for candidate in alone]
     no_faults = Candidate(frozenset(), GAP_S, final_restart=recording.final_restart)
     episode = _episode(recording, suspects[0]) if suspects else []
@@ -140,16 +166,22 @@ def guesses(recording: Recording) -> list[Candidate]:
     end_s = max(recording.moments_s[:2], default=inf) + EPISODE_S
     ordered = [
         *([no_faults] if recording.explained_without_faults or not suspects else []),
+        *pinned,
         *ample[:2],
         *(replace(each, final_restart=recording.final_restart) for each in alone[:1]),
-        *([Candidate(frozenset(episode[:2]), GAP_S)] if episode else []),
+        *([Candidate(recording.with_outages(episode[:2]), GAP_S)] if episode else []),
         *ample[2:],
+        *(repeated(each, recording) for each in alone[:1]),
         replace(whole, faults=frozenset(episode), gap_s=WIDE_GAP_S),
         replace(whole, faults=frozenset(p for p in whole.faults if recording.faults[p].at_s < end_s), end_s=end_s),
         whole,
         replace(whole, by_name=True),  # the failure may depend on a particular node
     ]
     return _distinct(ordered, recording)
+
+
+def _has_pinned_steps(candidate: Candidate, recording: Recording) -> bool:
+    return any(recording.faults[position].pinned_steps for position in candidate.faults)
 
 
 def _distinct_suspects(recording: Recording) -> list[int]:
@@ -204,6 +236,8 @@ def shorter(candidate: Candidate, recording: Recording) -> Iterator[Candidate]:
         last_s = max((recording.faults[position].until_s for position in candidate.faults), default=0.0)
         options.append(replace(candidate, end_s=max(last_s + GAP_S, min(candidate.end_s, recording.length_s) / 2)))
     lengths_s = {option: schedule_of(option, recording).time_limit_s for option in _distinct(options, recording)}
+    if candidate.repeats > 1:
+        yield replace(candidate, repeats=1)
     if candidate.final_restart:
         yield replace(candidate, final_restart=False)
     for option in sorted(lengths_s, key=lengths_s.__getitem__):

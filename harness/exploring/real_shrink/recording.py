@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from math import exp
+from math import ceil, exp
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.leadership import polled_groups
@@ -13,12 +13,16 @@ from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.execution.crash_points import read_crash_points
 from raftstorm.harness.execution.replay.recorded_timing import fault_period, roles_in
+from raftstorm.harness.exploring.real_shrink.pinning import pinned_steps
 from raftstorm.harness.exploring.real_shrink.settings import Setting, settings_of
 from raftstorm.harness.nemesis.commands import Load
+from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.targets import LEADER
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.harness.plugins.node.trigger_steps import ABSENT
 from raftstorm.harness.run.checking.missing_files import RunMetadata, parse_metadata
 from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.plan import Plan
@@ -31,7 +35,7 @@ from raftstorm.results.analysis.failure_signature import Failure, failure_groups
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
-from raftstorm.results.storage.untrusted_values import plain, whole
+from raftstorm.results.storage.untrusted_values import mappings, plain, whole
 
 AFTERMATH_S: Final = 3.0
 """Suspicion falls by a factor of e for every such period between the end of a fault and an anomalous operation."""
@@ -50,6 +54,12 @@ class RecordedFault:
     as_seen: ScriptedFault
     """With names if there was no leader at the time. A role would make the fault wait for one."""
     by_name: ScriptedFault
+    pinned_steps: Sequence[Mapping[str, Any]] = ()
+    """For a trigger that the cause blames: steps that strike at the blamed crash point again and again."""
+
+    @property
+    def steps(self) -> Sequence[Mapping[str, Any]]:
+        return mappings((self.by_name.exact or {}).get(STEPS))
 
     @property
     def at_s(self) -> float:
@@ -91,6 +101,18 @@ class Recording:
     """The ids of the faults that the failure's causes cite."""
     explained_without_faults: bool = False
     """True if the failure's cause is one that a healthy cluster can show."""
+
+    def with_outages(self, positions: Iterable[int]) -> frozenset[int]:
+        """Adds the faults that made a node absent, for each trigger that waits for such a node."""
+        kept = set(positions)
+        for trigger in [self.faults[position] for position in kept]:
+            if any(step.get("node") == ABSENT for step in trigger.steps):
+                kept.update(
+                    position
+                    for position, fault in enumerate(self.faults)
+                    if not fault.steps and fault.at_s <= trigger.at_s <= fault.until_s
+                )
+        return frozenset(kept)
 
     def suspects(self) -> list[int]:
         """Returns the positions of all faults, starting with the most likely cause of the failure."""
@@ -147,12 +169,18 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recordin
     operations = replay.script.operations if replay.script else ()
     if not operations:  # the faults by name keep their fixed times, for a failure that depends on those
         by_role, as_seen = (with_observed_conditions(each, history, begins_ns) for each in (by_role, as_seen))
+    faults = [
+        RecordedFault(_with_tiers(first, tiers), _with_tiers(second, tiers), third)
+        for first, second, third in zip(by_role.faults, as_seen.faults, by_name.faults, strict=True)
+    ]
+    points = read_crash_points(folder.path)
     return Recording(
         faults=[
-            RecordedFault(_with_tiers(first, tiers), _with_tiers(second, tiers), third)
-            for first, second, third in zip(by_role.faults, as_seen.faults, by_name.faults, strict=True)
+            replace(fault, pinned_steps=pinned_steps(fault.id, fault.steps, blamed, history, points))
+            for fault in faults
         ],
-        length_s=replay.experiment.time_limit,
+        # A schedule with conditions has a generous time limit, and ends before it.
+        length_s=min(replay.experiment.time_limit, ceil(10 * (ends_ns - begins_ns) / NS) / 10),
         final_restart=bool(replay.experiment.final_restart),
         loads=[entry for entry in by_name.timed_commands if isinstance(entry.command, Load)],
         operations=operations,

@@ -27,6 +27,7 @@ from raftstorm.harness.exploring.real_shrink.candidate import (
     Candidate,
     Schedule,
     guesses,
+    repeated,
     schedule_of,
     shorter,
     whole_run,
@@ -132,8 +133,8 @@ class RealShrinker:
     def _reproduce(self) -> bool:
         self.progress.begin("reproducing")
         # A subset that passes means nothing until the failure is known to recur, so the whole run comes first.
-        whole = self._whole_runs
-        candidates = [*whole, *(each for each in guesses(self.recording) if each not in whole)] * GUESS_ROUNDS
+        whole = whole_run(self.recording)
+        candidates = [whole, *(each for each in guesses(self.recording) if each != whole)] * GUESS_ROUNDS
         found = self._first_failure(candidates)
         if found is not None:
             self._accept(found)
@@ -164,7 +165,8 @@ class RealShrinker:
         """Tries the likeliest few faults, which saves most of the long trials of delta debugging."""
         self.progress.begin("reducing faults")
         untried = [each for each in guesses(self.recording) if not self._outcomes[each]]
-        if found := self._first_failure([each for each in untried if each.faults < self._best.faults]):
+        smaller = [each for each in untried if each.pinned or len(each.faults) * each.repeats < len(self._best.faults)]
+        if found := self._first_failure(smaller):
             self._accept(found)
 
     def _remove_settings(self) -> None:
@@ -192,7 +194,8 @@ class RealShrinker:
         for attempt in range(min(MAX_ATTEMPTS, len(self._outcomes[best]) + 1)):
             gap_s = best.gap_s if attempt else min(best.gap_s, WIDE_GAP_S)
             candidates = [replace(best, faults=frozenset(subset), gap_s=gap_s) for subset in subsets]
-            due = [candidate for candidate in candidates if len(self._outcomes[candidate]) <= attempt]
+            complete = [each for each in candidates if each.faults == self.recording.with_outages(each.faults)]
+            due = [candidate for candidate in complete if len(self._outcomes[candidate]) <= attempt]
             if found := self._first_failure(due, reserve=1):
                 self._accept(found)
                 return candidates.index(found)
@@ -227,6 +230,7 @@ class RealShrinker:
         """Yields the best candidate, and then ever larger ones that may fail more often."""
         same_faults = [each for each in self._accepted if each.faults == self._best.faults]
         yield self._best
+        yield repeated(self._best, self.recording)
         yield same_faults[0]
         yield with_ample_time(same_faults[0], self.recording)
         yield from reversed(self._accepted)

@@ -98,7 +98,7 @@ class RealTrials:
         # A run installs its own signal handlers, and this puts those of the search back afterwards.
         with abort_on_signal(), display:
             verdict, interrupted = dispatch.execute(plan, folder, display.progress, display)
-        outcome = replace(self._classify(verdict), interrupted=interrupted)
+        outcome = replace(self._classify(verdict, trial.schedule), interrupted=interrupted)
         if outcome.reproduced and not interrupted:
             return replace(outcome, path=folder.path)
         shutil.rmtree(folder.path.parent, ignore_errors=True)
@@ -126,10 +126,12 @@ class RealTrials:
             final_restart=schedule.final_restart or None,
         )
 
-    def _classify(self, verdict: Mapping[str, Any]) -> Outcome:
+    def _classify(self, verdict: Mapping[str, Any], schedule: Schedule) -> Outcome:
+        # The file that is torn at one crash point can crash a server in many places.
+        target = msgspec.structs.replace(self.target, site="") if schedule.pinned else self.target
         # Signatures include the system's name. Using the recorded one lets a renamed copy of the system match.
         groups = failure_groups(self.source, verdict)
-        same = [group for group in groups if any(is_same_failure(each, self.target) for each in group.symptoms)]
+        same = [group for group in groups if any(is_same_failure(each, target) for each in group.symptoms)]
         unknown = (each for each in decode_verdict(verdict).checkers if each.verdict == Verdict.UNKNOWN)
         reason = next((plain(each.reason, 160) for each in unknown), "")
         title, text = next(((group.title, group.text) for group in (*same, *groups)), ("", reason))

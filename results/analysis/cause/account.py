@@ -35,12 +35,12 @@ ROUTINE: Final = 2.0
 DIRECTORY_CAVEAT: Final = (
     "POSIX lets a name be lost until its directory is synced, but ext4 would have kept some of these"
 )
-_VOLUME_NUMBER: Final = re.compile(r"(?<!\S)\d+-(?=\S+/)")
+_VOLUME_NUMBER: Final = re.compile(r"(?<!\S)\d+-(?=[a-z_.][^\s/]*(?:/|$))", re.I)
 
 
 def with_account(cause: Cause, periods: Periods, evidence: Evidence) -> Cause:
     """Adds the events of some nodes, each in its own period, to a cause."""
-    events = [*unusual_lines(periods, evidence)]
+    events = [*_spread(unusual_lines(periods, evidence))]
     for node, (begin, end) in periods.items():
         events += _faults(node, begin, end, evidence)
         events += _roles(node, begin, end, evidence)
@@ -49,6 +49,14 @@ def with_account(cause: Cause, periods: Periods, evidence: Evidence) -> Cause:
     events.sort(key=lambda event: (event.rank, -(event.claim.time or 0)))
     account = tuple(event.claim for event in events[:MAX_EVENTS])
     return replace(cause, account=account, log_lines=tuple(claim for claim in account if claim.log_line))
+
+
+def _spread(lines: Sequence[Ranked]) -> Iterator[Ranked]:
+    """One moment, such as an election, is logged in many lines. Each further one ranks lower."""
+    ordered = sorted(lines, key=lambda line: line.rank)
+    for position, (rank, claim) in enumerate(ordered):
+        better = [each.claim.time or 0 for each in ordered[:position] if each.claim.node == claim.node]
+        yield Ranked(rank + sum(abs(time - (claim.time or 0)) < NEAR_NS for time in better), claim)
 
 
 def _faults(node: str, begin: int, end: int, evidence: Evidence) -> Iterator[Ranked]:
@@ -86,7 +94,8 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> Iterator[str]:
     until = f"until {format_time(fault.to_ns(evidence.end_ns))}" if fault.lifted else "for the rest of the run"
     offset_s = number(fault.details.get("offset_s"))
     if (crash := crash_effect(fault)) is not None:
-        yield CRASH_VERBS[crash][0] + (f", and was down {until}" if Effect.STOPS_PROCESS in fault.effects else "")
+        stayed_down = Effect.STOPS_PROCESS in fault.effects and not _crashed_again(fault, node, evidence)
+        yield CRASH_VERBS[crash][0] + (f", and was down {until}" if stayed_down else "")
     elif Effect.PAUSES_PROCESS in fault.effects:
         yield f"was paused {until}"
     elif Effect.CUTS_LINKS in fault.effects:
@@ -102,9 +111,18 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> Iterator[str]:
     elif line := _evidence(fault).get("line"):
         yield f"set off a trigger by logging: {log_message(str(line))}"
     elif _evidence(fault).get("node") == node:
-        yield plain(_evidence(fault).get("summary") or "set off a trigger", 400)
+        yield _path(_evidence(fault).get("summary") or "set off a trigger")
     else:
-        yield f"was under the fault {fault.variant or fault.kind} {until}"
+        name = fault.kind if fault.variant in ("", "exact") else fault.variant
+        yield f"was under the fault {name} {until}"
+
+
+def _crashed_again(fault: Fault, node: str, evidence: Evidence) -> bool:
+    """A trigger can crash a node that is restarting. The first fault then counts as healed only after the second."""
+    meanwhile = evidence.during(fault.from_ns, fault.to_ns(evidence.end_ns))
+    return any(
+        each.from_ns > fault.from_ns and crash_effect(each) and _hits(each, node, evidence) for each in meanwhile
+    )
 
 
 def damage_clauses(fault: Fault, node: str) -> Iterator[str]:
@@ -123,7 +141,7 @@ def damage_clauses(fault: Fault, node: str) -> Iterator[str]:
         if "file" in report:
             yield f"{_path(report['file'])} was damaged"
         if report.get("summary"):
-            yield plain(report["summary"], 400).rstrip(".")
+            yield _path(report["summary"]).rstrip(".")
 
 
 def caveats(fault: Fault, node: str) -> Iterator[str]:

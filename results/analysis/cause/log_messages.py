@@ -87,8 +87,8 @@ def logged(operation: Operation, evidence: Evidence) -> Iterator[Claim]:
 def unusual_lines(periods: Periods, evidence: Evidence) -> list[Ranked]:
     """Returns the messages that the nodes logged in their periods, except those that are routine without faults.
 
-    Of messages that differ only in their numbers, the last is quoted. Sidecars and other tiers are quoted only on data
-    and roles."""
+    Of messages that differ only in their numbers, the last is quoted. So is a node's last message about replaced data
+    before its period. Sidecars and other tiers are quoted only on data and roles."""
     if not periods:
         return []
     whole = min(begin for begin, _ in periods.values()), max(end for _, end in periods.values())
@@ -96,14 +96,19 @@ def unusual_lines(periods: Periods, evidence: Evidence) -> list[Ranked]:
     watched = dict.fromkeys(supporting, whole) | {**periods}
     near: dict[tuple[str, str], LogLine] = {}
     elsewhere: dict[str, dict[tuple[str, int], int]] = defaultdict(dict)
+    replaced: dict[str, LogLine] = {}
     for log in evidence.logs:
         begin, end = watched.get(log, whole)
         for line in _timed_lines(log, evidence):
             template = _template(line.text)
             if not begin <= line.time <= end:
                 elsewhere[template][log, line.time // NEAR_NS] = line.time  # a burst counts once
+                if log in periods and 0 <= line.time < begin and _topic(line.text) == 0:
+                    replaced[log] = line
             elif log in watched and (line.time >= 0 or end < NEAR_NS):
                 near[log, template] = line
+    for log, line in replaced.items():  # a node may seem right for long after its data went wrong
+        near.setdefault((log, _template(line.text)), line)
     found, from_supporting = [], []
     for (log, template), line in near.items():
         topic = _topic(line.text)

@@ -9,6 +9,7 @@ from raftstorm.checkers.cluster.node_timelines import UNAVAILABLE
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import BLIND_WRITES
+from raftstorm.checkers.servers.server_exits import ORDERLY_CODES
 from raftstorm.results.analysis.cause.account import caveats, damage_clauses, with_account
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS, fault_claim, serving_leader
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -17,7 +18,7 @@ from raftstorm.results.analysis.cause.log_messages import Periods
 from raftstorm.results.analysis.cause.missed_writes import disappearance, find_miss
 from raftstorm.results.storage.claims import Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
-from raftstorm.results.storage.untrusted_values import listing, plain, whole
+from raftstorm.results.storage.untrusted_values import listing, mappings, plain, whole
 
 _LOCAL_READS: Final = ("sequential", "stale", "eventual")
 
@@ -65,17 +66,31 @@ def crash_cause(found: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evid
     time, first = min(exits or timed, key=lambda pair: pair[0])
     node = plain(first.details.get("node"), 200)
     healthy = _last_response(node, time, evidence)
+    # A fault that is restarting a server excuses its first exits, so the anomaly may be one of the last.
+    own_exits = {time for time, each in exits if each.details.get("node") == node}
+    own_exits.update(_exit_times(node, first.details.get("exit_code"), time if healthy is None else healthy, evidence))
+    time = min(own_exits, default=time)
     begin = (time if healthy is None else healthy) - NEAR_NS
     claims = [Claim(text=f"{node} failed at {format_time(time)}", node=node, time=time)]
     if healthy is not None:
         text = f"{node} last responded at {format_time(healthy)}, and failed at {format_time(time)}"
         claims = [Claim(text=text, fact="last-response", node=node, time=healthy, until=time)]
-    if (times := sum(each.details.get("node") == node for _, each in exits)) > 1:
+    if (times := len(own_exits)) > 1:
         claims.append(Claim(text=f" and {'once' if times == 2 else f'at least {times - 1} times'} more"))
     claims += _damage(node, begin, time, evidence)
     if frames := [plain(frame, 400) for frame in listing(first.details.get("frames"))]:
         claims.append(Claim(text=f". Its top frames: {', '.join(frames)}"))
     return with_account(cause(found.rule, claims, found.anomalies), {node: (begin, time)}, evidence)
+
+
+def _exit_times(node: str, code: object, since_ns: int, evidence: Evidence) -> list[int]:
+    """Returns when the node's server exited with this code. One that a fault's signal explains does not count."""
+    if code in ORDERLY_CODES:
+        return []
+    alike = (
+        each for each in mappings(evidence.run.get("exits")) if (each.get("node"), each.get("code")) == (node, code)
+    )
+    return [time for each in alike if (time := whole(each.get("time")) or 0) >= since_ns]
 
 
 def _damage(node: str, begin: int, end: int, evidence: Evidence) -> list[Claim]:

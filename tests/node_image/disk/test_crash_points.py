@@ -3,7 +3,9 @@
 import stat
 from random import Random
 
-from raftstorm.node_image.disk.crash_points import describe_call
+import pytest
+
+from raftstorm.node_image.disk.crash_points import Call, describe_call
 from raftstorm.node_image.disk.volume import ROOT, Node, Volume
 from tests.node_image.disk.memory_store import MemoryStore
 
@@ -26,6 +28,22 @@ def test_a_point_names_the_file_and_what_is_at_risk():
     assert point(volume, file) == "sync snap/#.db"
     volume.resize(file, 0)
     assert point(volume, ROOT) == "sync .; unsynced: truncation of snap/#.db"
+
+
+@pytest.mark.parametrize(
+    ("point", "matches"),
+    [
+        ("sync db; unsynced: new data of a, removing b", True),
+        ("sync db; unsynced: removing b", True),
+        ("sync db", True),
+        ("unsynced: new data of a", True),
+        ("sync wal; unsynced: removing b", False),
+        ("sync db; unsynced: removing b, removing c", False),
+        ("unsynced: new data of", False),
+    ],
+)
+def test_a_call_is_at_a_point_that_lists_less(point, matches):
+    assert Call("sync", "db", "sync db; unsynced: new data of a, removing b").is_at(point) == matches
 
 
 def test_an_outage_tells_which_names_ext4_would_have_kept():

@@ -113,6 +113,13 @@ def test_a_crash_is_traced_to_the_file_that_a_power_failure_tore():
     assert "In #1 power, data/state.json kept 12 of its 64 unsynced bytes" in verdict["cause"]["text"]
 
 
+def test_a_crash_loop_is_dated_by_its_first_exit():
+    verdict, evidence = crashed(["panic: log not found"])
+    exits = [{"node": "n1", "code": code, "time": time * MS} for code, time in ((137, 900), (1, 2000), (1, 9000))]
+    verdict = with_causes(verdict, replace(evidence, run={**evidence.run, "exits": exits}))
+    assert "failed at 2.0 s and once more" in verdict["cause"]["text"]
+
+
 def test_a_servers_message_is_masked_and_bounded():
     known_secrets().add("ACCOUNT_TOKEN", "s3cr3t-t0ken-of-accounts")
     assert error_text(OSError("leadership\nlost")) == "OSError: leadership lost"

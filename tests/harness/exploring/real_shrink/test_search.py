@@ -86,7 +86,8 @@ def test_exactly_the_necessary_faults_remain_although_trials_fail_at_random(kind
     shrunk = cluster.shrinker.shrink()
     assert shrunk.schedule.script.kinds == tuple(kinds)
     assert shrunk.schedule.time_limit_s < 20
-    assert not shrunk.schedule.final_restart
+    # Two unlucky trials would keep the restart.
+    assert not Cluster(needs(kinds), budget_s=10_000).shrinker.shrink().schedule.final_restart
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -228,3 +229,27 @@ def test_scripted_operations_keep_their_timing():
     shrunk = Cluster(needs("h"), replace(RUN, operations=operations)).shrinker.shrink()
     assert [(fault.at_s, fault.until_s) for fault in shrunk.schedule.script.faults] == [(33.5, 36.5)]
     assert shrunk.schedule.script.operations == (operations[0],)
+
+
+def test_a_failure_that_is_left_to_chance_gets_several_chances_in_one_run():
+    def chance(schedule):
+        hits = [fault.kind for fault in schedule.script.faults].count("h")
+        return 1.0 if len(schedule.script.faults) == 12 else 1 - 0.65**hits
+
+    results = [Cluster(chance, seed=seed).shrinker.shrink() for seed in range(12)]
+    repeated = [each for each in results if [fault.kind for fault in each.schedule.script.faults] == ["h"] * 3]
+    assert len(repeated) >= 3
+    first, second, _ = repeated[0].schedule.script.faults
+    assert first.until_s < second.at_s
+
+
+def test_a_trigger_keeps_the_outage_that_it_waits_for_and_is_aimed_at_the_blamed_point():
+    step = {"on": "disk sync", "node": "absent", "do": "power", "for": 0.05}
+    written = ScriptedFault(35, 39, "trigger", exact={"steps": [step]}, note="f9")
+    trigger = RecordedFault(written, written, written, pinned_steps=[step | {"points": ["sync db"]}])
+    recording = replace(RUN, faults=[*RUN.faults, trigger], blamed=frozenset({"f9"}))
+    cluster = Cluster(lambda schedule: float(schedule.pinned), recording)
+    shrunk = cluster.shrinker.shrink()
+    assert [fault.kind for fault in shrunk.schedule.script.faults] == ["h", "trigger"]
+    assert shrunk.schedule.script.faults[1].exact["steps"][0]["points"] == ["sync db"]
+    assert not any(schedule.script.kinds == ("trigger",) for _, schedule, _ in cluster.trials)
