@@ -10,11 +10,10 @@ from __future__ import annotations
 
 import errno
 import os
-import signal
 import stat
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Final
@@ -25,6 +24,7 @@ import trio
 from .crash_points import WRITE, Occurrences, describe_call
 from .held_calls import HeldCalls
 from .namespace import Inode
+from .processes import kill_server
 from .volume import ROOT, Node, Outage, Volume
 
 PROBE_NAME: Final = b".raftstorm-probe"
@@ -72,15 +72,6 @@ class SyncStats:
     slowest_s: float = 0.0
 
 
-def _kill_session(leader: int) -> None:
-    """Kills a server and its children. A child that survived would see I/O errors instead of a power loss."""
-    os.kill(leader, signal.SIGKILL)
-    for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):
-        with suppress(ProcessLookupError, PermissionError):
-            if os.getsid(pid) == leader:
-                os.kill(pid, signal.SIGKILL)
-
-
 class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
     """The FUSE request handlers of the faulty disk, with the method names that pyfuse3 requires."""
 
@@ -106,7 +97,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
 
     def lose_power(self, pid: int, rng: Random, *, tear: bool = False) -> Outage:
         """Kills the server, discards unsynced data and switches the disk off."""
-        _kill_session(pid)
+        kill_server(pid)
         self.faults.off = True
         self.calls.release_all()
         trigger, self.trigger = self.trigger, None

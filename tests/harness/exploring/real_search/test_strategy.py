@@ -119,7 +119,7 @@ def test_given_options_are_pools_or_fixed():
 
 
 def test_most_outages_of_the_leader_last_until_its_successor_has_served_writes():
-    faults = [fault for trial in search(space_of(nemesis="partition"), 30)[0] for fault in trial.script.faults]
+    faults = [fault for trial in search(space_of(nemesis="partition"), 70)[0] for fault in trial.script.faults]
     ends = [fault.end_when for fault in faults if fault.variant == "isolate-leader" and fault.end_when]
     assert sum(end.new_leader and end.writes > 0 for end in ends) > len(ends) / 2
     assert len({fault.variant for fault in faults if fault.kind == "partition"}) == 8
