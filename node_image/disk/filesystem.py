@@ -247,7 +247,9 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         if not is_probe:
             await self._before_sync(inode)
         self._fail_if(self.faults.off, errno.EIO)
-        if delay_s := self.sync_delay_s + self.faults.sync_s:
+        # PostgreSQL syncs each of its thousand files as it recovers, which takes a real disk no time.
+        has_work = not is_probe and self.volume.is_dirty(inode)
+        if delay_s := (self.sync_delay_s if has_work else 0.0) + self.faults.sync_s:
             await trio.sleep(delay_s * self._rng.uniform(*SYNC_JITTER))
             self._fail_if(self.faults.off, errno.EIO)
         if self.faults.sync_fails:

@@ -202,6 +202,10 @@ class Volume:
 
     # Durability
 
+    def is_dirty(self, inode: Inode) -> bool:
+        node = self.node(inode)
+        return bool(self._names.steps_to_sync(inode) if node.is_folder else node.changes)
+
     def sync_file(self, inode: Inode) -> None:
         node = self.node(inode)
         self.store.apply(inode, node.changes)

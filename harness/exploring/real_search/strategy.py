@@ -47,7 +47,7 @@ LOAD: Final[Mapping[str, Sequence[Any]]] = {
 NODES: Final = (3, 3, 3, 5)
 USUAL_SHAPES: Final = (REREADS, DELETES)
 """These only add operations, so they hide nothing. Half of the runs have each of the other shapes."""
-SYNC_DELAYS_S: Final = (0.01, 0.0)
+SYNC_DELAYS_S: Final = (0.01, 0.01, 0.01, 0.0)
 """Those of successive runs. Slow syncs widen the time between a commit and its application."""
 WORKLOADS_PER_RUN: Final = 3
 KINDS_PER_RUN: Final = (2, 3, 3)

@@ -213,8 +213,9 @@ def test_failed_sync_discards_its_changes() -> None:
     disk = volume()
     inode = durable(disk, b"a", b"old")
     disk.write(inode, 0, b"new")
+    assert disk.is_dirty(inode)
     disk.fail_sync(inode)
-    assert disk.node(inode).changes == []
+    assert not disk.is_dirty(inode)
     assert content(disk, inode) == b"old"
 
 
