@@ -87,6 +87,8 @@ class ScheduleWriter:
         self._stalled_share = timing.stalled_share(length_s)
         self._episodes: list[list[ScriptedFault]] = []
         self._previous: Move | None = None
+        self._follower = 1
+        """The one that this round takes away. Taking another before it has caught up would stall the cluster."""
         self._clock_s = START_S
         """The schedule's own time, which leaves out the waits."""
         self._expected_s = 0.0
@@ -111,6 +113,7 @@ class ScheduleWriter:
         return Script(tuple(fault for episode in fitting for fault in episode))
 
     def _add_round(self, *, is_last: bool) -> None:
+        self._follower = self._rng.randint(1, max(1, self._timing.followers))
         sparing = [move for move in self._moves if not move.may_stall]
         stalling = [move for move in self._moves if move.may_stall] or sparing
         if failovers := [move for move in stalling if move.takes_leader]:
@@ -247,8 +250,7 @@ class ScheduleWriter:
         times_s = round(at_s, 3), round(at_s + duration_s, 3)
         if move.target_key is None:
             return ScriptedFault(*times_s, move.kind, move.variant)
-        follower = self._rng.randint(1, max(1, self._timing.followers))
-        return ScriptedFault(*times_s, move.kind, exact=follower_details(move.target_key, follower))
+        return ScriptedFault(*times_s, move.kind, exact=follower_details(move.target_key, self._follower))
 
 
 def _until_s(episode: Sequence[ScriptedFault]) -> float:
