@@ -53,4 +53,5 @@ def with_observed_conditions(script: Script, history: History, begins_ns: int) -
 
 def time_limit_for(script: Script, length_s: float) -> float:
     """Returns a time limit that leaves room for the waits. A script with conditions ends the main phase by itself."""
-    return length_s + TIMEOUT_S * sum(fault.has_conditions for fault in script.faults)
+    waits = sum(fault.has_conditions for fault in script.faults)
+    return round(length_s + TIMEOUT_S * waits, 9)

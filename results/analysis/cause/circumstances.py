@@ -297,7 +297,9 @@ def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
 
 def last_seen(read: Operation) -> Claim:
     what = "showed the key as unset" if read.value is None else "returned the missing value"
-    return operation_claim(f". {read.node} last {what} at {format_time(read.done_ns)}", read, "last-seen")
+    return operation_claim(
+        f". A read through {read.node} last {what} at {format_time(read.done_ns)}", read, "last-seen"
+    )
 
 
 def disagreement(miss: Miss, evidence: Evidence) -> list[Claim]:
