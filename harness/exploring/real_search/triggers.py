@@ -19,6 +19,7 @@ from raftstorm.harness.plugins.system import traits
 
 Steps = list[dict[str, Any]]
 POWER: Final = "power"
+STALL: Final = "stall"
 STEPS_PER_TRIGGER: Final = 8
 """A server that is interrupted in some task repeats it when it is back, and can then be interrupted a little later."""
 DELAY_S: Final = (0.0003, 0.02)
@@ -71,7 +72,9 @@ class TriggerChooser:
         """Returns steps that fire at any crash point, also an unknown one, except most that are tried or routine."""
         others = [action for action in CALL_ACTIONS if action in self._actions]
         action = self._rng.choice(others) if others and self._rng.random() > POWER_SHARE else POWER
-        # Only a sync makes anything durable, but any call can fail or stall.
+        if action == STALL:  # nobody waits for one follower, and the call matters less than the node's silence
+            return [{"on": f"{DISK_PREFIX}sync", "node": "leader", "do": action}]
+        # Only a sync makes anything durable, but any call can fail.
         call = "sync" if action == POWER else ""
         points = [point for point in self._is_routine if point.startswith(call)]
         step: dict[str, Any] = {"on": f"{DISK_PREFIX}{call}".strip(), "do": action}

@@ -230,5 +230,12 @@ def test_a_recovering_node_is_interrupted_repeatedly_and_seldom_where_that_was_t
     assert Counter(point for chain in chains for point in chain[0].get("other_than", ())).keys() == {RARE[0]}
 
 
+def test_a_stall_hits_the_leader():
+    space = replace(space_of(), actions={"power": "power", "stall": "disk"})
+    chooser = TriggerChooser(space, [run()], frozenset(), Random(1))
+    steps = [step for _ in range(30) for step in chooser.at_crash_points(for_recovery=True)]
+    assert {(step["do"], step["node"]) for step in steps} == {("power", "absent"), ("stall", "leader")}
+
+
 def test_a_hold_and_the_systems_own_faults_are_actions():
     assert {"hold", "compact"} <= space_of(cluster="docker").actions.keys()
