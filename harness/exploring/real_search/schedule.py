@@ -3,7 +3,7 @@
 A fault begins when the cluster serves, and most end once the remaining nodes have committed writes that the absent ones
 must fetch. A run consists of rounds: faults that spare the service, until enough time has passed to afford a stall, and
 then one that may stall the cluster. What a replica has got wrong often shows only once it leads, so the last round ends
-with a failover, and the final reads go to the new leader.
+with a failover or a crash of all nodes, and the final reads go to the new leader.
 """
 
 from __future__ import annotations
@@ -34,6 +34,9 @@ SERVED_WRITES: Final = 20
 MAX_WRITING_S: Final = 1.5
 LEADER_PROBABILITY: Final = 0.6
 """Of the faults that may stall the cluster."""
+RESTART_ODDS_S: Final = 0.8
+"""Divided by the failover time, the chance that a run with crashes ends with one of all nodes. The clients then meet
+servers that are still recovering their state."""
 OUTAGE_PROBABILITY: Final = 0.85
 SHORT_PROBABILITY: Final = 0.2
 OVERLAP_PROBABILITY: Final = 0.15
@@ -118,12 +121,17 @@ class ScheduleWriter:
         stalling = [move for move in self._moves if move.may_stall] or sparing
         if failovers := [move for move in stalling if move.takes_leader]:
             stalling = failovers if is_last or self._rng.random() < LEADER_PROBABILITY else stalling
+        restarts = [move for move in self._moves if move.cause == CRASH and move.variant == "all"]
+        if is_last and restarts and self._rng.random() * self._timing.failover_s < RESTART_ODDS_S:
+            stalling = restarts
         last = self._choose(self._prefer_outages(stalling))
         stall_s = self._rewards.cost(last).stalled_s
         while sparing and self._credit_s < stall_s and self._expected_s < self._length_s:
             self._add(self._choose(self._prefer_outages(sparing)))
         if is_last and last.takes_leader:
             self._add_plain_failover(last)
+        elif is_last and last in restarts:
+            self._episodes.append([replace(self._fault(last, self._clock_s), begin_when=self._whole())])
         else:
             self._add(last)
 

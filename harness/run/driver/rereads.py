@@ -26,6 +26,8 @@ OUTAGE_SHARE: Final = 0.75
 """The share of the rate that rereads may take during an outage. The rest is for the writes that will end it."""
 RECENT_WRITES: Final = 3
 MIN_WAIT_NS: Final = 20_000_000
+MIN_TIMEOUT_NS: Final = 60_000_000
+"""A new leader may respond only after it has synced its first entry."""
 LATENCY_FACTOR: Final = 4
 """A request is overdue after this multiple of the median latency."""
 OUTAGE_FRACTION: Final = 16
@@ -147,5 +149,5 @@ class Rereads(msgspec.Struct, frozen=True):
 
     def _read(self, key: Key, timeout_ns: int) -> Invocation:
         assert self.traffic.example is not None
-        timeout_s = min(self.call_timeout_s, timeout_ns / NS)
+        timeout_s = min(self.call_timeout_s, max(timeout_ns, MIN_TIMEOUT_NS) / NS)
         return msgspec.structs.replace(read_of(key, self.traffic.example), timeout_s=timeout_s)

@@ -183,6 +183,17 @@ def test_a_run_takes_followers_away_and_ends_with_a_failover(followers, targets)
     assert {node for each in details for node in each.get("nodes", ())} == targets
 
 
+def test_only_a_system_that_recovers_quickly_often_ends_a_run_with_a_crash_of_all_nodes():
+    def endings(failover_s):
+        space, reach = space_of(nemesis="kill"), Reach(seconds=20, failovers_s=(failover_s,))
+        calibration = Outcome(seed=0, verdict=Verdict.VALID, reach=reach)
+        trials = (RealStrategy(space, [calibration]).trial(2, seed) for seed in range(30))
+        return Counter(trial.script.faults[-1].variant for trial in trials)
+
+    assert endings(1.0)["all"] > 15
+    assert endings(8.0)["leader"] > 22
+
+
 def test_triggers_wait_for_what_the_fault_and_the_settings_can_cause_least_tried_first():
     space, causes = replace(space_of(), actions={"kill": "kill"}), {CUT: 2, CRASH: 2}
     lowered = run("threshold", events=EVENTS, causes=causes)
