@@ -39,7 +39,7 @@ RESTART_ODDS_S: Final = 0.8
 servers that are still recovering their state."""
 OUTAGE_PROBABILITY: Final = 0.85
 SHORT_PROBABILITY: Final = 0.2
-OVERLAP_PROBABILITY: Final = 0.15
+OVERLAP_PROBABILITY: Final = 0.1
 REPEAT_PROBABILITY: Final = 0.3
 """A race that one fault seldom wins may need a burst of them."""
 RECOVERY_PROBABILITY: Final = 0.7
