@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.harness.plugins.system import Definite, ReplicaSummary, Status
+from raftstorm.harness.plugins.system import Definite, Indefinite, ReplicaSummary, Status
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.connection import VERSION
 from raftstorm.harness.systems.etcd.requester import Requester
@@ -38,6 +38,14 @@ async def query_status(requester: Requester, name: str) -> Status:
         commit=wire.integer(raft, "commit"),
         applied=wire.integer(raft, "applied"),
     )
+
+
+async def wait_until_applied(requester: Requester) -> None:
+    """Returns once the node's store has all committed entries, which a linearizable read waits for.
+
+    The status counts an entry as applied once Raft has queued it, and the store can be seconds behind that."""
+    with suppress(Definite, Indefinite):  # the final reads show what is wrong with such a node
+        await requester.call(RANGE, {**wire.EVERYTHING, "count_only": True})
 
 
 async def query_state(requester: Requester) -> ReplicaSummary | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
@@ -25,10 +26,12 @@ from raftstorm.harness.systems.etcd.connection import VERSION
 from raftstorm.harness.systems.etcd.key_operations import READ_MODES
 from raftstorm.harness.systems.etcd.membership import EtcdMembership, EtcdReplacements, peer_url
 from raftstorm.harness.systems.etcd.requester import Requester
-from raftstorm.harness.systems.etcd.status import query_state, query_status
+from raftstorm.harness.systems.etcd.status import query_state, query_status, wait_until_applied
 from raftstorm.harness.world import World
+from raftstorm.harness.world.real import RealWorld
 
 TOKEN: Final = "raftstorm"
+APPLY_TIMEOUT_S: Final = 10.0
 HEARTBEATS_PER_ELECTION: Final = 10
 CATCH_UP: Final = "snapshot-catchup-entries"
 CATCH_UP_KEYS: Final = ("SnapshotCatchUpEntries", "experimental-snapshot-catch-up-entries")
@@ -131,6 +134,13 @@ class EtcdSystem(TunableSystem):
                 return await query_status(requester, node.name)
         except (Definite, Indefinite):
             return None
+
+    async def before_final_reads(self, nodes: Sequence[Node]) -> None:
+        async def wait(node: Node) -> None:
+            with closing(Requester(RealWorld(0), node, timeout_s=APPLY_TIMEOUT_S)) as requester:
+                await wait_until_applied(requester)
+
+        await asyncio.gather(*map(wait, nodes))
 
     async def version(self, world: World, node: Node, *, timeout_s: float) -> str | None:
         try:

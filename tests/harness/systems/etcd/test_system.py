@@ -11,9 +11,11 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.layout import under
 from raftstorm.harness.plugins.session import unsupported_capabilities
-from raftstorm.harness.plugins.system import ReplicaSummary, Status
+from raftstorm.harness.plugins.system import PreparesFinalReads, ReplicaSummary, Status
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.systems.etcd import SYSTEM
+from raftstorm.harness.systems.etcd.requester import Requester
+from raftstorm.harness.systems.etcd.status import wait_until_applied
 from raftstorm.harness.systems.etcd.system import configuration
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.harness.systems.etcd.fake import SILENCE, Error, FakeEtcd, done, kvs, node, pair
@@ -157,3 +159,14 @@ def test_without_hashkv_the_members_own_keys_are_hashed(version: str) -> None:
         return result
 
     assert state("1") == state("1") != state("2")
+
+
+@pytest.mark.parametrize("response", [{"count": "0"}, Error("etcdserver: request timed out")])
+def test_a_linearizable_read_waits_for_the_store_before_the_final_reads(response):
+    world = VirtualWorld(0)
+    server = FakeEtcd(world, [response])
+    world.run(wait_until_applied(Requester(world, node(), timeout_s=2)))
+    [request] = server.requests
+    assert request.path == "/v3/kv/range"
+    assert not request.body.get("serializable")
+    assert isinstance(SYSTEM, PreparesFinalReads)
