@@ -212,6 +212,8 @@ class ScheduleWriter:
         if self._rng.random() > OVERLAP_PROBABILITY * (2 if partners else 1):
             return [fault]
         second = self._choose(partners or self._moves)
+        if second.cause and move.cause and MEMBERSHIP in (second.cause, move.cause):  # such a change needs the quorum
+            return [fault]
         if second.cause and move.cause:  # two outages may leave no quorum, so neither can wait for writes
             fault = replace(fault, until_s=round(fault.until_s + self._timing.failover_s, 3), end_when=Condition())
         overlap = self._scripted(second, fault.at_s + TICK_S, fault.until_s - fault.at_s)

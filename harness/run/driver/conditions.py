@@ -29,6 +29,8 @@ from raftstorm.harness.world import World
 POLL_INTERVAL_S: Final = 0.02
 RETRY_WAIT_S: Final = 1.5
 """How long the schedule waits for another attempt at a fault that found no target or had no effect."""
+OVERLAP_WAIT_S: Final = 5.0
+"""How long the schedule waits for a fault that is injected during another one. It may need that one to end."""
 SERVING: Final = Condition(writes=1)
 FINAL_LOAD_S: Final = 1.0
 """How long the clients continue after the last entry, once the cluster serves."""
@@ -77,7 +79,8 @@ class ConditionalSchedule:
         self._stalls = _Stalls(world.now())
         self._writes_sent_ns: dict[int | str, int] = {}
         """For each process that is waiting for a write, when it sent that."""
-        self._injecting: set[str] = set()
+        self._injecting: dict[str, float] = {}
+        """The faults that are being injected, each with the time at which the schedule stops waiting for that."""
         self._active: dict[str, list[str]] = {}
         """The targets of each active fault."""
         self._ending: set[str] = set()
@@ -115,8 +118,8 @@ class ConditionalSchedule:
             return
         self._leaders_before[command.fault] = self._leaders()
         while await self._wait_until(lambda: command.fault in {*self._injecting, *self._active}, RETRY_WAIT_S):
-            await self._wait_until(lambda: command.fault not in self._injecting)
-            if command.fault in self._active:
+            await self._wait_until(lambda: not self._is_awaited(command.fault))
+            if command.fault in {*self._injecting, *self._active}:
                 break
         await self._world.sleep(POLL_INTERVAL_S)
 
@@ -138,8 +141,11 @@ class ConditionalSchedule:
             await self._world.sleep(POLL_INTERVAL_S)
         return True
 
+    def _is_awaited(self, fault: str) -> bool:
+        return self._world.now() < self._injecting.get(fault, 0)
+
     def _holds(self, condition: Condition, fault: str) -> bool:
-        if self._injecting or not self._ending.isdisjoint(self._active):
+        if any(map(self._is_awaited, self._injecting)) or not self._ending.isdisjoint(self._active):
             return False
         if self._stalls.served_share(self._world.now()) < condition.served_share:
             return False
@@ -206,10 +212,10 @@ class ConditionalSchedule:
         action = event.value.get("action")
         if event.type is EventType.INVOKE:
             if action == "begin":
-                self._injecting.add(fault)
+                self._injecting[fault] = event.time + OVERLAP_WAIT_S * NS if self._active else inf
             return
         if action == "begin":
-            self._injecting.discard(fault)
+            self._injecting.pop(fault, None)
             if event.type is not EventType.FAIL:
                 self._active[fault] = event.value.get("targets", [])
             if TRIGGERED_BY in event.value:

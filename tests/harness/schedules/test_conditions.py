@@ -70,6 +70,15 @@ def test_a_fault_that_begins_during_an_outage_does_not_wait_for_writes_beyond_it
 
 
 @pytest.mark.heavy
+def test_an_outage_ends_although_a_second_fault_cannot_be_injected_until_then():
+    stall = ScriptedFault(0.25, 1, "pause", exact={"nodes": ["follower-1", "follower-2"]}, end_when=Condition())
+    removal = ScriptedFault(0.5, 1.5, "membership", exact={"nodes": ["n1"]}, begin_when=Condition())
+    _, faults, _ = simulate(stall, removal)
+    [pause] = [fault for fault in faults if fault.begin.f == "pause"]
+    assert 5 < (pause.end.time - pause.begun.time) / NS < 7
+
+
+@pytest.mark.heavy
 def test_a_replay_repeats_only_the_faults_that_began_and_allows_more_time():
     faults = (outage(0.25, end_when=Condition(writes=10**6)), outage(1, begin_when=Condition(writes=1)))
     history, intervals, length_s = simulate(*faults, time_limit=3)
