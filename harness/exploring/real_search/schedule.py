@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import takewhile
+from math import inf
 from random import Random
 from typing import Final
 
@@ -45,6 +46,10 @@ REPEAT_PROBABILITY: Final = 0.3
 RECOVERY_PROBABILITY: Final = 0.7
 """Of the triggers, those that are armed only for the recovery from an outage. The others may cost the quorum."""
 CRASH_POINT_PROBABILITY: Final = 0.6
+TOLERATED_DEBT_S: Final = 4.0
+"""If earlier runs have stalled this much longer than they should, the next makes up for the rest before it stalls."""
+DEBT_STRETCH: Final = 4
+"""It may be this many times as long as usual."""
 ARMING_S: Final = 0.3
 LASTING_ACTIONS: Final = ("pause", "isolate", "stall", "hold")
 """These need an election behind the node's back. The others have done their harm at once."""
@@ -94,14 +99,15 @@ class ScheduleWriter:
         """The one that this round takes away. Taking another before it has caught up would stall the cluster."""
         self._clock_s = START_S
         """The schedule's own time, which leaves out the waits."""
-        self._expected_s = 0.0
-        self._credit_s = 0.0
+        self.expected_s = 0.0
+        """How long the faults so far should take, with their waits."""
+        self._credit_s = min(0.0, timing.surplus_s + TOLERATED_DEBT_S)
         """How much longer the cluster may be expected to stall."""
 
     def arm(self, triggers: TriggerChooser, *, crash_points: bool) -> None:
         self._triggers, self._crash_points = triggers, crash_points
 
-    def write(self, staged: Sequence[Move], limit_s: float) -> Script:
+    def write(self, staged: Sequence[Move], limit_s: float = inf) -> Script:
         """Every other fault is the next of `staged`, until all of those have had their turn."""
         for move in staged:
             self._add(move)
@@ -110,7 +116,7 @@ class ScheduleWriter:
         round_s = max(self._timing.failover_s / self._stalled_share, self._interval_s or 0.0)
         is_last = not self._moves
         while not is_last:
-            is_last = self._expected_s + 1.5 * round_s > self._length_s
+            is_last = self.expected_s + 1.5 * round_s > self._length_s
             self._add_round(is_last=is_last)
         fitting = takewhile(lambda episode: _until_s(episode) <= limit_s, self._episodes)
         return Script(tuple(fault for episode in fitting for fault in episode))
@@ -126,7 +132,8 @@ class ScheduleWriter:
             stalling = restarts
         last = self._choose(self._prefer_outages(stalling))
         stall_s = self._rewards.cost(last).stalled_s
-        while sparing and self._credit_s < stall_s and self._expected_s < self._length_s:
+        longest_s = self._length_s * (DEBT_STRETCH if self._timing.surplus_s < -TOLERATED_DEBT_S else 1)
+        while sparing and self._credit_s < stall_s and self.expected_s < longest_s:
             self._add(self._choose(self._prefer_outages(sparing)))
         if is_last and last.takes_leader:
             self._add_plain_failover(last)
@@ -140,11 +147,11 @@ class ScheduleWriter:
         rest_s = self._rest_s(cost.seconds)
         self._episodes.append(self._episode(move, self._clock_s + rest_s))
         self._clock_s = _until_s(self._episodes[-1]) + TICK_S
-        self._expected_s += rest_s + cost.seconds
+        self.expected_s += rest_s + cost.seconds
         # What triggers stall is left to the waits, or a run could not afford any fault beside them.
         self._credit_s += self._stalled_share * (rest_s + cost.seconds) - self._rewards.cost(move).stalled_s
         if self._credit_s < 0 and move.may_stall:  # the next fault waits until that is made up for
-            self._expected_s -= self._credit_s / self._stalled_share
+            self.expected_s -= self._credit_s / self._stalled_share
             self._credit_s = 0.0
         self._previous = move
 
@@ -154,7 +161,8 @@ class ScheduleWriter:
         outage = self._scripted(move, self._clock_s, max(2 * TICK_S, move.traits.min_duration_s))
         if self._patient:
             outage = replace(outage, until_s=round(outage.until_s + self._long_outage_s(), 3))
-        self._episodes.append([replace(outage, begin_when=self._whole(), end_when=self._effect(move))])
+        effect = replace(self._effect(move), timeout_s=self._timing.timeout_s)  # or only quick ones would be measured
+        self._episodes.append([replace(outage, begin_when=self._whole(), end_when=effect)])
 
     def _prefer_outages(self, moves: Sequence[Move]) -> Sequence[Move]:
         """A fault that takes no node away does most harm during an outage, so it comes on its own less often."""

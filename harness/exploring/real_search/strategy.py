@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import takewhile
+from math import inf
 from random import Random
 from typing import Any, Final
 
@@ -53,7 +54,7 @@ WORKLOADS_PER_RUN: Final = 3
 KINDS_PER_RUN: Final = (2, 3, 3)
 LENGTH_S: Final = (15.0, 80.0)
 FAILOVERS_PER_RUN: Final = 8
-"""A run is planned to last as long as this many failovers, within LENGTH_S. Its time limit is three times that."""
+"""A run is planned to last as long as this many failovers, within LENGTH_S. Its schedule ends it."""
 QUICK_FAILOVER_S: Final = 2.0
 """A system that fails over this fast is restarted at the end of every run, and a slower one less often. That shows what
 its nodes have stored, and another of them may lead."""
@@ -135,7 +136,6 @@ class RealStrategy:
         may_crash = any(move.effects & CRASHES for move in space.moves)
         choices["final-restart"] = may_crash and rng.random() * timing.failover_s < QUICK_FAILOVER_S
         length_s = round(min(max(LENGTH_S[0], FAILOVERS_PER_RUN * timing.failover_s), LENGTH_S[1]), 1)
-        choices["time-limit"] = round(3 * length_s) + (LENGTH_S[1] if staged else 0.0)  # every node must get its turn
         workloads = self._workloads(outcomes, rng, is_gentle=is_gentle)
         choices = self._unless_given(choices) | {"workload": workloads, "param": settings}
         options = {**space.options, **choices}
@@ -148,7 +148,10 @@ class RealStrategy:
             writer.arm(TriggerChooser(space, runs, changed, rng), crash_points=space.has_faulty_disks)
         nodes = options.get("nodes", len(space.plan.node_names))
         stages = [move for move in staged for _ in range(nodes)]
-        return choices, writer.write(stages, options["time-limit"])
+        script = writer.write(stages, space.options.get("time-limit", inf))
+        last_s = max((fault.until_s for fault in script.faults), default=0.0)
+        limit_s = 3 * max(length_s, writer.expected_s, last_s) if script.faults else length_s
+        return choices | self._unless_given({"time-limit": float(round(limit_s))}), script
 
     def _unless_given(self, choices: Mapping[str, Any]) -> dict[str, Any]:
         return {name: value for name, value in choices.items() if name not in self._space.options}

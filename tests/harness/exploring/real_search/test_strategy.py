@@ -3,6 +3,7 @@
 import re
 from collections import Counter
 from dataclasses import replace
+from itertools import takewhile
 from random import Random
 
 import msgspec
@@ -171,6 +172,14 @@ def test_stalls_slow_the_search_down_and_are_reported():
     assert {fault.begin_when.served_share for fault in stalling(stalled_s=15) if fault.begin_when} <= {0, 0.86}
     space = space_of()
     assert any("75% of the time" in text for text in warnings(search(space, 2, stalled_s=15)[1], space))
+
+
+def test_a_run_makes_up_for_the_stalls_of_earlier_ones_before_it_stalls():
+    def sparing(**figures):
+        faults = search(space_of(nemesis="pause"), 2, **figures)[0][1].script.faults
+        return len([*takewhile(lambda fault: not fault.variant, faults)])
+
+    assert sparing(stalled_s=15) > 3 * sparing(stalled_s=4)
 
 
 @pytest.mark.parametrize(("followers", "targets"), [(1, {"follower-1"}), (2, {"follower-1", "follower-2"})])
