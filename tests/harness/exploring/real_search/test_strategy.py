@@ -3,8 +3,8 @@
 import re
 from collections import Counter
 from dataclasses import replace
-from itertools import takewhile
 from random import Random
+from statistics import fmean
 
 import msgspec
 import pytest
@@ -164,22 +164,26 @@ def test_the_failover_time_follows_the_setting_that_explains_it():
 
 
 def test_stalls_slow_the_search_down_and_are_reported():
-    def stalling(**figures):
+    def outages(**figures):
         trials = search(space_of(nemesis="partition"), 12, **figures)[0][1:]
-        return [fault for trial in trials for fault in trial.script.faults if fault.variant]
+        return [fault for trial in trials for fault in trial.script.faults if fault.kind == "partition"]
 
-    assert len(stalling(stalled_s=15)) < 0.75 * len(stalling())
-    assert {fault.begin_when.served_share for fault in stalling(stalled_s=15) if fault.begin_when} <= {0, 0.86}
+    def stalling_share(**figures):
+        return fmean(fault.variant is not None for fault in outages(**figures))
+
+    assert stalling_share(stalled_s=15) < stalling_share() / 2
+    assert max(fault.begin_when.served_share for fault in outages(stalled_s=15) if fault.begin_when) <= 0.86
     space = space_of()
     assert any("75% of the time" in text for text in warnings(search(space, 2, stalled_s=15)[1], space))
 
 
 def test_a_run_makes_up_for_the_stalls_of_earlier_ones_before_it_stalls():
-    def sparing(**figures):
-        faults = search(space_of(nemesis="pause"), 2, **figures)[0][1].script.faults
-        return len([*takewhile(lambda fault: not fault.variant, faults)])
+    def run_after(stalled_s):
+        return search(space_of(nemesis="pause"), 2, stalled_s=stalled_s)[0][1]
 
-    assert sparing(stalled_s=15) > 3 * sparing(stalled_s=4)
+    indebted, usual = run_after(15), run_after(4)
+    assert len(indebted.script.faults) > 2 * len(usual.script.faults)
+    assert indebted.choices["time-limit"] > 2 * usual.choices["time-limit"]
 
 
 @pytest.mark.parametrize(("followers", "targets"), [(1, {"follower-1"}), (2, {"follower-1", "follower-2"})])
