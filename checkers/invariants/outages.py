@@ -14,7 +14,6 @@ from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
-from statistics import median
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -32,8 +31,6 @@ IDLE_NS: Final = NS
 IDLE_FACTOR: Final = 5
 BRIEF_NS: Final = NS // 2
 """An error from a leader that serves again within this time, such as a transaction conflict, is no outage."""
-STALL_IN_GAPS: Final = 10
-STALL_NS: Final = (NS // 4, NS)
 
 
 class Gap(NamedTuple):
@@ -45,11 +42,6 @@ class Gap(NamedTuple):
     @property
     def length(self) -> int:
         return self.end - self.begin
-
-
-def stall_limit_ns(gaps_ns: Sequence[int]) -> float:
-    """Given the times between successive writes, returns the length from which one of them is a stall."""
-    return min(max(STALL_NS[0], STALL_IN_GAPS * median(gaps_ns)), STALL_NS[1])
 
 
 def is_served(op: Operation) -> bool:

@@ -14,12 +14,13 @@ from raftstorm.checkers.cluster.node_timelines import NodeTimeline
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect, Effects
-from raftstorm.checkers.invariants.outages import NS, Gap, is_served, is_write, stall_limit_ns
+from raftstorm.checkers.invariants.outages import NS, Gap, is_served, is_write
 from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.harness.execution.crash_points import read_crash_points
 from raftstorm.harness.exploring.real_search.log_events import POINT, STATUS_EVENTS, log_event
 from raftstorm.harness.nemesis import node_trigger
 from raftstorm.harness.nemesis.fault_arguments import EXACT, STEPS
+from raftstorm.harness.run.driver.conditions import stall_limit_ns
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.logs.lines import Line
 from raftstorm.results.model.run_model import RunModel

@@ -8,14 +8,14 @@ events of the history as they are recorded.
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from math import inf
+from statistics import median
 from typing import Final
 
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
-from raftstorm.checkers.invariants.outages import STALL_NS, stall_limit_ns
 from raftstorm.checkers.operations.operation import REJECTIONS, is_read_only
 from raftstorm.harness.nemesis.commands import Begin, Command, End
 from raftstorm.harness.nemesis.fault_arguments import STEPS
@@ -35,6 +35,13 @@ SERVING: Final = Condition(writes=1)
 FINAL_LOAD_S: Final = 1.0
 """How long the clients continue after the last entry, once the cluster serves."""
 RECENT_WRITES: Final = 100
+STALL_IN_GAPS: Final = 10
+STALL_NS: Final = (NS // 4, NS)
+
+
+def stall_limit_ns(gaps_ns: Sequence[int]) -> float:
+    """Given the times between successive writes, returns the length from which one of them is a stall."""
+    return min(max(STALL_NS[0], STALL_IN_GAPS * median(gaps_ns)), STALL_NS[1])
 
 
 @dataclass

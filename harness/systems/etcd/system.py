@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
@@ -29,6 +28,7 @@ from raftstorm.harness.systems.etcd.requester import Requester
 from raftstorm.harness.systems.etcd.status import query_state, query_status, wait_until_applied
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld
+from raftstorm.harness.world.sync import gather
 
 TOKEN: Final = "raftstorm"
 APPLY_TIMEOUT_S: Final = 10.0
@@ -136,11 +136,13 @@ class EtcdSystem(TunableSystem):
             return None
 
     async def before_final_reads(self, nodes: Sequence[Node]) -> None:
+        world = RealWorld(0)
+
         async def wait(node: Node) -> None:
-            with closing(Requester(RealWorld(0), node, timeout_s=APPLY_TIMEOUT_S)) as requester:
+            with closing(Requester(world, node, timeout_s=APPLY_TIMEOUT_S)) as requester:
                 await wait_until_applied(requester)
 
-        await asyncio.gather(*map(wait, nodes))
+        await gather(world, {node.name: wait(node) for node in nodes}, name="applied")
 
     async def version(self, world: World, node: Node, *, timeout_s: float) -> str | None:
         try:
