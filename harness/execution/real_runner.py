@@ -171,7 +171,8 @@ class Runner:
             phase["end"] = self._clock()
 
     async def _record(self) -> None:
-        deployment = Deployment(self._plan, self._folder.name, self._display, self._progress, self._phase, self._folder)
+        name = self._plan.cluster_name or self._folder.name
+        deployment = Deployment(self._plan, name, self._display, self._progress, self._phase, self._folder)
         async with deploy_cluster(deployment, self._system) as cluster:
             world = RealWorld(self._seed)
             self._clock = world.now

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from secrets import token_hex
 from typing import Any, ClassVar, Final, NamedTuple, Self
 
 import msgspec
@@ -117,6 +118,7 @@ def _execute(trial: RealTrial) -> TrialResult:
     root, name = Path(trial.experiment.results), str(trial.experiment.name)
     shutil.rmtree(root / name, ignore_errors=True)  # it holds only the schedule, or an attempt that was killed
     folder = create(root, name)
+    plan = replace(plan, cluster_name=f"{name}-{token_hex(2)}")  # another search may have the same seed
     try:
         with abort_on_signal():
             verdict, interrupted = dispatch.execute(plan, folder, display.progress, display)

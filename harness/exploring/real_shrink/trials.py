@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from secrets import token_hex
 from tempfile import TemporaryDirectory
 from typing import Any, Final, NamedTuple
 
@@ -91,9 +92,9 @@ class RealTrials:
         return BatchRunner(executor, partial(_execute_in_worker, self.source, self.target, self.result), _handle_error)
 
     def _execute(self, trial: Trial) -> Outcome:
-        plan = self._plan(trial)
-        # Clusters are named after their runs, and several may exist at once.
-        folder = create(self.result.path / TRIALS / str(trial.number), f"{self.result.name}-{trial.number}")
+        name = f"{self.result.name}-{trial.number}"
+        plan = replace(self._plan(trial), cluster_name=f"{name}-{token_hex(2)}")  # another search has the same names
+        folder = create(self.result.path / TRIALS / str(trial.number), name)
         display = TrialDisplay(str(trial), self.progress, self._notices)
         # A run installs its own signal handlers, and this puts those of the search back afterwards.
         with abort_on_signal(), display:

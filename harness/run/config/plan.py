@@ -63,6 +63,8 @@ class Plan:
     """Whether all runs of a series use one seed, instead of consecutive ones."""
     coincidences: Sequence[Coincidence] = ()
     """Combinations of simultaneous faults to schedule, in addition to the standard ones."""
+    cluster_name: str | None = None
+    """Replaces the run's name as the name of its cluster, which must be unique on the machine."""
 
     @property
     def node_names(self) -> list[str]:

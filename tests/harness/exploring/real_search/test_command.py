@@ -1,6 +1,7 @@
 """`raftstorm explore` on real nodes."""
 
 import json
+import os
 import shlex
 import shutil
 import sys
@@ -8,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from raftstorm.harness.backends.local import run_directories
 from tests.command import RUN_NAME, command
 from tests.harness.exploring.real_search import compacting
 
@@ -83,6 +85,17 @@ def test_a_cluster_that_does_not_start_is_no_finding(capsys):
     code, _, err = invoke(capsys, "explore", "raftstorm.toml")
     assert code == 3
     assert "bad setting" in err
+
+
+def test_a_search_runs_beside_another_with_the_same_seed(capsys):
+    seed = os.getpid()
+    other = run_directories.claim(f"trial-0-seed-{seed}", keep=False)
+    try:
+        code, _, err = invoke(capsys, "explore", "raftstorm.toml", "--runs=1", f"--seed={seed}")
+    finally:
+        run_directories.remove(other)
+    assert code != 3, err
+    assert "run 0: " in err
 
 
 @pytest.mark.slow
