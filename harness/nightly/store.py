@@ -11,6 +11,7 @@ from __future__ import annotations
 import secrets
 import shlex
 import shutil
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
@@ -78,7 +79,7 @@ class NightlyStore:
         """Returns the time that earlier sessions used, each from its start until its last run finished."""
         finish_times = [datetime.fromisoformat(entry.ended) for entry in self.entries if entry.ended]
         return sum(
-            (max((time for time in finish_times if start <= time < next_start), default=start) - start).total_seconds()
+            (max((end for end in finish_times if start <= end < next_start), default=start) - start).total_seconds()
             for start, next_start in pairwise(map(datetime.fromisoformat, self.manifest.began))
         )
 
@@ -97,7 +98,9 @@ def create_store(
     seed = secrets.randbelow(MAX_SEED) if seed is None else seed
     suffix = "" if shard.of == 1 else f"-{shard.part}of{shard.of}"
     check_free_space(root)
-    folder = root / f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{seed}{suffix}"
+    # A merge has the seed of its shards, so it may have to wait for a second of its own.
+    while (folder := root / f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{seed}{suffix}").exists():
+        time.sleep(0.1)
     try:
         folder.mkdir(parents=True)
         write_atomically(folder / CONFIG_FILE, text.encode())

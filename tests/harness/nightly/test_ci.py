@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import shutil
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
@@ -44,7 +43,6 @@ def test_shards_merge_into_one_result(capsys: pytest.CaptureFixture[str]) -> Non
     assert command("nightly", "night.toml", "--merge", "results", "--results", "killed") == 1
     assert "shard 2/2 is missing" in capsys.readouterr().out
     summary.rename(LATEST / "night.json")
-    time.sleep(1)  # a result is named after its second, and the first merge may have had this one
     assert command("nightly", "night.toml", "--merge", "results") == 1
     summary = capsys.readouterr().out
     assert summary.startswith("1 unexpected failure. 2 runs: 1 valid, 1 invalid.\nFOUND "), (
