@@ -8,7 +8,8 @@ the rest of the run. It states what happened, and never that this was the reason
 from __future__ import annotations
 
 import re
-from collections import Counter
+from bisect import bisect_left, bisect_right, insort
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from math import log2
 from typing import Any, Final
@@ -53,10 +54,12 @@ def with_account(cause: Cause, periods: Periods, evidence: Evidence) -> Cause:
 
 def _spread(lines: Sequence[Ranked]) -> Iterator[Ranked]:
     """One moment, such as an election, is logged in many lines. Each further one ranks lower."""
-    ordered = sorted(lines, key=lambda line: line.rank)
-    for position, (rank, claim) in enumerate(ordered):
-        better = [each.claim.time or 0 for each in ordered[:position] if each.claim.node == claim.node]
-        yield Ranked(rank + sum(abs(time - (claim.time or 0)) < NEAR_NS for time in better), claim)
+    better_times: defaultdict[str | None, list[int]] = defaultdict(list)
+    for rank, claim in sorted(lines, key=lambda line: line.rank):
+        times, time = better_times[claim.node], claim.time or 0
+        nearby = bisect_left(times, time + NEAR_NS) - bisect_right(times, time - NEAR_NS)
+        yield Ranked(rank + nearby, claim)
+        insort(times, time)
 
 
 def _faults(node: str, begin: int, end: int, evidence: Evidence) -> Iterator[Ranked]:
