@@ -108,18 +108,7 @@ class Session(ABC):
         elif self.verdict is Verdict.UNKNOWN:
             yield f"UNKNOWN: {totals.inconclusive_reason}"
         else:
-            groups = merge_groups(group for outcome in totals.failures for group in outcome.groups)
-            yield f"INVALID: {plural(len(groups), 'failure')}"
-            for group in groups:
-                outcomes = [outcome for outcome in totals.failures if any(map(group.matches, outcome.groups))]
-                path = self._first_stored(outcomes)
-                yield f"  {group.title}, in {len(outcomes)} of {conclusive}: {group.text}"
-                # The title of a simulated failure is its cause.
-                if path and self.store.settings.real and (cause := _stored_cause(path, group)):
-                    yield f"    cause: {cause}"
-                yield f"    {replay_command(path) if path else self._run_command(outcomes[0]) or 'its run is gone'}"
-            if totals.errors:
-                yield f"warning: {totals.inconclusive_reason}"
+            yield from self._failure_summary(conclusive)
         yield from self._hints()
         yield from self._expected_summary()
         yield f"{', '.join(self._statistics())}, {self.seconds:.0f} s"
@@ -132,6 +121,21 @@ class Session(ABC):
         if first := self._first_stored(filter(self._can_shrink, totals.failures)):
             yield f"shrink: {shlex.join(['raftstorm', 'shrink', str(first), *named])}"
         yield f"resume: {shlex.join(['raftstorm', 'explore', '--resume', str(self.store.folder), *named])}"
+
+    def _failure_summary(self, conclusive: str) -> Iterator[str]:
+        totals = self.explorer.totals
+        groups = merge_groups(group for outcome in totals.failures for group in outcome.groups)
+        yield f"INVALID: {plural(len(groups), 'failure')}"
+        for group in groups:
+            outcomes = [outcome for outcome in totals.failures if any(map(group.matches, outcome.groups))]
+            path = self._first_stored(outcomes)
+            yield f"  {group.title}, in {len(outcomes)} of {conclusive}: {group.text}"
+            # The title of a simulated failure is its cause.
+            if path and self.store.settings.real and (cause := _stored_cause(path, group)):
+                yield f"    cause: {cause}"
+            yield f"    {replay_command(path) if path else self._run_command(outcomes[0]) or 'its run is gone'}"
+        if totals.errors:
+            yield f"warning: {totals.inconclusive_reason}"
 
     def _named_code(self) -> Mapping[str, str]:
         """The options that name code or hosts, which no command takes from a stored file."""

@@ -66,8 +66,10 @@ def _select_runs(result: NightlyResult, runs: Sequence[PlannedRun], metrics: Seq
     Not every seed causes a failover, so more seeds are added if needed."""
     measured = {(entry.cell, entry.number): len(entry.figures.keys() & metrics) for entry in result.conclusive}
     ranked = sorted(runs, key=lambda run: -measured.get((run.cell, run.number), 0))
-    last_seed = max((run.seed for run in runs), default=0)
-    extra = [run.variant(str(n), seed=last_seed + n) for run in runs[:1] for n in range(1, MAX_PAIRS)]
+    if not runs:
+        return []
+    last_seed = max(run.seed for run in runs)
+    extra = [runs[0].variant(str(n), seed=last_seed + n) for n in range(1, MAX_PAIRS)]
     return [*ranked, *extra][:MAX_PAIRS]
 
 

@@ -49,24 +49,9 @@ class TriggerChooser:
             if event.startswith(POINT)
             for aspect in _aspects(event.removeprefix(POINT))
         )
-        runs = [run for run in runs if run.reach.build == runs[-1].reach.build]
-        self._is_routine: defaultdict[str, bool] = defaultdict(bool)
-        """For each known crash point, whether it has occurred without a fault."""
-        for run in runs:
-            for event, causes in run.reach.events.items():
-                if event.startswith(POINT):
-                    self._is_routine[event.removeprefix(POINT)] |= ANY_TIME in causes
-        self._odds: dict[str, dict[str, float]] = {}
-        """For each event and class of fault, the share of those faults that it followed. For ANY_TIME, of the runs."""
-        for event in dict.fromkeys(event for run in runs for event in run.reach.events):
-            if event.startswith(POINT):
-                continue
-            needed = frozenset.intersection(*(run.changed for run in runs if event in run.reach.events))
-            if needed <= changed:
-                alike = [run.reach for run in runs if needed <= run.changed]
-                followed = sum((Counter(run.events.get(event)) for run in alike), Counter[str]())
-                faults = sum((Counter(run.causes) for run in alike), Counter({ANY_TIME: len(alike)}))
-                self._odds[event] = {cause: min(1.0, followed[cause] / count) for cause, count in faults.items()}
+        of_this_build = [run for run in runs if run.reach.build == runs[-1].reach.build]
+        self._is_routine = _routine_points(of_this_build)
+        self._odds = _event_odds(of_this_build, changed)
 
     def at_crash_points(self, *, for_recovery: bool) -> Steps:
         """Returns steps that fire at any crash point, also an unknown one, except most that are tried or routine."""
@@ -83,7 +68,8 @@ class TriggerChooser:
             step["other_than"] = closed
         if not for_recovery:
             return [step]
-        return [step | {"node": ABSENT}] * (STEPS_PER_TRIGGER if action == POWER else 1)
+        repetitions = STEPS_PER_TRIGGER if action == POWER else 1
+        return [step | {"node": ABSENT}] * repetitions
 
     def _closed_points(self, points: Sequence[str], action: str, *, with_routine: bool) -> list[str]:
         known = dict.fromkeys(aspect for point in points for aspect in _aspects(point))
@@ -122,3 +108,34 @@ class TriggerChooser:
         # The root, because an event that seldom follows is also less tested.
         weights = {event: sqrt(chance) / len(events) for events in tasks.values() for event, chance in events}
         return weights | dict.fromkeys(self._own, 1.0)
+
+
+def _routine_points(runs: Sequence[Observed]) -> defaultdict[str, bool]:
+    """Returns for each known crash point whether it has occurred without a fault."""
+    is_routine: defaultdict[str, bool] = defaultdict(bool)
+    for run in runs:
+        for event, causes in run.reach.events.items():
+            if event.startswith(POINT):
+                is_routine[event.removeprefix(POINT)] |= ANY_TIME in causes
+    return is_routine
+
+
+def _event_odds(runs: Sequence[Observed], changed: frozenset[str]) -> dict[str, dict[str, float]]:
+    """Returns for each event and class of fault the share of those faults that it followed; for ANY_TIME, of the runs.
+
+    An event is left out if it has only occurred with a parameter that is not among the `changed` ones."""
+    odds = {}
+    for event in dict.fromkeys(event for run in runs for event in run.reach.events):
+        if event.startswith(POINT):
+            continue
+        needed = frozenset.intersection(*(run.changed for run in runs if event in run.reach.events))
+        if not needed <= changed:
+            continue
+        alike = [run.reach for run in runs if needed <= run.changed]
+        followed: Counter[str] = Counter()
+        faults = Counter({ANY_TIME: len(alike)})
+        for reach in alike:
+            followed += Counter(reach.events.get(event))
+            faults += Counter(reach.causes)
+        odds[event] = {cause: min(1.0, followed[cause] / count) for cause, count in faults.items()}
+    return odds

@@ -164,14 +164,18 @@ def guesses(recording: Recording) -> list[Candidate]:
     episode = _episode(recording, suspects[0]) if suspects else []
     # The clearest anomaly is enough, and it has at least two operations.
     end_s = max(recording.moments_s[:2], default=inf) + EPISODE_S
-    ordered = [
-        *([no_faults] if recording.explained_without_faults or not suspects else []),
-        *pinned,
-        *ample[:2],
-        *(replace(each, final_restart=recording.final_restart) for each in alone[:1]),
-        *([Candidate(recording.with_outages(episode[:2]), GAP_S)] if episode else []),
-        *ample[2:],
-        *(repeated(each, recording) for each in alone[:1]),
+    ordered = []
+    if recording.explained_without_faults or not suspects:
+        ordered.append(no_faults)
+    ordered += [*pinned, *ample[:2]]
+    if alone:
+        ordered.append(replace(alone[0], final_restart=recording.final_restart))
+    if episode:
+        ordered.append(Candidate(recording.with_outages(episode[:2]), GAP_S))
+    ordered += ample[2:]
+    if alone:
+        ordered.append(repeated(alone[0], recording))
+    ordered += [
         replace(whole, faults=frozenset(episode), gap_s=WIDE_GAP_S),
         replace(whole, faults=frozenset(p for p in whole.faults if recording.faults[p].at_s < end_s), end_s=end_s),
         whole,

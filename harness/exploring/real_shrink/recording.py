@@ -188,7 +188,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recordin
         settings=[] if operations else settings_of(replay.experiment, replay.system, target.workload),
         moments_s=moments_s,
         blamed=blamed,
-        explained_without_faults=any(cause.circumstance == LAGGING_NODE for cause in causes[:1]),
+        explained_without_faults=bool(causes) and causes[0].circumstance == LAGGING_NODE,
     )
 
 

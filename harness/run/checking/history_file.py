@@ -94,15 +94,7 @@ def check_file(
     except (UnknownModel, UnknownFormat, BadOption) as error:
         raise BadInput(str(error)) from error
     history = history.with_remark(*(result.details.pop("remark", "") for result in results))
-    checked = [describe_checked(history)] if verdict_of(results) is Verdict.VALID else []
-    verdict = verdict_object(results, history, (), [*checked, *assess_file(history)])
-    for anomaly in verdict["anomalies"]:
-        anomaly["lines"] = [history.line_of(index) for index in anomaly["operations"]]
-    if not history.timed:
-        verdict["latencies"] = []
-    if verdict_of(results) is Verdict.UNKNOWN and isinstance(data, bytes) and open_question(history):
-        verdict["format_file"] = format_template(data, history.mapping) or None
-    return with_causes(verdict, Evidence.of(history)) | {
+    return _file_verdict(results, history, data) | {
         "source": encodable(source),
         "format": encodable(options.format) if options.format.endswith(".py") else format_,
         "model": None if model is None else encodable(model.name),
@@ -113,6 +105,19 @@ def check_file(
         "remark": history.remark or None,
         "seconds": round(time.monotonic() - began, 3),
     }, history
+
+
+def _file_verdict(results: list[Result], history: History, data: bytes | Mapping[str, bytes]) -> dict[str, Any]:
+    """Builds a verdict with causes, whose anomalies point to lines of the file."""
+    checked = [describe_checked(history)] if verdict_of(results) is Verdict.VALID else []
+    verdict = verdict_object(results, history, (), [*checked, *assess_file(history)])
+    for anomaly in verdict["anomalies"]:
+        anomaly["lines"] = [history.line_of(index) for index in anomaly["operations"]]
+    if not history.timed:
+        verdict["latencies"] = []
+    if verdict_of(results) is Verdict.UNKNOWN and isinstance(data, bytes) and open_question(history):
+        verdict["format_file"] = format_template(data, history.mapping) or None
+    return with_causes(verdict, Evidence.of(history))
 
 
 def _check(history: History, model: Model, options: CheckOptions) -> list[Result]:

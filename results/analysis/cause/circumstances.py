@@ -203,9 +203,11 @@ def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
         _written(write, via),
         fault_claim(f", {when} {_describe_crash(crash)}", crash, evidence),
         _gone(miss),
-        *([] if last is write else [last_seen(last)]),
-        *(fault_claim(f" ({plural(len(others), 'other fault')} meanwhile)", one, evidence) for one in others[:1]),
     ]
+    if last is not write:
+        claims.append(last_seen(last))
+    if others:
+        claims.append(fault_claim(f" ({plural(len(others), 'other fault')} meanwhile)", others[0], evidence))
     name = _LOSSES.get(crash_effect(crash) or Effect.STOPS_PROCESS, "lost-in-crash")
     return Circumstance(name, write, claims, crash.names("targets"), miss.is_lost)
 
