@@ -16,6 +16,9 @@ jobs_option: Final = click.option(
     type=int,
     help="Number of runs at once.  [default: one simulation per CPU, or as many clusters as there is CPU for]",
 )
+simulation_jobs_option: Final = click.option(
+    "--jobs", type=int, help="Number of simulations at once.  [default: one per CPU]"
+)
 workers_option: Final = click.option(
     "--workers",
     metavar="tcp://HOST:8786",

@@ -69,10 +69,15 @@ VARIES: Final = "varies between runs"
     OPTIONS.keys() - NOT_OFFERED,
     {
         **dict.fromkeys((*SHOWN_DEFAULTS, "concurrency", "final-restart"), VARIES),
-        **{key: f"{OPTIONS[key].default:g}; varies on real nodes" for key in ("keys", "ops-per-key", "call-timeout")},
+        **{key: f"{OPTIONS[key].default:g}; varies on real nodes" for key in ("keys", "ops-per-key")},
+        **dict.fromkeys(("load-shape", "sync-delay"), "none; varies on real nodes"),
+        "call-timeout": "3s; measured on real nodes",
+        "judge-time-limit": "300s; 10s on real nodes",
+        "longest-recovery": "none; on real nodes, 90% of the time allowed for start-up",
+        "nemesis-interval": "as for `run`; on real nodes, as soon as the cluster has recovered",
         "workload": "all",
         "nemesis": "all",
-        "cluster": "sim; with a system, as for `run`",
+        "cluster": "sim; auto with a system; with --server, local if it supports power faults",
     },
 )
 @json_option
@@ -91,8 +96,9 @@ def explore(
 ) -> None:
     """Search for failures in many short runs, each with other workloads, faults and settings.
 
-    With a file, --system, --compose, --cluster or --server, it searches real nodes, and otherwise the simulator. It
-    chooses from the given workloads and faults, and never changes another option that you give.
+    With a file, --system, --compose, --server or a real --cluster, it searches real nodes, and otherwise the
+    simulator. It chooses from the given workloads and faults, and keeps every other option that you give. Only the
+    run that measures a failover sets its own time limit.
 
     Failing runs are stored in results/explore/NAME/runs. Use --resume to continue an interrupted search.
 

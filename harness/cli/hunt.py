@@ -16,7 +16,7 @@ from tabulate import tabulate
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader, plugins
 from raftstorm.harness.backends.selection import is_simulator
-from raftstorm.harness.cli.batch_options import jobs_option, require_positive
+from raftstorm.harness.cli.batch_options import require_positive, simulation_jobs_option
 from raftstorm.harness.cli.options import MINUTES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.run_options import SEARCH_OPTIONS, RunCommand, given_options, run_options
@@ -42,7 +42,11 @@ FOUND_LABELS: Final = {Verdict.INVALID: "yes", Verdict.VALID: "no", Verdict.UNKN
 @click.command(cls=RunCommand)
 @click.argument("names", metavar="[NAME...]", nargs=-1)
 @click.option(
-    "--cluster", type=click.Choice(["sim", "docker"]), default="sim", show_default=True, help="Backend to run on."
+    "--cluster",
+    type=click.Choice(["sim", "docker"]),
+    default="sim",
+    show_default=True,
+    help="Backend to run on. Docker has one run at a time, with the defaults of `run`.",
 )
 @click.option(
     "--minutes-per-bug",
@@ -52,7 +56,7 @@ FOUND_LABELS: Final = {Verdict.INVALID: "yes", Verdict.VALID: "no", Verdict.UNKN
     help="Wall-clock limit for each bug, in minutes or as in 30s.",
 )
 @click.option("--runs-per-bug", type=int, help="Maximum number of runs for each bug.  [default: no limit]")
-@jobs_option
+@simulation_jobs_option
 @click.option("--seed", type=int, default=1, show_default=True, help="First seed for each bug.")
 @click.option(
     "--store",

@@ -41,7 +41,7 @@ def debug_option(command: Command) -> Command:
 
 
 def json_option(command: Command) -> Command:
-    return click.option("--json", "as_json", is_flag=True, help="Print one JSON object as the last line of stdout.")(
+    return click.option("--json", "as_json", is_flag=True, help="Print one JSON value as the last line of stdout.")(
         command
     )
 

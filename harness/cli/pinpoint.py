@@ -12,7 +12,7 @@ import msgspec
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
-from raftstorm.harness.cli.batch_options import jobs_option, node_command_option, require_positive
+from raftstorm.harness.cli.batch_options import node_command_option, require_positive, simulation_jobs_option
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.run_options import given_options, run_options
@@ -35,7 +35,7 @@ from raftstorm.results.storage.store import find
 )
 @node_command_option
 @run_options({"system", "plugin", "node-source"}, hidden=True)
-@jobs_option
+@simulation_jobs_option
 @results_option
 @json_option
 @debug_option

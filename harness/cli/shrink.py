@@ -79,9 +79,9 @@ def shrink(
 ) -> None:
     """Minimize a failing run.
 
-    Removes faults and time, and in the simulator also operations and nodes, for as long as the same failure occurs. The
-    result is stored as a new run, with the schedule that reproduces it. On real nodes, the schedule targets roles, and
-    fresh runs measure how often it fails.
+    Removes faults and time for as long as the same failure occurs. It also removes operations and nodes in the
+    simulator, and workloads and settings on real nodes. The result is stored as a new run, with the schedule that
+    reproduces it. On real nodes, that schedule prefers roles to node names, and fresh runs measure how often it fails.
 
     As with `raftstorm replay`, a run from elsewhere needs the options that name code again, such as --system.
 

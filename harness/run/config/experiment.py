@@ -40,13 +40,14 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     # fmt: off
     workload: Annotated[tuple[str, ...], Option(
         COMMON, "Workloads to run concurrently, comma-separated, or 'all'.", metavar="NAMES",
+        shown_default="register,follower-reads; with --system, that system's own",
     )] = ("register", "follower-reads")
     nemesis: Annotated[tuple[str, ...], Option(
         COMMON, "Kinds of fault to inject, comma-separated, 'all' or 'none'. KIND@ROLE targets one role.",
         metavar="NAMES", shown_default="partition, kill, pause and clock; all in the simulator",
     )] = (USUAL,)
     nemesis_interval: Annotated[float | None, Option(
-        FAULTS, "Mean time between two faults of one kind.",
+        FAULTS, "Mean time between two faults of one kind; in a search of real nodes, of any kind.",
         metavar=DURATION, shown_default="5s; longer with more than four kinds", limits=seconds(0.5),
     )] = None
     schedule: Annotated[str | None, Option(
@@ -120,7 +121,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     )] = ()
     nodes: Annotated[int, Option(
         COMMON, "Number of nodes.",
-        metavar="N", shown_default="5; with --cluster ssh, one per host", limits=Limits(1, MAX_NODES),
+        metavar="N", shown_default="5, or as in --compose or --inventory", limits=Limits(1, MAX_NODES),
     )] = 5
     concurrency: Annotated[str | None, Option(
         LOAD, "Clients for each workload; 3n means three per node.",
