@@ -3,7 +3,7 @@
 import hvac
 from hvac.exceptions import InvalidPath, InvalidRequest
 
-from raftstorm.client import Client, NotLeader
+from raftstorm.client import Client
 
 TOKEN = "test-token"
 SECRETS = {}
@@ -11,8 +11,9 @@ SECRETS = {}
 
 
 def raise_on_redirect(response, **_):
+    """A standby also redirects when it has forwarded a request and lost the response, so a write may have happened."""
     if response.is_redirect:
-        raise NotLeader
+        raise ConnectionError("redirected")
 
 
 class Vault(Client):
