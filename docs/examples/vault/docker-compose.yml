@@ -1,4 +1,7 @@
 # Vault with integrated storage. system.py initializes and unseals it. VAULT_SERVER is the path of a vault executable.
+# To see the deposed leader's stale reads, run this here:
+#   raftstorm run --compose docker-compose.yml --system system.py --rate 60 --time-limit 45 \
+#     --schedule ../../internals/findings/two-failovers.toml
 x-vault: &vault
   image: ${BASE:-debian:bookworm-slim}
   command: sh -c 'VAULT_RAFT_NODE_ID=$$HOSTNAME VAULT_API_ADDR=http://$$HOSTNAME:8200
