@@ -36,6 +36,7 @@ PROBE_INTERVAL_S = 0.25
 KEY_DOES_NOT_EXIST = 20
 SERVICE_HOST = "n0"
 INIT_CLIENT = "c0"
+PEER_GREETING = b"\n"
 _APPEND_ENTRIES = re.compile(r"append[-_]?entries(?:[-_]?req(?:uest)?)?", re.IGNORECASE)
 
 POLL_INTERVAL_S = 0.02
@@ -65,11 +66,11 @@ class Config(NamedTuple):
 class Link:
     """Sends lines to one peer, at most once each.
 
-    Until the node is `initialized`, they wait for the peer to listen, since nodes do not start at the same moment."""
+    Until the node has `started`, they wait for the peer to listen, since nodes do not start at the same moment."""
 
-    def __init__(self, host: str, port: int, initialized: asyncio.Event | None = None) -> None:
+    def __init__(self, host: str, port: int, started: asyncio.Event | None = None) -> None:
         self._address = host, port
-        self._initialized = initialized
+        self._started = started
         self._transport: asyncio.Transport | None = None
         self._connecting: asyncio.Task[None] | None = None
         self._waiting: list[bytes] = []
@@ -82,13 +83,22 @@ class Link:
         self._connecting = self._connecting or asyncio.create_task(self._connect())
 
     async def _connect(self) -> None:
-        while not await self._flush():
-            if self._initialized is None or self._initialized.is_set():
+        while self._started is not None and not self._started.is_set():
+            if await self._is_listening():
                 break
             await asyncio.sleep(PROBE_INTERVAL_S)
+        await self._flush()
         self._waiting, self._connecting = [], None
 
-    async def _flush(self) -> bool:
+    async def _is_listening(self) -> bool:
+        """Only the peer's greeting shows that: the local backend's relay accepts connections for an absent peer too."""
+        with suppress(OSError, asyncio.TimeoutError):
+            reader, writer = await asyncio.wait_for(asyncio.open_connection(*self._address), CONNECT_TIMEOUT_S)
+            with closing(writer):
+                return await asyncio.wait_for(reader.readline(), CONNECT_TIMEOUT_S) == PEER_GREETING
+        return False
+
+    async def _flush(self) -> None:
         with suppress(OSError, asyncio.TimeoutError):
             # Unlike a stream, the plain protocol closes when the peer does, so the next line reaches a restarted peer.
             connecting = asyncio.get_running_loop().create_connection(asyncio.Protocol, *self._address)
@@ -97,16 +107,16 @@ class Link:
             transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, timeout_ms)
             transport.write(b"".join(self._waiting))
             self._transport = transport
-            return True
-        return False
 
 
 class Bridge:
     def __init__(self, config: Config, node: NodeProcess) -> None:
         self._config, self._node, self._id = config, node, config.node_id
         self._initialized = asyncio.Event()
+        self._started = asyncio.Event()
+        """Set once the node has served a read, or has had its time for that."""
         self._links = {
-            peer: Link(*address, self._initialized) for peer, address in config.peers.items() if peer != self._id
+            peer: Link(*address, self._started) for peer, address in config.peers.items() if peer != self._id
         }
         self._clients: dict[str, Callable[[Message], object]] = {}
         self._services = Services(Path(config.state, "services.jsonl"))
@@ -115,7 +125,6 @@ class Bridge:
             self._client_numbers = count(starts.tell() * CLIENTS_PER_START + 1)
             starts.write(b".")
         self._leads_until, self._term = 0.0, 0
-        self._starting = True
         self._reported: set[str] = set()
 
     async def run(self, to_node: BinaryIO, from_node: BinaryIO) -> None:
@@ -123,6 +132,8 @@ class Bridge:
         loop, output = asyncio.get_running_loop(), asyncio.StreamReader(MAX_LINE_BYTES)
         await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(output), from_node)
         self._stdin, _ = await loop.connect_write_pipe(asyncio.Protocol, to_node)
+        # The response to the node's first message must find this bridge listening.
+        await asyncio.start_server(self._serve_peer, self._config.listen, self._config.peer_port, limit=MAX_LINE_BYTES)
         node_ids = sorted(self._config.peers, key=lambda peer: int(peer[1:]))
         init = {"type": "init", "msg_id": 1, "node_id": self._id, "node_ids": node_ids}
         self._route({"src": INIT_CLIENT, "dest": self._id, "body": init})
@@ -133,10 +144,8 @@ class Bridge:
                 return
 
     async def _listen(self) -> None:
-        listen = self._config.listen
-        await asyncio.start_server(self._serve_peer, listen, self._config.peer_port, limit=MAX_LINE_BYTES)
         await self._initialized.wait()
-        await asyncio.start_server(self._serve_client, listen, self._config.client_port)
+        await asyncio.start_server(self._serve_client, self._config.listen, self._config.client_port)
         await self._wait_until_serving()
 
     async def _wait_until_serving(self) -> None:
@@ -148,7 +157,7 @@ class Bridge:
             await asyncio.sleep(PROBE_INTERVAL_S)
             if any(body.get("type") != "error" or body.get("code") == KEY_DOES_NOT_EXIST for body in responses):
                 break
-        self._starting = False
+        self._started.set()
 
     def _add_client(self, deliver: Callable[[Message], object]) -> str:
         client = f"c{next(self._client_numbers)}{int(self._id[1:]):02}"
@@ -196,6 +205,7 @@ class Bridge:
 
     async def _serve_peer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer), suppress(OSError):
+            writer.write(PEER_GREETING)
             with suppress(asyncio.TimeoutError):
                 await asyncio.wait_for(self._initialized.wait(), INIT_HOLD_S)
             async for line in reader:
@@ -207,7 +217,7 @@ class Bridge:
         with closing(writer), suppress(OSError, ValueError):
             await self._node.running.wait()  # a paused node must not look responsive
             leads = time.monotonic() < self._leads_until
-            writer.write(_encode({"starting": self._starting, "leads": leads, "term": self._term}))
+            writer.write(_encode({"starting": not self._started.is_set(), "leads": leads, "term": self._term}))
             async for line in reader:
                 client = client or self._add_client(lambda body: writer.write(_encode(body)))
                 self._route({"src": client, "dest": self._id, "body": json.loads(line)})

@@ -16,13 +16,26 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.run.driver.final_restart import wants_final_restart
 from tests.command import RUN_NAME
-from tests.end_to_end.processes import run, run_extended
+from tests.end_to_end.processes import MAIN, finish, run, run_extended, start
 
 pytestmark = pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux")
 
 NODE = Path(__file__).with_name("primary_node.py")
 PARTITION = '[[fault]]\nat = 0.5\nuntil = 2.0\nkind = "partition"\ngroups = [["n1"], ["n2", "n3"]]\n'
 PAUSE = '[[fault]]\nat = 2.3\nuntil = 2.9\nkind = "pause"\nnodes = ["n2"]\n'
+LATE_SERVICE_HOST = f"""
+import asyncio
+from raftstorm.harness.systems.maelstrom.system import MaelstromSystem
+from tests.main_phase import extend_main_phase
+
+async def start_late(system, node, start=MaelstromSystem.start):
+    await asyncio.sleep(1 if node.name == "n3" else 0)
+    return await start(system, node)
+
+MaelstromSystem.start = start_late
+extend_main_phase()
+{MAIN}
+"""
 
 
 def wrapper(*flags):
@@ -59,8 +72,11 @@ def test_correct_node_is_valid_and_partitions_lose_messages(tmp_path):
 
 
 @pytest.mark.processes
-def test_a_node_may_call_a_service_before_it_answers_init(tmp_path):
-    code, out, err = run_node(tmp_path, wrapper("service", "seed"), "--workload lin-kv --time-limit 1")
+def test_a_node_may_call_a_service_before_it_answers_init_and_before_the_service_has_started(tmp_path):
+    def run(directory, *arguments):
+        return finish(start(directory, *arguments, program=LATE_SERVICE_HOST))
+
+    code, out, err = run_node(tmp_path, wrapper("service", "seed"), "--workload lin-kv --time-limit 1", run=run)
     assert code == 0, out + err
 
 
