@@ -36,6 +36,9 @@ from .held_calls import Watch
 
 _MAX_REPORTED: Final = 20
 """The maximum number of files, and of directory changes, in the report of an outage."""
+TORN_SYNC_PROBABILITY: Final = 0.5
+"""A power failure at a held sync comes in the middle of it this often. Otherwise it would often lose nothing, or undo
+a change cleanly, although a trigger may have waited long for that sync."""
 
 
 class Control:
@@ -126,7 +129,8 @@ class Control:
             if not triggered:
                 self._disk.lose_power(pid, rng, tear=tear)
         else:
-            self._disk.lose_power(pid, rng)
+            is_syncing = held is not None and held.name == "sync"
+            self._disk.lose_power(pid, rng, tear=is_syncing and rng.random() < TORN_SYNC_PROBABILITY)
         outage = self._disk.outage
         assert outage is not None
         return {

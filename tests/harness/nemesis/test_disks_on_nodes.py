@@ -94,16 +94,18 @@ for _ in range(5):
     with socket.socket(socket.AF_UNIX) as line:
         line.connect("disk.sock")
 """
-CUT_STOPPED_WRITERS = """
+ASK = """
 import json, os, signal, socket, sys, threading, time
 def ask(**command):
     with socket.socket(socket.AF_UNIX) as line:
         line.connect("disk.sock")
         line.sendall(json.dumps(command).encode() + b"\\n")
         assert "error" not in json.loads(line.makefile().read())
+"""
+CUT_STOPPED_WRITERS = f"""{ASK}
 def write(name):
     while True:
-        with open(f"{sys.argv[1]}/{name}", "w") as file:
+        with open(os.path.join(sys.argv[1], str(name)), "w") as file:
             file.write("x")
 for seed in range(60):
     if not (pid := os.fork()):
@@ -116,6 +118,27 @@ for seed in range(60):
     os.waitpid(pid, 0)
     ask(do="power")
 """
+CUT_AT_SYNCS = f"""{ASK}
+path, sizes = os.path.join(sys.argv[1], "0"), []
+open(path, "wb").close()
+os.fsync(os.open(sys.argv[1], os.O_RDONLY))
+for seed in range(30):
+    if not (pid := os.fork()):
+        with open(path, "wb", buffering=0) as file:
+            file.write(b"x" * 100)
+            while True:  # until a sync is held with a whole new content unsynced
+                os.fsync(file.fileno())
+                file.truncate(file.seek(0))
+                file.write(b"x" * 100)
+    ask(do="watch", call="sync", path="0", points=[], other_than=[], skip=1, hold=True, stop_file="none",
+        pid_file="none", within_s=20)
+    ask(do="cut", pid=pid, seed=seed, after=None, tear=False, within_s=1)
+    os.waitpid(pid, 0)
+    ask(do="power")
+    with open(path, "rb") as file:
+        sizes.append(len(file.read()))
+assert 15 <= sum(0 < size < 100 for size in sizes) and 100 in sizes, sizes
+"""
 
 
 @needs_faulty_disks
@@ -123,10 +146,11 @@ for seed in range(60):
     "program",
     [
         pytest.param(HANG_UP, id="a client hangs up"),
+        pytest.param(CUT_AT_SYNCS, id="a power failure at a held sync often tears the write"),
         pytest.param(CUT_STOPPED_WRITERS, id="requests are withdrawn", marks=pytest.mark.slow),
     ],
 )
-def test_the_disk_keeps_responding(on_site: Callable[[Check], None], program: str) -> None:
+def test_programs_that_use_the_disk_directly(on_site: Callable[[Check], None], program: str) -> None:
     async def check(site: Site) -> None:
         node, outage = site.node(THREE[0]), Outage(THREE[:1])
         await outage.begin(FAULT, site.capabilities)  # the server must not write meanwhile
