@@ -134,7 +134,7 @@ class FaultContext:
     stages: dict[str, int] = field(default_factory=dict)
     """The stage of each random fault that has one and is still waiting for its target."""
     fired_points: list[str] = field(default_factory=list)
-    """The crash points at which triggers have fired."""
+    """The crash points that triggers pass over, because one has fired there."""
 
 
 def held_by(injection: Injection | None) -> tuple[str, ...]:

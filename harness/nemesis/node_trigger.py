@@ -113,6 +113,7 @@ class NodeTrigger(FaultLifecycle):
         try:
             for step in parse_steps(details):
                 if self._end_requested.done() or not await self._run_step(step):
+                    self._reopen_points()
                     break
         except ControlError as error:
             if not self._fired:
@@ -173,6 +174,13 @@ class NodeTrigger(FaultLifecycle):
         if step.disk_call is None or step.disk_call[1] is not None or len(step.points) == 1:
             return step
         return msgspec.structs.replace(step, other_than=(*step.other_than, *self._context.fired_points))
+
+    def _reopen_points(self) -> None:
+        """A trigger with steps left over has run out of crash points, so later ones would have nothing to try. They
+        may repeat its points, because what a power failure loses is random."""
+        for fired in self._fired:
+            if POINT in fired:
+                self._context.fired_points.remove(fired[POINT])
 
     def _is_due(self, step: Step, event: NodeEvent) -> bool:
         """Checks again what may have changed while the step was waiting."""

@@ -24,7 +24,7 @@ RECOVERY_S = 1.0
 @dataclass
 class LoggingCluster(FakeCluster):
     lines: list = field(default_factory=list)
-    """Each is the time in seconds, the node and the text."""
+    """Each is the time in seconds, the node, and the text or the crash point."""
     frozen: set = field(default_factory=set)
 
     @property
@@ -34,12 +34,13 @@ class LoggingCluster(FakeCluster):
     async def wait(self, name, step, stop, *, freeze):
         for at_s, node, text in self.lines:
             left_s = at_s - self.world.now() / 1e9
-            if node == name and left_s > 0 and re.search(step.pattern, text):
+            matches = text not in step.other_than if step.disk_call else re.search(step.pattern, text)
+            if node == name and left_s > 0 and matches:
                 if await wait_at_most(self.world, stop, left_s):
                     return None
                 self.frozen |= {name} if freeze else set()
                 await self.world.sleep(0.001)
-                return NodeEvent(name, {"line": text}, (1,) if freeze else ())
+                return NodeEvent(name, {"point" if step.disk_call else "line": text}, (1,) if freeze else ())
         await stop
         return None
 
@@ -137,6 +138,18 @@ def test_a_node_that_another_fault_has_just_paused_stays_paused():
 def test_two_triggers_on_one_line_take_the_node_once():
     stage = play([(1, "n2", "vote")], *trigger("f1", {"do": "pause"}), *trigger("f2"))
     assert actions(stage) == [("pause", "n2")]
+
+
+@pytest.mark.parametrize(
+    ("steps", "expected"), [(1, [["sync a"], ["sync b"]]), (2, [["sync a", "sync b"]]), (3, [["sync a", "sync b"]] * 2)]
+)
+def test_crash_points_are_repeated_only_after_a_trigger_has_run_out_of_them(steps, expected):
+    calls = [(start_s + at_s, "n2", f"sync {file}") for start_s in (0, 20) for at_s, file in enumerate("aaabbb", 1)]
+    chain = [{"on": "disk sync", "for": 0.1}] * steps
+    (_, second), second_end = trigger("f2", *chain, until=30.0)
+    stage = play(calls, *trigger("f1", *chain), (20.0, second), second_end)
+    fired = [event.evidence["steps"] for event in stage.recorder.events if "steps" in (event.evidence or {})]
+    assert [[step["point"] for step in each] for each in fired] == expected
 
 
 def test_the_end_of_a_trigger_heals_its_action():

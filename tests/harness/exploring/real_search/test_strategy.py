@@ -254,6 +254,12 @@ def test_a_recovering_node_is_interrupted_repeatedly_and_seldom_where_that_was_t
     assert Counter(point for chain in chains for point in chain[0].get("other_than", ())).keys() == {RARE[0]}
 
 
+def test_a_point_with_unsynced_changes_is_tried_more_often():
+    chains = crash_point_steps(for_recovery=True, tried=[RARE[0], ROUTINE[0]] * 3)
+    closed = Counter(point for chain in chains for point in chain[0].get("other_than", ()))
+    assert 0 < closed[RARE[0]] < 0.75 * closed[ROUTINE[0]]
+
+
 def test_a_stall_hits_the_leader():
     space = replace(space_of(), actions={"power": "power", "stall": "disk"})
     chooser = TriggerChooser(space, [run()], frozenset(), Random(1))
