@@ -28,8 +28,6 @@ POWER_SHARE: Final = 0.75
 """Of the actions at crash points. A power failure there stands for every crash since the previous sync."""
 ROUTINE_SHARE: Final = 0.15
 """Of the triggers on all nodes, those that are open to crash points that need no fault, and so come first."""
-OUTCOMES: Final = 4
-"""A power failure may lose an unsynced change, keep it, or keep a part, so this many of them count as one try."""
 
 
 def _aspects(point: str) -> list[tuple[str, str]]:
@@ -66,28 +64,23 @@ class TriggerChooser:
         points = [point for point in self._is_routine if point.startswith(call)]
         step: dict[str, Any] = {"on": f"{DISK_PREFIX}{call}".strip(), "do": action}
         with_routine = for_recovery or self._rng.random() < ROUTINE_SHARE
-        if closed := self._closed_points(points, action, with_routine=with_routine):
+        repetitions = STEPS_PER_TRIGGER if for_recovery and action == POWER else 1
+        if closed := self._closed_points(points, action, repetitions, with_routine=with_routine):
             step["other_than"] = closed
-        if not for_recovery:
-            return [step]
-        repetitions = STEPS_PER_TRIGGER if action == POWER else 1
-        return [step | {"node": ABSENT}] * repetitions
+        if for_recovery:
+            step["node"] = ABSENT
+        return [step] * repetitions
 
-    def _closed_points(self, points: Sequence[str], action: str, *, with_routine: bool) -> list[str]:
+    def _closed_points(self, points: Sequence[str], action: str, steps: int, *, with_routine: bool) -> list[str]:
         known = dict.fromkeys(aspect for point in points for aspect in _aspects(point))
-        wanted = {aspect for aspect in known if self._rng.random() < self._chance(aspect, action)}
+        # What a power failure loses is random, so one try does not settle a point.
+        wanted = {each for each in known if self._rng.random() < 1 / (1 + self._aspect_tries[each, action])}
+        # Points are closed to leave steps for others, which gains nothing if the server has few.
+        wanted.update(sorted(known, key=lambda each: self._aspect_tries[each, action])[:steps])
         if not with_routine:
             routine = [point for point in points if self._is_routine[point]]
             wanted -= {aspect for point in routine for aspect in _aspects(point)}
         return [point for point in points if wanted.isdisjoint(_aspects(point))]
-
-    def _chance(self, aspect: tuple[str, str], action: str) -> float:
-        """Returns the chance that an aspect is tried again. It is never zero, since the server's state differs."""
-        _, unsynced = aspect
-        tries: float = self._aspect_tries[aspect, action]
-        if unsynced and action == POWER:
-            tries /= OUTCOMES
-        return 1 / (1 + tries)
 
     def at_event(self, cause: str | None) -> Steps:
         """Returns a step for a line or a change of status that a fault of this class may cause, if there is one."""

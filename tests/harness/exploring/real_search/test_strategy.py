@@ -234,8 +234,8 @@ RARE = ["sync wal; unsynced: new data of snap", "sync db; unsynced: new data of 
 ROUTINE = ["sync wal", "sync db"]
 
 
-def crash_point_steps(*, for_recovery, tried=()):
-    events = {f"disk {point}": {CUT: 1} for point in RARE} | {f"disk {point}": {ANY_TIME: 1} for point in ROUTINE}
+def crash_point_steps(*, for_recovery, tried=(), rare=RARE):
+    events = {f"disk {point}": {CUT: 1} for point in rare} | {f"disk {point}": {ANY_TIME: 1} for point in ROUTINE}
     runs = [run(events=events, causes={CUT: 4}, interrupted=tuple((f"disk {point}", "power") for point in tried))]
     space = replace(space_of(), actions={"power": "power"})
     choosers = (TriggerChooser(space, runs, frozenset(), Random(seed)) for seed in range(40))
@@ -249,15 +249,14 @@ def test_a_rare_crash_point_is_armed_without_the_routine_ones_that_would_come_fi
 
 
 def test_a_recovering_node_is_interrupted_repeatedly_and_seldom_where_that_was_tried():
-    chains = crash_point_steps(for_recovery=True, tried=RARE[:1] * 9)
+    chains = crash_point_steps(for_recovery=True, tried=RARE[:1] * 9, rare=[*RARE, *(f"sync {x}" for x in "abcdefgh")])
     assert all(len(chain) > 1 and {step["node"] for step in chain} == {"absent"} for chain in chains)
     assert Counter(point for chain in chains for point in chain[0].get("other_than", ())).keys() == {RARE[0]}
 
 
-def test_a_point_with_unsynced_changes_is_tried_more_often():
-    chains = crash_point_steps(for_recovery=True, tried=[RARE[0], ROUTINE[0]] * 3)
-    closed = Counter(point for chain in chains for point in chain[0].get("other_than", ()))
-    assert 0 < closed[RARE[0]] < 0.75 * closed[ROUTINE[0]]
+def test_no_crash_point_is_passed_over_if_a_recovery_has_steps_for_all():
+    chains = crash_point_steps(for_recovery=True, tried=[*RARE, *ROUTINE] * 9)
+    assert not [step for chain in chains for step in chain if "other_than" in step]
 
 
 def test_a_stall_hits_the_leader():
