@@ -35,6 +35,7 @@ _TABLES: Final = ("fault", "operation", "load", "note")
 _TIMES: Final = ("at", "for", "until")
 _DURATIONS: Final = (*_TIMES, "after", "age", "timeout")
 _CONDITIONS: Final = ("begin_when", "end_when")
+_COMMON_KEYS: Final = (*_TIMES, *_CONDITIONS, "kind", "variant", "episode")
 _OPERATION: Final = ("at", "process", "f", "key", "value", "value_json", "read")
 
 FORMAT: Final = 1
@@ -140,13 +141,15 @@ def _fault(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> Scrip
             raise BadInput("it has no 'kind'")
         kind = bounds.load_kind(name)
         at_s, until_s = _span(table, bounds)
-        details = {key: value for key, value in table.items() if key not in (*_TIMES, *_CONDITIONS, "kind", "variant")}
+        details = {key: value for key, value in table.items() if key not in _COMMON_KEYS}
         variant, exact = _variant_or_details(table.get("variant"), details, kind)
         check_command(Begin("it", name, variant, exact=exact), {name: kind}, bounds.nodes)
         begin_when, end_when = (_condition(table, key) for key in _CONDITIONS)
         if begin_when is not None and begin_when.new_leader:
             raise BadInput("'new_leader' belongs in 'end_when', because it is about the leader before the fault")
-    return ScriptedFault(at_s, until_s, name, variant, exact, begin_when=begin_when, end_when=end_when)
+        if not isinstance(episode := table.get("episode", ""), str):
+            raise BadInput(f"'episode' takes a name, not {episode!r}")
+    return ScriptedFault(at_s, until_s, name, variant, exact, begin_when=begin_when, end_when=end_when, episode=episode)
 
 
 def _condition(fault: Mapping[str, Any], key: str) -> Condition | None:

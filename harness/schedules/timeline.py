@@ -28,6 +28,8 @@ class ScriptedFault:
     begin_when: Condition | None = None
     end_when: Condition | None = None
     """With either condition, all later times of the schedule are postponed by the waits."""
+    episode: str = ""
+    """Names the kind of episode that begins with this fault. The following faults without a name belong to it."""
 
     @property
     def has_conditions(self) -> bool:

@@ -29,6 +29,8 @@ def write_script(script: Script, *, head: Iterable[str] = ()) -> str:
 
 def _fault_lines(fault: ScriptedFault) -> Iterator[str]:
     yield "[[fault]]" + (f"  # {_one_line(fault.note)}" if fault.note else "") + "\n"
+    if fault.episode:
+        yield f"episode = {toml(fault.episode)}\n"
     yield f"at = {seconds_text(round(fault.at_s * NS))}\n"
     yield f"until = {seconds_text(round(fault.until_s * NS))}\n"
     yield f"kind = {toml(fault.kind)}\n"
