@@ -278,8 +278,9 @@ class RealSession(Session):
         self.tested = trials.tested
 
     def _search(self, trials: RealTrials, progress: BatchProgress, max_runs: int | None) -> None:
+        strategy = partial(RealStrategy, self.space, time_left_s=progress.time_left_s)
         try:
-            for _, outcome in self.explorer.explore(trials, progress, max_runs, partial(RealStrategy, self.space)):
+            for _, outcome in self.explorer.explore(trials, progress, max_runs, strategy):
                 progress.echo(f"  {'; '.join(group.title for group in outcome.groups)}: {self.store.run_path(outcome)}")
                 if self.explorer.has_its_result:
                     trials.stop()

@@ -92,6 +92,8 @@ class SearchTotals:
         if self.errors:
             message = (self.errors[0].error or "").strip().rpartition("\n")[2]
             return f"{plural(len(self.errors), 'run')} hit a harness error (seed {self.errors[0].seed}: {message})"
+        if not self.faults and any(outcome.choices.get("nemesis") for outcome in self.real):
+            return "no fault took effect"
         if is_conclusive(self.runs - self.unknown, self.runs, MIN_CONCLUSIVE_SHARE):
             return None
         return self.describe_unknown() if self.runs else "no run was completed"

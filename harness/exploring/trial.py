@@ -147,6 +147,8 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     """The traceback of a harness error that ended the trial."""
     virtual_s: float = 0.0
     cpu_s: float = 0.0
+    wall_s: float = 0.0
+    """A run on real nodes took this long, from starting its cluster to its verdict."""
     digest: str = ""
     faults: dict[str, int] = {}
     """The number of faults that took effect, by kind."""

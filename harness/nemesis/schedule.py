@@ -77,6 +77,8 @@ class Condition:
     timeout_s: float | None = None
     served_share: float = 0.0
     """The cluster has served writes for at least this share of the main phase so far."""
+    fired: bool = False
+    """Every step of the trigger has fired, and its action has ended. The timeout applies to the wait for each event."""
 
 
 @dataclass(frozen=True)

@@ -158,18 +158,20 @@ def _condition(fault: Mapping[str, Any], key: str) -> Condition | None:
     table = fault[key]
     if not isinstance(table, dict):
         raise BadInput(f"{key!r} takes a table, like {{writes = 20, timeout = 10}}, not {table!r}")
-    check_names(table, ("writes", "new_leader", "all_nodes", "served_share", "timeout"), repr(key))
+    check_names(table, ("writes", "new_leader", "all_nodes", "fired", "served_share", "timeout"), repr(key))
     writes = table.get("writes", 0)
     if isinstance(writes, bool) or not isinstance(writes, int) or writes < 0:
         raise BadInput(f"'writes' takes a whole number, 0 or more, not {writes!r}")
-    for name in ("new_leader", "all_nodes"):
+    for name in ("new_leader", "all_nodes", "fired"):
         if not isinstance(table.get(name, False), bool):
             raise BadInput(f"{name!r} takes true or false, not {table[name]!r}")
     share = table.get("served_share", 0.0)
     if isinstance(share, bool) or not isinstance(share, int | float) or not 0 <= share < 1:
         raise BadInput(f"'served_share' takes a number that is at least 0 and less than 1, not {share!r}")
     timeout_s = _time(table, "timeout") if "timeout" in table else None
-    return Condition(writes, table.get("new_leader", False), table.get("all_nodes", False), timeout_s, share)
+    if (fired := table.get("fired", False)) and (key != "end_when" or "steps" not in fault):
+        raise BadInput("'fired' belongs in the 'end_when' of a trigger")
+    return Condition(writes, table.get("new_leader", False), table.get("all_nodes", False), timeout_s, share, fired)
 
 
 def _variant_or_details(

@@ -45,7 +45,7 @@ def _fault_lines(fault: ScriptedFault) -> Iterator[str]:
 
 
 def _condition_table(condition: Condition) -> str:
-    names = ("new_leader", "all_nodes", "writes", "served_share")
+    names = ("new_leader", "all_nodes", "fired", "writes", "served_share")
     given = {name: value for name in names if (value := getattr(condition, name))}
     if condition.timeout_s is not None:
         given["timeout"] = condition.timeout_s

@@ -1,16 +1,17 @@
-"""`explore` on real nodes: many short runs, each planned from what the earlier ones reached.
+"""`explore` on real nodes: many short runs, each a series of episodes that follow one another without a pause.
 
-space.py        what a search may vary: workloads, faults, server settings and load
-strategy.py     chooses the options of a run
-rewards.py      estimates what each variant of a fault brings and costs
-timing.py       derives timeouts and the lengths of faults from measurements
-schedule.py     writes a run's faults as a schedule that waits for the cluster
-triggers.py     chooses the events and crash points to interrupt
+episodes.py     the table of episodes; start here
+items.py        the list of crash points and log events to strike at
+planner.py      the rule that chooses the next episode
+schedule.py     compiles episodes to a schedule that waits for the cluster
+space.py        what a search may vary: workloads, faults and server settings
+strategy.py     chooses the other options of a run
+timing.py       derives timeouts from measurements
 log_events.py   turns the servers' log lines into events
 trials.py       spreads the runs over processes or machines
 worker.py       executes one run
-reach.py        measures what it reached
-summary.py      reports that
+reach.py        measures what a run reached
+summary.py      adds up and reports what the runs reached
 
 Everything that a search learns is in its journal, so a resumed search continues with the same knowledge.
 """

@@ -1,26 +1,27 @@
-"""Measures what a run on real nodes reached: its elections, stalls and logged events, and what its faults cost."""
+"""Measures what a run on real nodes reached: its elections, stalls and logged events, and what its episodes cost."""
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise, zip_longest
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from raftstorm.checkers.cluster.node_timelines import NodeTimeline
-from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_effects import Effect, Effects
+from raftstorm.checkers.fault_effects import CRASHES, Effect
 from raftstorm.checkers.invariants.outages import NS, Gap, is_served, is_write
 from raftstorm.checkers.invariants.recovery_time import load_pauses
-from raftstorm.harness.execution.crash_points import read_crash_points
+from raftstorm.harness.execution.crash_points import read_crash_points, unsynced_things
 from raftstorm.harness.exploring.real_search.log_events import POINT, STATUS_EVENTS, log_event
 from raftstorm.harness.nemesis import node_trigger
-from raftstorm.harness.nemesis.fault_arguments import EXACT, STEPS
+from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.plugins.node.trigger_steps import CHAIN_EVENTS
 from raftstorm.harness.run.driver.conditions import stall_limit_ns
+from raftstorm.harness.run.driver.status_monitor import INTERVAL_S
+from raftstorm.harness.schedules import Script
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.logs.lines import Line
 from raftstorm.results.model.run_model import RunModel
@@ -28,36 +29,33 @@ from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import Failover
 from raftstorm.results.storage.untrusted_values import mapping, mappings
 
-MOSTLY_STALLED: Final = 0.5
-"""A run that was stalled for a larger share of its time is inconclusive."""
-AFTERMATH_NS: Final = 2 * NS
-"""What happens this soon after a fault is healed is attributed to it."""
+AFTERMATH_NS: Final = NS
+"""A node that has been away is taken to be catching up for this long."""
 MOMENT_NS: Final = NS // 1000
 MAX_LINES: Final = 20_000
 MAX_EVENTS: Final = 400
 LEADER_OUTAGES: Final = ("leader", "isolate-leader")
 """The variants that take only the leader away, and so show how long a failover takes."""
-FOLLOWER: Final = "follower"
-"""The name of the variant that the search adds, which takes one follower away."""
-CRASH: Final = "crash"
-FREEZE: Final = "freeze"
-CUT: Final = "cut"
-MEMBERSHIP: Final = "membership"
-ANY_TIME: Final = ""
-"""The cause of an event that needs no fault, or whose line has no timestamp."""
+OUTAGES: Final = frozenset({*CRASHES, Effect.PAUSES_PROCESS, Effect.CUTS_LINKS})
+IMPAIRMENTS: Final = frozenset({Effect.IMPAIRS_LINKS, Effect.CUTS_CLIENTS, Effect.SKEWS_CLOCK})
+"""Faults with these effects start no task in a server, so they explain no event."""
+
+# These are the situations in which an event can occur. The name of a kind of fault, such as a compaction, is one too.
+ELECTION: Final = "election"
+START_UP: Final = "start-up"
+CATCH_UP: Final = "catch-up"
+STEADY: Final = ""
+"""The event needs no fault, or its line has no timestamp."""
 
 
-class Attempt(msgspec.Struct, frozen=True, array_like=True):
-    """One fault of the schedule that took effect, from its request until the cluster served again after it."""
+class Played(msgspec.Struct, frozen=True, array_like=True):
+    """An episode that began. It lasted until the cluster was ready for the next."""
 
-    kind: str
-    variant: str
-    armed: bool
-    """True if triggers were armed, whose actions then count as a part of it."""
+    family: str
+    name: str
     seconds: float
-    stalled_s: float
-    events: tuple[int, ...]
-    """The positions in `Reach.events` of those that followed it."""
+    complete: bool
+    """True if all its faults took effect, and its trigger fired."""
 
 
 class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -69,26 +67,26 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     elections: int = 0
     """The changes of leader that status polls saw."""
     followers: int = 0
-    """How many the smallest replication group has."""
+    """The smallest replication group has this many followers."""
     writes: int = 0
     writes_during_faults: int = 0
     served_per_s: float = 0.0
     """The rate of responses outside stalls, including those to reads and the refusals of followers."""
     latency_s: float | None = None
-    """The upper quartile, of the writes outside faults."""
+    """The upper quartile of the latencies of the writes outside faults."""
     failovers_s: tuple[float, ...] = ()
     """How long the failover took in each outage of the leader."""
     unanswered_s: tuple[float, ...] = ()
     """The length of each outage of the leader in which no failover was measured."""
-    attempts: tuple[Attempt, ...] = ()
+    episodes: tuple[Played, ...] = ()
+    families: tuple[str, ...] = ()
+    """The run could choose from these families of episodes."""
     build: str = ""
     """Identifies the tested servers, because another version may log other events."""
-    causes: dict[str, int] = {}
-    """The number of faults of each class (see `cause_of`)."""
     events: dict[str, dict[str, int]] = {}
-    """For each event, the number of faults of each class that it followed."""
+    """For each event, the number of its occurrences in each situation."""
     armed: tuple[tuple[str, str], ...] = ()
-    """The event and action of every trigger that waited for a line or a change of status."""
+    """The event and action of every trigger that waited for one particular event."""
     interrupted: tuple[tuple[str, str], ...] = ()
     """The event and action of every step that fired."""
 
@@ -103,21 +101,12 @@ class Moment(NamedTuple):
     event: str
 
 
-def cause_of(effects: Effects) -> str | None:
-    """Returns the class of a fault that takes nodes away. Faults of one class lead to the same events."""
-    if effects & {Effect.STOPS_PROCESS, Effect.RESTARTS_PROCESS}:
-        return CRASH
-    if Effect.PAUSES_PROCESS in effects:
-        return FREEZE
-    if Effect.CUTS_LINKS in effects and Effect.CUTS_CLIENTS not in effects:
-        return CUT
-    return MEMBERSHIP if Effect.CHANGES_MEMBERSHIP in effects else None
-
-
-def measure(folder: RunFolder, failovers: Sequence[Failover], variants: Mapping[str, str]) -> Reach | None:
+def measure(
+    folder: RunFolder, failovers: Sequence[Failover], script: Script, families: Mapping[str, str]
+) -> Reach | None:
     """Returns the figures of a stored run, or None if it has no main phase.
 
-    `failovers` are those of its verdict, and `variants` has the variant that the schedule gave each fault id."""
+    `failovers` are those of its verdict, and `families` has the family of each episode in the script."""
     run = RunModel.of(folder.history(), None, folder.run(), folder.statuses(), folder.logs())
     phase = next((each for each in run.phases if each.name == "main"), None)
     if phase is None or phase.begin is None:
@@ -128,9 +117,11 @@ def measure(folder: RunFolder, failovers: Sequence[Failover], variants: Mapping[
     faults = [fault for fault in run.faults if fault.effective and STEPS not in fault.details]
     calm = _calm_latencies_ns(service, faults, main)
     elections = _elections(run, main)
-    followed = _attribute([*_moments(run, folder, elections, main)], faults, main)
-    events = sorted(followed, key=lambda event: (None in followed[event], len(followed[event])))[:MAX_EVENTS]
-    causes = {fault.id: cause_of(fault.effects) for fault in faults}
+    seen = _count_situations(_moments(run, folder, main), [*_periods(faults, elections, service)])
+    if elections:
+        seen |= {event: Counter({ELECTION: len(elections)}) for event in STATUS_EVENTS}
+    # If there are too many, the chance combinations of unsynced things go first, and then the lines that never recur.
+    events = sorted(seen, key=lambda event: (len(unsynced_things(event)) > 1, -seen[event].total()))[:MAX_EVENTS]
     measured = _undisturbed_failovers_s(failovers)
     return Reach(
         seconds=_seconds(main.length),
@@ -143,11 +134,10 @@ def measure(folder: RunFolder, failovers: Sequence[Failover], variants: Mapping[
         latency_s=_seconds(calm[len(calm) * 3 // 4]) if calm else None,
         failovers_s=tuple(round(each, 3) for each in measured.values()),
         unanswered_s=_unanswered_s([fault for fault in faults if fault.id not in measured], main),
-        attempts=tuple(_attempts(faults, triggers, variants, service, [followed[event] for event in events])),
+        episodes=tuple(_played(script, families, run.faults, main)),
         build=_build(run),
-        causes=dict(Counter(filter(None, causes.values()))),
-        events={event: _count_causes(followed[event], causes) for event in events},
-        armed=tuple(pair for trigger in triggers for pair in _awaited(trigger)),
+        events={event: dict(seen[event]) for event in events},
+        armed=tuple(pair for trigger in triggers for pair in awaited_by(trigger.details)),
         interrupted=tuple(pair for trigger in triggers for pair in _fired(trigger)),
     )
 
@@ -163,11 +153,6 @@ def _undisturbed_failovers_s(failovers: Sequence[Failover]) -> dict[str, float]:
     return {row.fault: row.failover_ms / 1000 for row in failovers if row.failover_ms and not row.meanwhile}
 
 
-def _count_causes(fault_ids: Iterable[str | None], causes: Mapping[str, str | None]) -> dict[str, int]:
-    """Counts the classes of the faults that an event followed. None stands for an occurrence without a fault."""
-    return dict(Counter(causes.get(each or "") or ANY_TIME for each in fault_ids))
-
-
 class _Service:
     """When the cluster served writes."""
 
@@ -177,15 +162,10 @@ class _Service:
         during = [op for op in served if _within(op.done_ns, [main])]
         updates = [op for op in during if is_write(op)]
         self.writes = [op for op in updates if op.outcome is EventType.OK]
-        # If the main phase ends in a stall, the final reads show how long that went on.
-        resumed_ns = min((op.done_ns for op in served if op.invoke.time > main.end), default=run.end_ns)
-        self._times = [main.begin, *sorted(op.done_ns for op in updates), main.end]
-        gaps = [Gap(*each) for each in pairwise(self._times)]
+        times_ns = [main.begin, *sorted(op.done_ns for op in updates), main.end]
+        gaps = [Gap(*each) for each in pairwise(times_ns)]
         limit_ns = stall_limit_ns([gap.length for gap in gaps])
         self._stalls = [gap for gap in gaps if gap.length > limit_ns]
-        if self._stalls[-1:] == gaps[-1:]:
-            self._times[-1] = max(resumed_ns, main.end)
-            self._stalls[-1] = Gap(gaps[-1].begin, self._times[-1])
         self._pauses = [Gap(*pause) for pause in load_pauses(run.nemesis)]
         responses = sum(_within(op.done_ns, [main]) and not _within(op.done_ns, self._stalls) for op in run.operations)
         self.served_per_s = round(responses * NS / max(main.length - self.stalled_ns(main), NS), 1)
@@ -195,8 +175,10 @@ class _Service:
         stalls = [_common(stall, period) for stall in self._stalls]
         return sum(stall.length - sum(_common(stall, pause).length for pause in self._pauses) for stall in stalls)
 
-    def next_write_ns(self, time_ns: int) -> int:
-        return self._times[min(bisect_right(self._times, time_ns), len(self._times) - 1)]
+    def election_period(self, polled_ns: int) -> Gap:
+        """Returns the stall that an election ended. A poll may show the new leader some time later."""
+        recent = Gap(polled_ns - round(INTERVAL_S * NS), polled_ns)
+        return next((stall for stall in self._stalls if _common(stall, recent).length), recent)
 
 
 def _common(one: Gap, other: Gap) -> Gap:
@@ -204,31 +186,17 @@ def _common(one: Gap, other: Gap) -> Gap:
     return Gap(begin, max(begin, min(one.end, other.end)))
 
 
-def _attempts(
-    faults: Sequence[Fault],
-    triggers: Sequence[Fault],
-    variants: Mapping[str, str],
-    service: _Service,
-    suspects: Sequence[set[str | None]],
-) -> Iterator[Attempt]:
-    """`suspects` has, for each event, the ids of the faults that it followed."""
-    end_ns = service.main.end
-    for fault in faults:
-        if TRIGGERED_BY in fault.details:
-            continue
-        # A trigger that never fires fails when it is disarmed.
-        armed_until = [
-            each.events[-1].time for each in triggers if each.from_ns <= fault.from_ns < each.events[-1].time
-        ]
-        period = Gap(fault.from_ns, service.next_write_ns(max([fault.to_ns(end_ns), *armed_until])))
-        yield Attempt(
-            fault.kind,
-            variants.get(fault.id.partition(".")[0], EXACT),
-            bool(armed_until),
-            _seconds(max(0, period.length)),
-            _seconds(service.stalled_ns(period)),
-            tuple(index for index, ids in enumerate(suspects) if fault.id in ids),
-        )
+def _played(script: Script, families: Mapping[str, str], faults: Sequence[Fault], main: Gap) -> Iterator[Played]:
+    requested_ns = {fault.id: fault.from_ns for fault in faults}
+    effective = {fault.id.partition(".")[0] for fault in faults if fault.effective and not fault.is_idle}
+    episodes: list[tuple[str, list[str]]] = []
+    for number, scripted in enumerate(script.faults, start=1):
+        if scripted.episode:
+            episodes.append((scripted.episode, []))
+        episodes[-1][1].append(f"f{number}")
+    starts_ns = [requested_ns[ids[0]] for _, ids in episodes if ids[0] in requested_ns]
+    for (name, ids), (begin_ns, end_ns) in zip(episodes, pairwise([*starts_ns, main.end]), strict=False):
+        yield Played(families[name], name, _seconds(max(0, end_ns - begin_ns)), effective.issuperset(ids))
 
 
 def _elections(run: RunModel, main: Gap) -> list[int]:
@@ -244,13 +212,9 @@ def _followers(run: RunModel) -> int:
     return max(0, min(sizes, default=0) - 1)
 
 
-def is_leader_outage(effects: Effects, variant: str) -> bool:
-    return variant in LEADER_OUTAGES and cause_of(effects) in (CRASH, FREEZE, CUT)
-
-
 def _unanswered_s(faults: Iterable[Fault], main: Gap) -> tuple[float, ...]:
     """A system without a leader records other names for these variants, so it has none."""
-    outages = (fault for fault in faults if is_leader_outage(fault.effects, fault.variant))
+    outages = (fault for fault in faults if fault.variant in LEADER_OUTAGES and fault.effects & OUTAGES)
     return tuple(_seconds(Gap(*fault.surely_ns(main.end)).length) for fault in outages)
 
 
@@ -259,9 +223,13 @@ def _build(run: RunModel) -> str:
     return " ".join(str(tested[name]) for name in ("version", "commit", "digest") if tested.get(name))
 
 
-def _awaited(trigger: Fault) -> list[tuple[str, str]]:
-    steps = mappings(trigger.details.get(STEPS))
-    return [(step["on"], step["do"]) for step in steps if not f"{step['on']} ".startswith(POINT)]
+def awaited_by(details: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yields the event and the action of each step of a trigger that waits for one particular event."""
+    for step in mappings(details.get(STEPS)):
+        if "points" in step:
+            yield POINT + step["points"][0], step["do"]
+        elif not step["on"].startswith(POINT) and step["on"] not in CHAIN_EVENTS:
+            yield step["on"], step["do"]
 
 
 def _fired(trigger: Fault) -> Iterator[tuple[str, str]]:
@@ -270,7 +238,8 @@ def _fired(trigger: Fault) -> Iterator[tuple[str, str]]:
         evidence = mappings(mapping(trigger.ended and trigger.ended.evidence).get(STEPS))
         for step, fired in zip(trigger.details[STEPS], evidence or [mapping(trigger.begun.evidence)], strict=False):
             point = fired.get(node_trigger.POINT)
-            yield POINT + point if point else step["on"], step["do"]
+            if step["on"] not in CHAIN_EVENTS:
+                yield POINT + point if point else step["on"], step["do"]
 
 
 def _seconds(time_ns: float) -> float:
@@ -281,14 +250,13 @@ def _within(time_ns: int, periods: Iterable[Gap]) -> bool:
     return any(period.begin <= time_ns <= period.end for period in periods)
 
 
-def _moments(run: RunModel, folder: RunFolder, elections: Iterable[int], main: Gap) -> Iterator[Moment]:
+def _moments(run: RunModel, folder: RunFolder, main: Gap) -> Iterator[Moment]:
     """Yields the events of the main phase."""
-    for time_ns in elections:
-        yield from (Moment(time_ns, "", event) for event in STATUS_EVENTS)
     for seen in read_crash_points(folder.path):
-        yield from (Moment(each, seen.node, POINT + seen.point) for each in seen.times_ns if _within(each, [main]))
-        if seen.count > len(seen.times_ns):  # too frequent for all its times to be kept
-            yield Moment(None, seen.node, POINT + seen.point)
+        is_routine = seen.count > len(seen.times_ns)  # too frequent for all its times to be kept
+        for time_ns in seen.times_ns:
+            if is_routine or _within(time_ns, [main]):
+                yield Moment(None if is_routine else time_ns, seen.node, POINT + seen.point)
     for node in run.nodes:
         lines = (line for line in run.log_lines(node)[:MAX_LINES] if line.time is None or _within(line.time, [main]))
         events = [(line, event) for line in lines if (event := log_event(line.text, run.nodes))]
@@ -303,14 +271,32 @@ def _same_moment(line: Line, following: Line) -> bool:
     return bool(first and second and first.resolution <= MOMENT_NS and abs(second.time - first.time) < MOMENT_NS)
 
 
-def _attribute(moments: Iterable[Moment], faults: Sequence[Fault], main: Gap) -> dict[str, set[str | None]]:
-    """Returns, for each event, the ids of the faults that may have caused it, and None if it occurred without one."""
-    windows = [(Gap(each.from_ns, each.to_ns(main.end) + AFTERMATH_NS), each) for each in faults]
-    crashed = {each.id: each.targets.split() for each in faults if cause_of(each.effects) == CRASH}
-    followed: defaultdict[str, set[str | None]] = defaultdict(set)
+class _Period(NamedTuple):
+    """A situation held during `gap`, on these `nodes` or else on all."""
+
+    situation: str
+    gap: Gap
+    nodes: Sequence[str] = ()
+
+
+def _periods(faults: Sequence[Fault], elections: Iterable[int], service: _Service) -> Iterator[_Period]:
+    """Yields the situations of a run. Where they overlap, the one that is yielded first explains an event best."""
+    end_ns = service.main.end
+    for fault in faults:
+        if fault.effects & CRASHES:
+            begin_ns = fault.from_ns if Effect.RESTARTS_PROCESS in fault.effects else fault.surely_ns(end_ns)[1]
+            yield _Period(START_UP, Gap(begin_ns, fault.to_ns(end_ns)), fault.names("targets"))
+    yield from (_Period(ELECTION, service.election_period(time_ns)) for time_ns in elections)
+    for fault in reversed(faults):
+        if fault.effects & OUTAGES:
+            yield _Period(CATCH_UP, Gap(fault.surely_ns(end_ns)[1], fault.to_ns(end_ns) + AFTERMATH_NS))
+        elif not fault.effects & IMPAIRMENTS:
+            yield _Period(fault.kind, Gap(fault.from_ns, fault.to_ns(end_ns)))
+
+
+def _count_situations(moments: Iterable[Moment], periods: Sequence[_Period]) -> dict[str, Counter[str]]:
+    counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for time_ns, node, event in moments:
-        recent = [fault.id for gap, fault in windows if time_ns is not None and gap.begin <= time_ns <= gap.end]
-        # What a node logs as it restarts says nothing about the faults of other nodes.
-        own = [fault for fault in recent if node in crashed.get(fault, ())]
-        followed[event].update(own or recent or [None])
-    return followed
+        current = (each for each in periods if time_ns is not None and each.gap.begin <= time_ns <= each.gap.end)
+        counts[event][next((each.situation for each in current if node in (each.nodes or [node])), STEADY)] += 1
+    return counts

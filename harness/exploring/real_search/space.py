@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import cached_property
-from math import sqrt
 from typing import Any, Final
 
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects
@@ -14,15 +13,14 @@ from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import AUTO, load_backend
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.execution.dispatch import prepare_plan
-from raftstorm.harness.exploring.real_search.reach import CRASH, CUT, FOLLOWER, FREEZE, cause_of, is_leader_outage
+from raftstorm.harness.exploring.real_search.schedule import Episode, Fault
 from raftstorm.harness.nemesis.client_network import FAULT as CLIENT_NETWORK
 from raftstorm.harness.nemesis.commands import Begin, check_command
-from raftstorm.harness.nemesis.targets import DEPOSED
-from raftstorm.harness.nemesis.trigger import is_triggered
-from raftstorm.harness.nemesis.variant_subset import effects_by_variant, without_effects
+from raftstorm.harness.nemesis.trigger import is_triggered, parse_steps
+from raftstorm.harness.nemesis.variant_subset import without_effects
 from raftstorm.harness.plugins import session
 from raftstorm.harness.plugins.declarations import setting_text
-from raftstorm.harness.plugins.fault import IN_ROLE, FaultKind, Variant, declared_by, stage_of
+from raftstorm.harness.plugins.fault import IN_ROLE, FaultKind, declared_by, stage_of
 from raftstorm.harness.plugins.node.trigger_steps import CALL_ACTIONS
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.plugins.topology import AssignsRoles
@@ -53,44 +51,6 @@ ACTIONS: Final = {
 }
 """The actions of triggers. Each is used if some kind of fault in the pool has this capability and effect."""
 
-TARGET_KEYS: Final = ("nodes", "groups")
-"""The keys under which a kind of fault may accept one follower as its target."""
-
-
-def follower_details(key: str, number: int = 1) -> dict[str, Any]:
-    nodes = [f"follower-{number}"]
-    return {key: nodes if key == "nodes" else [nodes]}
-
-
-@dataclass(frozen=True)
-class Move:
-    """One variant of one kind of fault: what a search chooses, and keeps account of."""
-
-    kind: str
-    variant: str
-    traits: Variant = field(compare=False)
-    effects: Effects = field(compare=False)
-    share: float = field(compare=False)
-    """Its part of the kind's weight."""
-    target_key: str | None = field(default=None, compare=False)
-    """One of TARGET_KEYS, for the variant that the search adds."""
-
-    @property
-    def cause(self) -> str | None:
-        return cause_of(self.effects)
-
-    @property
-    def takes_leader(self) -> bool:
-        return is_leader_outage(self.effects, self.variant)
-
-    @property
-    def may_stall(self) -> bool:
-        return self.traits.brief or (self.cause is not None and self.target_key is None)
-
-    @property
-    def needs_deposed_leader(self) -> bool:
-        return self.variant.partition(IN_ROLE)[0].endswith(DEPOSED)
-
 
 @dataclass(frozen=True, kw_only=True)
 class SearchSpace:
@@ -106,34 +66,50 @@ class SearchSpace:
     """The safe NAME=VALUE settings of each parameter that the user has not set, without its default."""
     resizable: bool
 
-    @cached_property
-    def moves(self) -> list[Move]:
-        return [move for name, kind in self.kinds.items() for move in _moves(name, kind, self.plan.node_names)]
-
     @property
     def has_faulty_disks(self) -> bool:
         return "power" in self.actions and self.plan.faulty_disks
 
+    @cached_property
+    def own_kinds(self) -> set[str]:
+        return _own_kinds(self.plan) & self.kinds.keys()
 
-def _moves(name: str, kind: FaultKind, nodes: Sequence[str]) -> Iterator[Move]:
-    """A kind's own weights favour the leader, as suits a short run. A search has time for the other variants too."""
-    weights = {variant: sqrt(each.weight) for variant, each in kind.variants.items()}
-    total, effects = sum(weights.values()), effects_by_variant(kind)
-    for variant, each in kind.variants.items():
-        yield Move(name, variant, each, effects.get(variant, frozenset()), weights[variant] / total)
-    # An absent follower stalls nothing, and must catch up. No variant of `run` is sure to spare the leader.
-    if cause_of(effects_of_kind(kind)) in (CRASH, FREEZE, CUT) and not stage_of(kind) and len(nodes) > 2:
-        key = next((each for each in TARGET_KEYS if _accepts(name, kind, each, nodes)), None)
-        if key and any(is_leader_outage(effects[variant], variant) for variant in kind.variants):
-            yield Move(name, FOLLOWER, Variant(1), effects_of_kind(kind), 1 / 3, key)
+    @property
+    def staged_kinds(self) -> list[str]:
+        """The kinds that must visit every node, in the order of their stages."""
+        stages = {name: stage_of(kind) for name, kind in self.kinds.items()}
+        return sorted(filter(stages.__getitem__, stages), key=stages.__getitem__)
+
+    def allows(self, episode: Episode, replicas: Sequence[str]) -> bool:
+        """Returns whether the search may inject every fault of an episode into a cluster with these replicas."""
+        return all(self._allows(fault, replicas) for fault in episode.faults)
+
+    def _allows(self, fault: Fault, replicas: Sequence[str]) -> bool:
+        if fault.actions:
+            needs_disk = any(step.disk_call for step in parse_steps(fault.details or {}))
+            return self.actions.keys() >= set(fault.actions) and (self.has_faulty_disks or not needs_disk)
+        if (kind := self.kinds.get(fault.kind)) is None:
+            return False
+        if fault.details is None:
+            return fault.variant in kind.variants
+        if Effect.IMPAIRS_DISK in effects_of_kind(kind) and not self.plan.faulty_disks:
+            return False
+        targets_replicas = any(IN_ROLE not in variant for variant in kind.variants)
+        return targets_replicas and _accepts(kind, fault.details, [*replicas, *self.plan.topology.supporting_nodes])
 
 
-def _accepts(name: str, kind: FaultKind, target_key: str, nodes: Sequence[str]) -> bool:
+def _accepts(kind: FaultKind, details: Mapping[str, Any], nodes: Sequence[str]) -> bool:
     try:
-        check_command(Begin("it", name, exact=follower_details(target_key)), {name: kind}, nodes)
+        check_command(Begin("it", kind.name, exact=details), {kind.name: kind}, nodes)
     except BadInput:
         return False
     return True
+
+
+def _own_kinds(plan: Plan) -> set[str]:
+    """Returns the names of the faults that the system or a file of the user defines."""
+    located = map(plugins.import_plugin, plan.experiment.plugin)
+    return {plugin.name for kind, plugin in (*plugins.contributions(plan.system), *located) if kind == "fault"}
 
 
 def effects_of_kind(kind: FaultKind) -> Effects:
@@ -179,9 +155,9 @@ def _actions(kinds: Mapping[str, FaultKind], plan: Plan) -> dict[str, str]:
         for name, kind in reversed([*kinds.items()])
         if kind.needs == needs and effect in effects_of_kind(kind)
     }
-    for own in plugins.contributed(plan.system, "fault"):
-        if own.name in kinds and not stage_of(own) and _accepts(own.name, own, "nodes", plan.node_names):
-            actions.setdefault(own.name, own.name)
+    for name in sorted(_own_kinds(plan) & kinds.keys()):
+        if not stage_of(kinds[name]) and _accepts(kinds[name], {"nodes": ["leader"]}, plan.node_names):
+            actions.setdefault(name, name)
     return actions
 
 

@@ -10,11 +10,11 @@ from typing import Final
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.real_search.log_events import LOG, POINT, STATUS_EVENTS
-from raftstorm.harness.exploring.real_search.reach import MOSTLY_STALLED
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.timing import calibration_failure, observed
 from raftstorm.harness.exploring.trial import Outcome
 
+MOSTLY_STALLED: Final = 0.85
 SNAPSHOT: Final = "snapshot"
 _SNAPSHOT_WORDS: Final = re.compile(r"(?<!no )snap ?shot(?! isolation)|state transfer|full (re)?sync", re.IGNORECASE)
 

@@ -1,38 +1,50 @@
-"""Derives timeouts and the lengths of faults from what earlier runs measured.
+"""Derives what episodes wait for, and for how long at most, from what earlier runs measured.
 
-A search begins with a calibration run, which takes the leader away once, under the server's own settings. Later runs
-refine its figures, because a lower election timeout shortens the failover, and a busy machine lengthens everything.
+A search begins with a calibration run, which takes the leader away until it is replaced. Later runs refine its figures,
+because other settings change the failover time, and a busy machine lengthens everything.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
-from math import log
-from statistics import median, median_low
+from math import inf
+from statistics import median, median_high
 from typing import Final, NamedTuple
 
 from raftstorm.harness.exploring.real_search.reach import Reach
-from raftstorm.harness.exploring.real_search.rewards import MAX_STALLED_SHARE
 from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.harness.nemesis.schedule import Condition
 
 CALIBRATION_S: Final = (15.0, 45.0)
 """How long each calibration run waits for a failover. The second is needed only if there was none."""
 DEFAULT_FAILOVER_S: Final = 1.0
 MIN_FAILOVER_S: Final = 0.25
+UNMEASURED_FACTOR: Final = 2
+"""Settings that no run has measured are assumed to fail over this many times as slowly as the usual ones."""
 DEFAULT_LATENCY_S: Final = 0.05
 RECENT_RUNS: Final = 10
+SERVED_WRITES: Final = 10
+"""After this many writes, the cluster serves again."""
+MISSED_WRITES: Final = 60
+"""An absent node should fall this far behind, to pass a lowered snapshot threshold."""
+MAX_WRITING_S: Final = 1.5
 
 
 class Observed(NamedTuple):
-    """A finished run: the names of the parameters that it changed, and its figures."""
+    """A finished run, with the names of the parameters that it changed and the kinds of fault that took effect."""
 
     changed: frozenset[str]
     reach: Reach
+    kinds: Collection[str] = ()
 
 
 def observed(outcomes: Iterable[Outcome]) -> list[Observed]:
-    return [Observed(setting_names(each.choices.get("param", ())), each.reach) for each in outcomes if each.reach]
+    return [
+        Observed(setting_names(each.choices.get("param", ())), each.reach, each.faults)
+        for each in outcomes
+        if each.reach
+    ]
 
 
 def setting_names(settings: Iterable[str]) -> frozenset[str]:
@@ -42,28 +54,46 @@ def setting_names(settings: Iterable[str]) -> frozenset[str]:
 @dataclass(frozen=True)
 class Timing:
     failover_s: float
+    timeout_s: float
+    """An episode waits at most this long for an effect. Some faults leave no quorum that could have one."""
     latency_s: float
     served_per_s: float
     writes_per_s: float
-    surplus_s: float
-    """How much less the recent runs have stalled than their length allowed."""
     followers: int
-    """How many every replication group has had."""
-
-    def stalled_share(self, length_s: float) -> float:
-        """Returns the share of a run of this length that may be stalled."""
-        share = MAX_STALLED_SHARE + self.surplus_s / length_s
-        return min(max(0.7 * MAX_STALLED_SHARE, share), 1.5 * MAX_STALLED_SHARE)
+    """Every replication group has at least this many followers. It is 0 for a system without a leader."""
 
     @property
-    def effect_s(self) -> float:
-        """How long an outage waits for its effect. Some faults leave no quorum that could have one."""
-        return round(1.5 + 2.5 * self.failover_s, 3)
+    def outage_s(self) -> float:
+        """A fault of this length is noticed by the other nodes."""
+        return round(0.5 + 1.5 * self.failover_s, 3)
 
     @property
-    def timeout_s(self) -> float:
-        """How long a fault waits for the last node to come back."""
-        return round(5 + 5 * self.failover_s, 3)
+    def ready(self) -> Condition:
+        return Condition(self.served.writes, all_nodes=True, timeout_s=2 * self.timeout_s)
+
+    @property
+    def served(self) -> Condition:
+        return Condition(self._writes(SERVED_WRITES), timeout_s=self.timeout_s)
+
+    @property
+    def fell_behind(self) -> Condition:
+        return Condition(self._writes(MISSED_WRITES), timeout_s=self.timeout_s + MAX_WRITING_S)
+
+    @property
+    def elected(self) -> Condition:
+        return Condition(new_leader=True, timeout_s=self.timeout_s)
+
+    @property
+    def failed_over(self) -> Condition:
+        return Condition(self.served.writes, new_leader=True, timeout_s=self.timeout_s)
+
+    @property
+    def fired(self) -> Condition:
+        return Condition(fired=True, timeout_s=self.outage_s)
+
+    def _writes(self, wanted: int) -> int:
+        """Returns fewer writes than `wanted` if the cluster is too slow for them."""
+        return max(1, min(wanted, round(self.writes_per_s * MAX_WRITING_S * wanted / MISSED_WRITES)))
 
 
 def calibration_s(runs: Sequence[Observed]) -> float | None:
@@ -86,36 +116,19 @@ def calibration_failure(runs: Sequence[Observed]) -> str | None:
 
 def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timing:
     """Returns the timing for a run that changes these parameters."""
-    # Small thresholds make a server slower.
-    alike = [run.reach for run in runs if bool(run.changed) == bool(changed)] or [run.reach for run in runs]
-    alike = alike[-RECENT_RUNS:]
-    latencies = [run.latency_s for run in alike if run.latency_s is not None]
+    same = [run.reach for run in runs if run.changed == changed and run.reach.failovers_s]
+    alike = (same or [run.reach for run in runs])[-RECENT_RUNS:]
+    failover_s = DEFAULT_FAILOVER_S
+    if measured_s := [each for run in alike for each in run.failovers_s]:
+        # A graceful stop hands the leadership over at once, so the typical time is above the median.
+        failover_s = max(MIN_FAILOVER_S, sorted(measured_s)[len(measured_s) * 2 // 3])
+        failover_s *= 1 if same else UNMEASURED_FACTOR
+    timeout_s = round(1.0 + 2.5 * failover_s, 3)
     return Timing(
-        failover_s=max(MIN_FAILOVER_S, _failover_s(runs, changed)),
-        latency_s=median(latencies or [DEFAULT_LATENCY_S]),
-        served_per_s=max((run.served_per_s for run in alike), default=0.0),
-        writes_per_s=median([run.writes / max(run.seconds - run.stalled_s, 1.0) for run in alike] or [0.0]),
-        surplus_s=sum(MAX_STALLED_SHARE * run.reach.seconds - run.reach.stalled_s for run in runs[-RECENT_RUNS:]),
-        followers=min((run.reach.followers for run in runs), default=0),
+        failover_s=failover_s,
+        timeout_s=max(timeout_s, CALIBRATION_S[0]) if measured_s and not same else timeout_s,
+        latency_s=median([run.latency_s for run in alike if run.latency_s is not None] or [DEFAULT_LATENCY_S]),
+        served_per_s=max((run.served_per_s for run in alike), default=inf),
+        writes_per_s=median([run.writes / max(run.seconds - run.stalled_s, 1.0) for run in alike] or [MISSED_WRITES]),
+        followers=median_high([run.followers for run in alike] or [0]),
     )
-
-
-def _failover_s(runs: Sequence[Observed], changed: Collection[str]) -> float:
-    """Predicts the failover time from the one parameter that best explains the measured ones."""
-    samples = [(run.changed, max(MIN_FAILOVER_S, each)) for run in runs for each in run.reach.failovers_s]
-    if not samples:
-        return DEFAULT_FAILOVER_S
-    names = sorted({name for run in runs for name in run.changed})
-    typical = {
-        (name, is_changed): median_low(
-            [each for own, each in samples if (name in own) == is_changed] or [samples[0][1]]
-        )
-        for name in ("", *names)
-        for is_changed in (False, True)
-    }
-
-    def error(name: str) -> float:
-        return sum(abs(log(each / typical[name, name in own])) for own, each in samples)
-
-    best = min(names, key=error, default="")
-    return typical[best, best in changed]

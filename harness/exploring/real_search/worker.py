@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import shutil
 import signal
-from collections.abc import Mapping
+import time
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -19,7 +21,8 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, PluginError, RaftstormError
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.machine_load import CpuMeter, CpuUse
-from raftstorm.harness.exploring.real_search.reach import FOLLOWER, MOSTLY_STALLED, Reach, measure
+from raftstorm.harness.exploring.real_search.reach import measure
+from raftstorm.harness.exploring.real_search.schedule import Episode
 from raftstorm.harness.exploring.trial import Outcome, coverage_counts, findings_in, shortfalls, unknown_reasons
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import override
@@ -34,7 +37,7 @@ from raftstorm.results.storage.stored_verdict import decode_verdict
 
 SIGNALS_FILE: Final = "signals"
 """Has one character for each interrupt that the runs should act on: the first stops them, and the second aborts."""
-_RELOCATED: Final = ("compose", "system", "plugin")
+_RELOCATED: Final = ("compose", "system")
 """The options that name files, which a Dask worker has in another place."""
 
 
@@ -46,8 +49,11 @@ class RealTrial:
     options: Mapping[str, Any]
     """The options that the user gave."""
     number: int
-    choices: Mapping[str, Any]
+    choices: dict[str, Any]
     script: Script
+    episodes: Sequence[Episode] = ()
+    families: Sequence[str] = ()
+    """The planner could choose from these families."""
     calibrates: bool = False
     mailbox: Path | None = None
     """A directory that the search shares with the runs on its own machine."""
@@ -111,9 +117,12 @@ def execute_trial(trial: RealTrial) -> TrialResult:
         if isinstance(error, RaftstormError) or not plugins.raised_by_plugin(error):  # that needs the traceback
             raise
         raise PluginError(f"Error in a plug-in: {plugins.describe(error)}.") from None
+    finally:
+        gc.collect()  # a history is full of cycles, and this process seldom collects its oldest objects by itself
 
 
 def _execute(trial: RealTrial) -> TrialResult:
+    started_s = time.monotonic()
     meter, plan, display = CpuMeter(), plan_trial(trial), _Mailbox(trial)
     root, name = Path(trial.experiment.results), str(trial.experiment.name)
     shutil.rmtree(root / name, ignore_errors=True)  # it holds only the schedule, or an attempt that was killed
@@ -128,6 +137,7 @@ def _execute(trial: RealTrial) -> TrialResult:
     if interrupted and outcome.verdict is not Verdict.INVALID:
         folder.discard()
         return TrialResult(None)
+    outcome = msgspec.structs.replace(outcome, wall_s=round(time.monotonic() - started_s, 3))
     result = TrialResult(outcome, folder.run().get("tested"), meter.read(), tuple(display.notices))
     if is_unremarkable(outcome) and not outcome.expected:
         folder.discard()
@@ -144,6 +154,8 @@ def plan_trial(trial: RealTrial) -> Plan:
     options = override(trial.options, {key: value for key, value in trial.choices.items() if value != []})
     options |= {name: getattr(experiment, name) for name in _RELOCATED if name in options}
     options |= {"nemesis": NONE, "seed": experiment.seed}
+    # These include the files that --nemesis and --workload named, which the choices and the schedule know only by name.
+    options["plugin"] = experiment.plugin
     if experiment.schedule is not None:
         options["schedule"] = experiment.schedule
     return dispatch.prepare_plan(options)[0]
@@ -153,11 +165,10 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
     results = msgspec.convert(verdict["checkers"], list[Result])
     findings = findings_in(verdict) if verdict["verdict"] == Verdict.INVALID else ()
     unexpected = tuple(finding for finding in findings if not finding.expected)
-    ordered = sorted(trial.script.faults, key=lambda fault: fault.at_s)
-    variants = {f"f{number}": fault.variant or FOLLOWER for number, fault in enumerate(ordered, start=1)}
-    reach = measure(folder, decode_verdict(verdict).availability.failovers, variants)
-    stalled = () if trial.calibrates else _stall_reason(reach)  # a calibration consists of little but one failover
-    reasons = (*stalled, *unknown_reasons(results))
+    families = {episode.name: episode.family for episode in trial.episodes}
+    if reach := measure(folder, decode_verdict(verdict).availability.failovers, trial.script, families):
+        reach = msgspec.structs.replace(reach, families=tuple(trial.families))
+    reasons = tuple(unknown_reasons(results))
     outcome = Verdict.INVALID if unexpected else Verdict.UNKNOWN if reasons else Verdict.VALID
     if services := folder.run()["options"]["services"]:  # the run may have corrected a guess about them
         trial = replace(trial, choices={**trial.choices, "services": services})
@@ -167,13 +178,7 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
         expected=tuple(finding for finding in findings if finding.expected),
         reasons=reasons,
         counts=coverage_counts(results),
-        shortfalls=shortfalls(results) if outcome is Verdict.UNKNOWN and not stalled else {},
+        shortfalls=shortfalls(results) if outcome is Verdict.UNKNOWN else {},
         faults={row["kind"]: row["effective"] for row in verdict["faults"] if row["effective"]},
         reach=reach,
     )
-
-
-def _stall_reason(reach: Reach | None) -> tuple[str, ...]:
-    if reach is None or reach.stalled_share <= MOSTLY_STALLED:
-        return ()
-    return (f"no write was served for {reach.stalled_share:.0%} of the run",)

@@ -8,11 +8,11 @@ events of the history as they are recorded.
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
 from statistics import median
-from typing import Final
+from typing import Any, Final
 
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
@@ -79,6 +79,19 @@ class _Stalls:
         return 1 - self._stalled_ns / max(1, now_ns - self._began_ns)
 
 
+def _in_group(claims: set[tuple[str, str]], fault: Mapping[str, Any]) -> set[tuple[str, str]]:
+    """Returns the claims to lead the replication group that a fault is about, or all if it names none."""
+    return {(group, node) for group, node in claims if fault.get("group", group) == group}
+
+
+def _taken_away(leaders: set[str], fault: Mapping[str, Any]) -> set[str]:
+    """Returns the leaders that a fault takes away. The targets of a partition are the nodes on all of its sides."""
+    hit = leaders.intersection(fault.get("targets", ()))
+    if len(hit) > 1 and len(sides := fault.get("groups", ())) > 1:
+        return hit.difference(max(reversed(sides), key=len))
+    return hit
+
+
 class ConditionalSchedule:
     def __init__(self, world: World, monitor: Monitor, put: Callable[[Command], object]) -> None:
         self._world, self._monitor, self._put = world, monitor, put
@@ -88,8 +101,10 @@ class ConditionalSchedule:
         """For each process that is waiting for a write, when it sent that."""
         self._injecting: dict[str, float] = {}
         """The faults that are being injected, each with the time at which the schedule stops waiting for that."""
-        self._active: dict[str, list[str]] = {}
-        """The targets of each active fault."""
+        self._active: dict[str, Mapping[str, Any]] = {}
+        """The recorded details of each active fault."""
+        self._unfired: dict[str, int] = {}
+        """For each trigger, this many steps have not fired."""
         self._ending: set[str] = set()
         """The faults that were asked to end, and the actions of triggers, which end by themselves."""
         self._leaders_before: dict[str, set[tuple[str, str]]] = {}
@@ -115,13 +130,15 @@ class ConditionalSchedule:
     def _send(self, command: Command) -> None:
         if isinstance(command, End):
             self._ending.add(command.fault)
+        elif isinstance(command, Begin) and command.exact and STEPS in command.exact:
+            self._unfired[command.fault] = len(command.exact[STEPS])
         self._put(command)
 
     async def _begin(self, command: Begin, condition: Condition) -> None:
         if not await self._wait_for(condition) and condition.writes and not self._active:
             await self._wait_for(SERVING)  # one more fault would only prolong the outage
         self._send(command)
-        if STEPS in (command.exact or {}):  # a trigger takes effect later, if at all
+        if command.fault in self._unfired:  # a trigger takes effect later, if at all
             return
         self._leaders_before[command.fault] = self._leaders()
         while await self._wait_until(lambda: command.fault in {*self._injecting, *self._active}, RETRY_WAIT_S):
@@ -132,9 +149,18 @@ class ConditionalSchedule:
 
     async def _end(self, command: End, condition: Condition) -> None:
         has_failed = command.fault in self._leaders_before and command.fault not in self._active
+        if condition.fired:
+            while await self._wait_for_step(command.fault, condition.timeout_s):
+                pass
         if not has_failed:
             await self._wait_for(condition, command.fault)
         self._send(command)
+
+    async def _wait_for_step(self, trigger: str, timeout_s: float | None) -> bool:
+        """Waits for the actions so far to end, and returns whether another step of the trigger then fires in time."""
+        await self._wait_for(Condition())
+        unfired = self._unfired[trigger]
+        return unfired > 0 and await self._wait_until(lambda: self._unfired[trigger] < unfired, timeout_s)
 
     async def _wait_for(self, condition: Condition, fault: str = "") -> bool:
         """Waits until no fault is being injected or healed and the condition holds. Returns False on a timeout."""
@@ -157,11 +183,13 @@ class ConditionalSchedule:
         if self._stalls.served_share(self._world.now()) < condition.served_share:
             return False
         before = self._leaders_before.get(fault, set()) if condition.new_leader else set()
+        details = self._active.get(fault, {})
+        before = _in_group(before, details)
         # A system that replicates asynchronously acknowledges writes on a leader that is cut off.
-        deposed = {node for _, node in before}.intersection(self._active.get(fault, ()))
+        deposed = _taken_away({node for _, node in before}, details)
         if sum(count for node, count in self._progress.writes.items() if node not in deposed) < condition.writes:
             return False
-        has_failed_over = not before or bool(self._leaders() - before)
+        has_failed_over = not before or bool(_in_group(self._leaders(), details) - before)
         if has_failed_over and (not condition.all_nodes or self._is_whole()):
             return True
         self._monitor.poll_faster(2 * FAST_INTERVAL_S)
@@ -220,11 +248,13 @@ class ConditionalSchedule:
         if event.type is EventType.INVOKE:
             if action == "begin":
                 self._injecting[fault] = event.time + OVERLAP_WAIT_S * NS if self._active else inf
+                if event.value.get(TRIGGERED_BY) in self._unfired:
+                    self._unfired[event.value[TRIGGERED_BY]] -= 1
             return
         if action == "begin":
             self._injecting.pop(fault, None)
             if event.type is not EventType.FAIL:
-                self._active[fault] = event.value.get("targets", [])
+                self._active[fault] = event.value
             if TRIGGERED_BY in event.value:
                 self._ending.add(fault)
         elif action == "end":

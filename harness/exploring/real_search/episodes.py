@@ -1,0 +1,276 @@
+"""The table of everything that a search does to a cluster. schedule.py explains the steps of a row.
+
+A row is one experiment: what to do to whom, and when it is over. It is used if the search may inject all of its faults.
+The families share the time equally, so a new row takes time only from its own family. items.py has the families that
+strike at crash points and log events.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from random import Random
+from typing import Any, Final, NamedTuple
+
+from raftstorm.checkers.fault_effects import Effect
+from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Heal, Steps
+from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind
+from raftstorm.harness.exploring.real_search.timing import Timing
+from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.plugins.fault import IN_ROLE, stage_of
+from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, HEALED
+
+ARMING_S: Final = 0.2
+"""A trigger needs about this long until it watches every node."""
+BRIEF_S: Final = 0.05
+ERROR_S: Final = 0.3
+"""A server gets this long to react to a disk error before it is restarted."""
+TIMERS_S: Final = 3.0
+"""This outlasts a short lease or session."""
+RECOVERY_STRIKES: Final = 4
+NETWORK_EFFECTS: Final = frozenset({Effect.CUTS_LINKS, Effect.IMPAIRS_LINKS, Effect.CUTS_CLIENTS})
+
+
+@dataclass(frozen=True)
+class Scene:
+    """A scene holds what the rows need to know about one run."""
+
+    space: SearchSpace
+    timing: Timing
+    replicas: Sequence[str]
+    rng: Random
+
+    @property
+    def followers(self) -> list[str]:
+        """The roles of one group's followers. A system without a leader has none."""
+        count = min(self.timing.followers, len(self.replicas) - 1)
+        if count and self.space.resizable:  # the measured runs may have had fewer nodes
+            count = len(self.replicas) - 1
+        return [f"follower-{number}" for number in range(1, count + 1)]
+
+    def any_follower(self) -> str:
+        """Returns a random follower, or any replica of a system that has no leader."""
+        return self.rng.choice(self.followers or self.replicas)
+
+    def any_outage(self, node: str, kinds: Sequence[str] = ("partition", "pause", "kill", "power")) -> Fault:
+        """Returns a fault that takes a node away, of one of the first two `kinds` that the search may use."""
+        usable = [kind for kind in kinds if kind in self.space.kinds] or kinds
+        return outage(self.rng.choice(usable[:2]), node)
+
+
+class Row(NamedTuple):
+    family: str
+    name: str
+    steps: Callable[[Scene], Steps]
+    needs_leader: bool = True
+
+    def episode(self, scene: Scene) -> Episode:
+        return Episode(self.family, self.name, self.steps(scene))
+
+
+def exact(kind: str, **details: Any) -> Fault:
+    return Fault(kind, details=details)
+
+
+def isolate(*nodes: str) -> Fault:
+    return exact("partition", groups=[list(nodes)])
+
+
+def outage(kind: str, node: str) -> Fault:
+    return isolate(node) if kind == ISOLATE_LEADER.kind else exact(kind, nodes=[node])
+
+
+def trigger(*steps: dict[str, Any]) -> Fault:
+    return Fault("trigger", details={STEPS: list(steps), "optional": True})
+
+
+def strike(on: str, action: str, seconds: float = BRIEF_S, **keys: Any) -> dict[str, Any]:
+    return {"on": on, "do": action, "for": round(seconds, 3), **keys}
+
+
+ISOLATE_LEADER: Final = Fault("partition", "isolate-leader")
+PAUSE_LEADER: Final = Fault("pause", "leader")
+KILL_LEADER: Final = Fault("kill", "leader")
+POWER_OFF_LEADER: Final = Fault("power", "leader")
+STOP_LEADER: Final = Fault("terminate", "leader")
+STALL_LEADER: Final = exact("disk", nodes=["leader"], shape="stall")
+
+
+def _mute_leader(scene: Scene) -> Fault:
+    return exact("partition", links=[["leader", each] for each in scene.followers])
+
+
+def _deafen_leader(scene: Scene) -> Fault:
+    return exact("partition", links=[[each, "leader"] for each in scene.followers])
+
+
+def _hold_connection(scene: Scene) -> Fault:
+    return exact(
+        "packets", links=[["leader", each] for each in scene.followers], connection=scene.rng.choice((1, 1, 2))
+    )
+
+
+def _skew(scene: Scene, target: str) -> Fault:
+    return Fault("clock", f"{scene.rng.choice(('jump-back', 'jump-forward', 'strobe'))}-{target}")
+
+
+def _failover(scene: Scene, *faults: Fault) -> Steps:
+    return [*faults, scene.timing.failed_over]
+
+
+def _late_delivery(scene: Scene) -> Steps:
+    """The leader gives up on a connection and continues on another. It is gone soon after the old one delivers."""
+    hold = _hold_connection(scene)
+    return [hold, scene.timing.outage_s, scene.timing.served, Heal(hold), *_failover(scene, scene.any_outage("leader"))]
+
+
+def _second_failover(scene: Scene) -> Steps:
+    first: Steps = [ISOLATE_LEADER, scene.timing.elected, Heal(ISOLATE_LEADER)]
+    return [*first, *_failover(scene, scene.any_outage("leader"))]
+
+
+def _lag_then_lead(kind: str, scene: Scene) -> Steps:
+    """A node misses writes, and then forms a majority with each half of the others in turn.
+
+    The first majority makes it catch up. In the second, it has the longest log, so it leads and serves its state."""
+    victim, *others = scene.rng.sample(scene.replicas, len(scene.replicas))
+    away, timing = outage(kind, victim), scene.timing
+    first, second = isolate(*others[::2]), isolate(*others[1::2])
+    return [away, timing.fell_behind, Heal(away), first, timing.served, second, Heal(first), timing.fell_behind]
+
+
+def _interrupted_recovery(action: str, scene: Scene) -> Steps:
+    """A follower crashes again and again while it catches up, each time at another sync. The others keep serving."""
+    away = scene.any_outage(scene.any_follower(), ("partition", "kill", "power"))
+    strikes = trigger(*[strike("disk sync", action, node=ABSENT)] * RECOVERY_STRIKES)
+    return [away, scene.timing.fell_behind, strikes, ARMING_S, Heal(away), scene.timing.fired]
+
+
+def _power_off_in_turn(scene: Scene) -> Steps:
+    """Two followers lose what they had not synced, and must then continue without the leader."""
+    strikes = trigger(
+        strike("disk sync *", "power", 1.0, node="follower"),
+        strike("disk sync *", "power", 0.2, node="follower"),
+        strike(APPLIED, "power", 1.0 + scene.timing.outage_s, target="others"),
+    )
+    return [strikes, scene.timing.fired]
+
+
+def _failed_sync(scene: Scene) -> Steps:
+    """The restarted server reads data that is only in the page cache, and loses it in the power failure."""
+    strikes = trigger(
+        strike("disk sync *", "eio", ERROR_S),
+        strike(HEALED, "kill"),
+        strike(HEALED, "power", after=scene.timing.outage_s),
+    )
+    return [strikes, scene.timing.outage_s, scene.timing.fired]
+
+
+def _long_outage(fault: Fault, scene: Scene) -> Steps:
+    return [fault, scene.timing.failover_s + TIMERS_S]
+
+
+def _quiet_period(scene: Scene) -> Steps:
+    away = scene.any_outage("leader")
+    return [*_failover(scene, away), Heal(away), TIMERS_S]
+
+
+FAILOVER: Final = "failover"
+ONE_WAY: Final = "one-way failover"
+COMPANION: Final = "failover with a second fault"
+DELAY: Final = "stall or late delivery"
+LAG: Final = "lagging replica"
+CRASH: Final = "crash"
+RECOVERY: Final = "interrupted recovery"
+TIMERS: Final = "long outage or quiet period"
+
+# fmt: off
+TABLE: Final = (
+    Row(FAILOVER, "isolate the leader", lambda s: _failover(s, ISOLATE_LEADER)),
+    Row(FAILOVER, "kill the leader", lambda s: _failover(s, KILL_LEADER)),
+    Row(FAILOVER, "pause the leader", lambda s: _failover(s, PAUSE_LEADER)),
+    Row(FAILOVER, "cut the leader's power", lambda s: _failover(s, POWER_OFF_LEADER)),
+    Row(FAILOVER, "shut the leader down", lambda s: _failover(s, STOP_LEADER)),
+    Row(FAILOVER, "take the leader and then its successor away", _second_failover),
+
+    Row(ONE_WAY, "cut the leader's outgoing links", lambda s: _failover(s, _mute_leader(s))),
+    Row(ONE_WAY, "cut the leader's incoming links", lambda s: _failover(s, _deafen_leader(s))),
+
+    Row(COMPANION, "skew the leader's clock and take it away",
+        lambda s: _failover(s, _skew(s, "leader"), s.any_outage("leader"))),
+    Row(COMPANION, "skew the followers' clocks and isolate the leader",
+        lambda s: _failover(s, _skew(s, "followers"), ISOLATE_LEADER)),
+    Row(COMPANION, "isolate the leader and set the clocks back",
+        lambda s: _failover(s, ISOLATE_LEADER, Fault("clock", "jump-back-all"))),
+    Row(COMPANION, "slow the followers' disks and isolate the leader",
+        lambda s: _failover(s, exact("disk", nodes=s.followers, shape="slow", sync_s=0.03), ISOLATE_LEADER)),
+    Row(COMPANION, "lose responses and take the leader away",
+        lambda s: _failover(s, Fault("client-network", "drop-responses-all"), s.any_outage("leader"))),
+
+    Row(DELAY, "stall the leader's disk and isolate it", lambda s: _failover(s, STALL_LEADER, ISOLATE_LEADER)),
+    Row(DELAY, "deliver the leader's messages late", _late_delivery),
+    Row(DELAY, "deliver the leader's messages after a failover",
+        lambda s: _failover(s, _hold_connection(s), s.any_outage("leader"))),
+
+    Row(LAG, "isolate a replica and then rely on it", partial(_lag_then_lead, "partition"), needs_leader=False),
+    Row(LAG, "pause a replica and then rely on it", partial(_lag_then_lead, "pause"), needs_leader=False),
+    Row(LAG, "kill a replica and then rely on it", partial(_lag_then_lead, "kill"), needs_leader=False),
+
+    Row(CRASH, "kill all nodes", lambda s: [Fault("kill", "all")], needs_leader=False),
+    Row(CRASH, "cut the power of all nodes", lambda s: [Fault("power", "all")], needs_leader=False),
+    Row(CRASH, "restart the leader at once", lambda s: [s.any_outage("leader", ("power", "kill"))]),
+    Row(CRASH, "cut the followers' power in turn", _power_off_in_turn),
+    Row(CRASH, "fail a sync, restart the node and cut its power", _failed_sync, needs_leader=False),
+
+    Row(RECOVERY, "cut a recovering node's power repeatedly",
+        partial(_interrupted_recovery, "power"), needs_leader=False),
+
+    Row(TIMERS, "leave the cluster alone after a failover", _quiet_period),
+    Row(TIMERS, "isolate the leader for long", partial(_long_outage, ISOLATE_LEADER)),
+    Row(TIMERS, "pause the leader for long", partial(_long_outage, PAUSE_LEADER)),
+    Row(TIMERS, "stall the leader's disk for long", partial(_long_outage, STALL_LEADER)),
+    Row(TIMERS, "take a replica away for long",
+        lambda s: _long_outage(s.any_outage(s.any_follower()), s), needs_leader=False),
+)
+# fmt: on
+
+
+def single_fault(kind: str, scene: Scene, role: str | None = None) -> Steps:
+    """Returns the steps for a random variant of a kind of fault, within `role` if that is given."""
+    variants = scene.space.kinds[kind].variants
+    names = [name for name in variants if role in (None, name.partition(IN_ROLE)[2])]
+    [name] = scene.rng.choices(names, [variants[each].weight for each in names])
+    variant, seconds = variants[name], scene.timing.outage_s
+    if variant.brief:
+        seconds *= scene.rng.random()
+    elif variant.long:
+        seconds *= 2
+    return [Fault(kind, name), max(seconds, variant.min_duration_s)]
+
+
+def _with_failover(kind: str, scene: Scene) -> Steps:
+    return [scene.any_outage("leader"), *single_fault(kind, scene), scene.timing.failed_over]
+
+
+def _rows_of_kinds(space: SearchSpace) -> Iterator[Row]:
+    """Yields a row for each kind of fault in each role, and one more for each of the user's own kinds."""
+    for name, kind in space.kinds.items():
+        if stage_of(kind):  # every run has these, in their order
+            continue
+        family = "network fault" if effects_of_kind(kind) & NETWORK_EFFECTS else "node fault"
+        if name in space.own_kinds:
+            family = "the system's own fault"
+            yield Row(family, f"inject {name} during a failover", partial(_with_failover, name))
+        for role in dict.fromkeys(variant.partition(IN_ROLE)[2] for variant in kind.variants):
+            steps = partial(single_fault, name, role=role)
+            if role:
+                yield Row(f"fault in {role}", f"inject {name} in {role}", steps, needs_leader=False)
+            else:
+                yield Row(family, f"inject {name}", steps, needs_leader=False)
+
+
+def applicable_rows(scene: Scene) -> list[Row]:
+    """Returns the rows that suit the cluster, and whose faults the search may inject."""
+    rows = [row for row in (*TABLE, *_rows_of_kinds(scene.space)) if scene.followers or not row.needs_leader]
+    return [row for row in rows if scene.space.allows(row.episode(scene), scene.replicas)]

@@ -1,0 +1,178 @@
+"""The list that a search works through: every crash point and log event, with each action that applies to it.
+
+An episode provokes the situation in which an item's event was seen, and strikes once. The list is derived from the
+journal, so it is cumulative.
+
+Tasks of a server that overlap by chance make hundreds of crash points from a few calls and a few unsynced things. So a
+point is listed as its call and file alone, and again with each other thing that was unsynced.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Any, Final, NamedTuple
+
+from raftstorm.harness.execution.crash_points import UNSYNCED, unsynced_things
+from raftstorm.harness.exploring.real_search.episodes import (
+    ARMING_S,
+    BRIEF_S,
+    ERROR_S,
+    Scene,
+    single_fault,
+    strike,
+    trigger,
+)
+from raftstorm.harness.exploring.real_search.log_events import POINT
+from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, START_UP, STEADY
+from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Heal, Steps
+from raftstorm.harness.exploring.real_search.timing import Observed
+from raftstorm.harness.nemesis.targets import log_uniform
+from raftstorm.harness.plugins.node.trigger_steps import ABSENT, CALL_ACTIONS, DISK_CALLS, HEALED
+
+CALLS: Final = {
+    "power": DISK_CALLS,
+    "kill": ("write", "rename", "remove", "create"),
+    "eio": ("sync", "write", "rename", "create"),
+    "enospc": ("write", "create"),
+    "stall": ("sync",),
+}
+"""Each action at a crash point applies to these calls."""
+LASTING_ACTIONS: Final = ("pause", "isolate", "stall", "hold")
+"""These need an election behind the node's back. The others have done their harm at once."""
+DISK_ERRORS: Final = ("eio", "enospc")
+DELAY_S: Final = (0.0003, 0.02)
+"""A line is often logged just before the step that it describes, so half of the strikes wait about this long."""
+MIN_SHARE: Final = 0.5
+"""An event belongs to each situation that has at least this share of the occurrences in its most common one."""
+PHRASES: Final = {ELECTION: "during an election", START_UP: "during start-up", CATCH_UP: "during catch-up"}
+
+
+class Item(NamedTuple):
+    event: str
+    action: str
+
+    @property
+    def is_crash_point(self) -> bool:
+        return self.event.startswith(POINT)
+
+    @property
+    def subject(self) -> tuple[str, bool]:
+        """Items with the same subject test much the same: a crash or an error, at one event or one unsynced thing."""
+        return self.event.rpartition(UNSYNCED)[2], self.action in CALL_ACTIONS
+
+
+class Target(NamedTuple):
+    """A target is an item in one of the situations in which its event was seen."""
+
+    item: Item
+    situation: str
+    share: float
+    """This share of the event's occurrences were in that situation."""
+
+    @property
+    def family(self) -> str:
+        if not self.item.is_crash_point:
+            return "log event"
+        if self.item.action in CALL_ACTIONS:
+            return "disk error at a crash point"
+        return f"crash point {PHRASES.get(self.situation, 'at other times')}"
+
+
+def listed_events(event: str) -> list[str]:
+    """Returns the entries of the list that an occurrence of an event counts for. The first is the most general."""
+    if not event.startswith(POINT):
+        return [event]
+    call = event.partition("; ")[0]
+    own_file = " of " + call.split(" ", 2)[-1]
+    return [call, *(f"{call}; {UNSYNCED}{thing}" for thing in unsynced_things(event) if not thing.endswith(own_file))]
+
+
+def applies(action: str, event: str) -> bool:
+    if not event.startswith(POINT):
+        return action not in CALL_ACTIONS
+    if UNSYNCED in event:  # only a power failure loses it
+        return action == "power"
+    return event.split()[1] in CALLS.get(action, ())
+
+
+class ItemList:
+    """Holds what some runs have seen, and what their triggers have waited for and struck at."""
+
+    def __init__(self, runs: Sequence[Observed], declared_events: Iterable[str] = ()) -> None:
+        self.situations: defaultdict[str, Counter[str]] = defaultdict(Counter)
+        """For each event, this counts its occurrences in each situation."""
+        self._needed: dict[str, frozenset[str]] = {}
+        """For each event, these parameters were changed in every run that saw it."""
+        for run in runs:
+            for seen, situations in run.reach.events.items():
+                for event in listed_events(seen):
+                    self.situations[event].update(situations)
+                    self._needed[event] = self._needed.get(event, run.changed) & run.changed
+        for event in declared_events:
+            self.situations[event].update([STEADY, *PHRASES])
+        self.armed = Counter(Item(*pair) for run in runs for pair in run.reach.armed)
+        struck = (pair for run in runs for pair in run.reach.interrupted)
+        self.fired = Counter(Item(event, action) for seen, action in struck for event in listed_events(seen))
+        self._tries = self.armed | self.fired
+        self._subject_tries = Counter(item.subject for item in self._tries.elements())
+
+    def targets(self, actions: Collection[str], changed: frozenset[str]) -> Iterator[Target]:
+        """Yields the targets that can occur in a run that changes these parameters."""
+        for event, counts in self.situations.items():
+            if not self._needed.get(event, changed) <= changed:
+                continue
+            items = [Item(event, action) for action in actions if applies(action, event)]
+            for situation, count in counts.items():
+                if count >= MIN_SHARE * max(counts.values()):
+                    yield from (Target(item, situation, count / counts.total()) for item in items)
+
+    def rank(self, target: Target) -> tuple[float, ...]:
+        """Returns a sort key: untried items, then new subjects, then new pairs of call and file, then likely ones."""
+        item = target.item
+        return self._tries[item], self._subject_tries[item.subject], UNSYNCED in item.event, -round(2 * target.share)
+
+    def plan(self, item: Item) -> None:
+        """Counts a try whose outcome is not known yet."""
+        self._tries[item] += 1
+        self._subject_tries[item.subject] += 1
+
+
+def strike_episode(target: Target, scene: Scene) -> Episode:
+    moment = "a crash point" if target.item.is_crash_point else "a log event"
+    name = f"strike with {target.item.action} at {moment} {PHRASES.get(target.situation, '')}".rstrip()
+    return Episode(target.family, name, [*_provoke(target, scene), scene.timing.fired])
+
+
+def _provoke(target: Target, scene: Scene) -> Steps:
+    """Returns steps that arm the trigger and bring its situation about."""
+    item, situation, timing = target.item, target.situation, scene.timing
+    if situation == ELECTION:
+        away = scene.any_outage("leader")
+        return [_trigger(item, scene), ARMING_S, away, timing.failed_over, Heal(away)]
+    if situation == START_UP:
+        away = scene.any_outage(scene.any_follower(), ("kill", "power", "terminate"))
+        return [away, _trigger(item, scene, node=ABSENT), ARMING_S, Heal(away)]
+    if situation == CATCH_UP:
+        away = scene.any_outage(scene.any_follower(), ("partition", "kill", "power", "pause"))
+        return [away, timing.fell_behind, _trigger(item, scene), ARMING_S, Heal(away)]
+    if situation in scene.space.kinds and situation not in scene.space.staged_kinds:
+        fault, duration_s = single_fault(situation, scene)
+        assert isinstance(fault, Fault)
+        return [_trigger(item, scene), ARMING_S, fault, duration_s, Heal(fault)]
+    return [_trigger(item, scene)]
+
+
+def _trigger(item: Item, scene: Scene, **keys: Any) -> Fault:
+    event = item.event
+    if item.is_crash_point:
+        event, keys["points"] = POINT.strip(), [item.event.removeprefix(POINT)]
+    elif scene.rng.random() < 0.5:
+        keys["after"] = round(log_uniform(scene.rng, *DELAY_S), 4)
+    if item.action in DISK_ERRORS:
+        # What a server has made of an error shows when it next reads its files.
+        restart = [strike(HEALED, "kill")] if "kill" in scene.space.actions else []
+        return trigger(strike(event, item.action, ERROR_S, **keys), *restart)
+    return trigger(
+        strike(event, item.action, scene.timing.outage_s if item.action in LASTING_ACTIONS else BRIEF_S, **keys)
+    )
