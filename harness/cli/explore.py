@@ -68,13 +68,14 @@ VARIES: Final = "varies between runs"
 @run_options(
     OPTIONS.keys() - NOT_OFFERED,
     {
+        "schedule-shape": "random; only in the simulator",
         **dict.fromkeys((*SHOWN_DEFAULTS, "concurrency", "final-restart"), VARIES),
         **{key: f"{OPTIONS[key].default:g}; varies on real nodes" for key in ("keys", "ops-per-key")},
         **dict.fromkeys(("load-shape", "sync-delay"), "none; varies on real nodes"),
         "call-timeout": "3s; measured on real nodes",
         "judge-time-limit": "300s; 10s on real nodes",
         "longest-recovery": "none; on real nodes, 90% of the time allowed for start-up",
-        "nemesis-interval": "as for `run`; on real nodes, as soon as the cluster has recovered",
+        "nemesis-interval": "as for `run`; on real nodes, no pause between episodes",
         "workload": "all",
         "nemesis": "all",
         "cluster": "sim; auto with a system; with --server, local if it supports power faults",

@@ -23,7 +23,7 @@ from raftstorm.harness.exploring.expected_counts import ExpectedCount, count_exp
 from raftstorm.harness.exploring.explorer import Explorer
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
-from raftstorm.harness.exploring.real_search.summary import add_up, version_notice, warnings
+from raftstorm.harness.exploring.real_search.summary import add_up, warnings
 from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.strategy import with_choices
@@ -104,9 +104,9 @@ class Session(ABC):
         if self.verdict is Verdict.VALID:
             yield f"VALID: no {'unexpected ' if totals.expected else ''}failures in {conclusive}"
             if totals.unknown:
-                yield totals.describe_unknown()
+                yield self._unknown_summary(totals.describe_unknown())
         elif self.verdict is Verdict.UNKNOWN:
-            yield f"UNKNOWN: {totals.inconclusive_reason}"
+            yield self._unknown_summary(f"UNKNOWN: {totals.inconclusive_reason}")
         else:
             yield from self._failure_summary(conclusive)
         yield from self._hints()
@@ -136,6 +136,9 @@ class Session(ABC):
             yield f"    {replay_command(path) if path else self._run_command(outcomes[0]) or 'its run is gone'}"
         if totals.errors:
             yield f"warning: {totals.inconclusive_reason}"
+
+    def _unknown_summary(self, text: str) -> str:
+        return text
 
     def _named_code(self) -> Mapping[str, str]:
         """The options that name code or hosts, which no command takes from a stored file."""
@@ -289,15 +292,29 @@ class RealSession(Session):
                 raise
             self.explorer.journal_error = str(error)
 
+    def _statistics(self) -> list[str]:
+        return super()._statistics()[:-1]  # the page counts the faults
+
     def _reached(self) -> list[str]:
         return add_up(self.explorer.totals.real).facts()
 
     def _hints(self) -> Iterator[str]:
-        totals = self.explorer.totals
-        yield from (f"unknown: {path}" for path in filter(None, map(self._stored_path, totals.undecided)))
-        yield from (f"warning: {text}" for text in self._warnings())
-        if notice := version_notice(totals.real):
-            yield notice
+        if self.verdict is not Verdict.INVALID and (coverage := add_up(self.explorer.totals.real).coverage()):
+            yield f"tried: {coverage}"
+        if texts := self._warnings():
+            yield f"warning: {texts[0]}" + (f" The report has {len(texts) - 1} more." if texts[1:] else "")
+
+    def _unknown_summary(self, text: str) -> str:
+        path = self._first_stored(self.explorer.totals.undecided)
+        return f"{text}; see {path}" if path else text
+
+    def _expected_summary(self) -> Iterator[str]:
+        counts = [*self._expected()]
+        parts = [f"{each.pattern!r} in {plural(len(each.outcomes), 'run')}" for each in counts if each.outcomes]
+        if unmatched := len(counts) - len(parts):
+            parts.append(f"{plural(unmatched, 'pattern')} matched nothing")
+        if parts:
+            yield f"expected: {'; '.join(parts)}"
 
     def _warnings(self) -> list[str]:
         return [] if self.verdict is Verdict.INVALID else [*warnings(self.explorer.totals.real, self.space)]

@@ -16,7 +16,7 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.explorer import SearchTotals
-from raftstorm.harness.exploring.real_search.summary import add_up
+from raftstorm.harness.exploring.real_search.summary import add_up, item_rows, version_notice
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.results.analysis.failure_signature import FailureGroup, failure_groups, merge_groups
@@ -81,6 +81,9 @@ def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
         ),
         warnings=_stored_warnings(store),
         reached=add_up(totals.real) if totals.real else None,
+        items=item_rows(totals.real),
+        wall_s=sum(outcome.wall_s or (outcome.reach.seconds if outcome.reach else 0.0) for outcome in outcomes),
+        version_notice=version_notice(totals.real),
         tried=_tried(outcomes),
         bars=[sum(novelty[start : start + runs_per_bar]) for start in range(0, len(novelty), runs_per_bar)],
         runs_per_bar=runs_per_bar,
@@ -115,7 +118,7 @@ def _stored_warnings(store: SearchStore) -> list[str]:
 def _tried(outcomes: Sequence[Outcome]) -> dict[str, Counter[str]]:
     """Counts the runs that used each workload and each setting that the search chose."""
     tried = {}
-    for title, key in (("Workloads", "workload"), ("Server settings", "param")):
+    for title, key in (("Workloads", "workload"), ("Load shapes", "load-shape"), ("Server settings", "param")):
         choices = (outcome.choices.get(key) for outcome in outcomes)
         if counts := Counter(str(each) for chosen in choices if isinstance(chosen, list) for each in chosen):
             tried[title] = counts

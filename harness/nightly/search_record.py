@@ -35,8 +35,20 @@ def load_record(run: PlannedRun) -> tuple[Outcome, ...]:
 def save_record(run: PlannedRun, new: tuple[Outcome, ...]) -> None:
     """Adds outcomes to the record. Failures are left out, since they would count against every later version."""
     outcomes = [each for each in (*load_record(run), *new) if each.verdict is not Verdict.INVALID and not each.error]
-    kept = (msgspec.structs.replace(each, number=number) for number, each in enumerate(outcomes[-MAX_OUTCOMES:]))
+    if len(outcomes) > MAX_OUTCOMES:
+        outcomes[: 1 - MAX_OUTCOMES] = _folded(outcomes[: 1 - MAX_OUTCOMES])
+    kept = (msgspec.structs.replace(each, number=number) for number, each in enumerate(outcomes))
     write_atomically(run.result_folder / _file_name(run), msgspec.json.Encoder().encode_lines(kept))
+
+
+def _folded(outcomes: list[Outcome]) -> list[Outcome]:
+    """Returns only the last of these outcomes, with the items that any of them has tried."""
+    if not (runs := [each.reach for each in outcomes if each.reach]):
+        return outcomes[-1:]
+    armed = sorted({pair for run in runs for pair in run.armed})
+    interrupted = sorted({pair for run in runs for pair in run.interrupted})
+    reach = msgspec.structs.replace(runs[-1], armed=tuple(armed), interrupted=tuple(interrupted))
+    return [msgspec.structs.replace(outcomes[-1], reach=reach)]
 
 
 def remove_older_records(folder: Path) -> None:

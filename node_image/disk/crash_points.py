@@ -1,6 +1,6 @@
 """Names the calls that a server makes, so that a search can tell which kinds of call it has interrupted.
 
-A crash point is a call, its file, and what else is at risk, with the digits left out of all names:
+A crash point is a call, its file, and what else is at risk, with the digits and random words left out of names:
 
     sync snap; unsynced: renaming snap/tmp# to snap/#.db
 
@@ -12,6 +12,7 @@ from __future__ import annotations
 import re
 import time
 from collections import deque
+from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from .volume import Volume
@@ -23,6 +24,9 @@ MAX_POINTS: Final = 500
 MAX_TIMES: Final = 50
 _UNSYNCED: Final = "unsynced: "
 _NUMBER: Final = re.compile(r"(?<![a-z])[0-9a-f]*\d[0-9a-f]*(?![a-z])|\d+")
+_LONG_WORD: Final = re.compile(r"[A-Za-z#]{6,}")
+_READABLE: Final = re.compile(r"#?(?:[A-Z]+|(?:[a-z]{2,})?(?:[A-Z][a-z]{2,})*|[a-z]{3,}#[a-z]{3,})#?")
+"""This matches words in capitals, in lower case and in camel case, once their numbers are left out."""
 
 
 class Call(NamedTuple):
@@ -37,14 +41,16 @@ class Call(NamedTuple):
     def is_at(self, point: str) -> bool:
         """Returns whether this is the point's call, if it names one, with at least the point's things unsynced."""
         call, _, unsynced = self.point.partition(_UNSYNCED)
-        wanted_call, _, wanted = point.partition(_UNSYNCED)
+        wanted_call, _, wanted = without_numbers(point).partition(_UNSYNCED)
         if wanted_call and wanted_call.rstrip("; ") != call.rstrip("; "):
             return False
         return not wanted or {*wanted.split(", ")} <= {*unsynced.split(", ")}
 
 
+@lru_cache(maxsize=4096)
 def without_numbers(text: str) -> str:
-    return _NUMBER.sub("#", text)
+    """Replaces numbers, and random names such as those of mkstemp(3), with "#"."""
+    return _LONG_WORD.sub(lambda word: word[0] if _READABLE.fullmatch(word[0]) else "#", _NUMBER.sub("#", text))
 
 
 def describe_call(volume: Volume, name: str, path: str) -> Call:

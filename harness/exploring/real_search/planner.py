@@ -67,13 +67,13 @@ class Planner:
         interval_s = self._scene.space.plan.experiment.nemesis_interval or 0.0
         while length_s > 0 and (episode := self._next_episode()):
             self.count(episode)
-            length_s -= max(interval_s, self._expected_s(episode))
-            episodes.append(episode._replace(steps=[interval_s, *episode.steps]) if episodes else episode)
+            length_s -= interval_s + self._expected_s(episode)
+            episodes.append(episode)
         # A restart wipes out a wrong state in a server's memory, which needs time to show.
         episodes.sort(key=self._restarts_servers)
         for position, staged in enumerate(self._staged_episodes()):
             episodes.insert(2 * position, staged)
-        return episodes
+        return episodes[:1] + [episode._replace(steps=[interval_s, *episode.steps]) for episode in episodes[1:]]
 
     def _next_episode(self) -> Episode | None:
         scene = self._scene

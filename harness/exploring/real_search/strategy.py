@@ -221,4 +221,4 @@ def _calibration(scene: Scene, wait_s: float) -> list[Episode]:
     # The second attempt begins with the second row: some systems fail over only once the leader's process is gone.
     first = CALIBRATION_S.index(wait_s)
     rows = list(islice(cycle(rows), first, first + CALIBRATION_EPISODES))
-    return [row.episode(scene)._replace(family="calibration") for row in rows]
+    return [row.episode(scene) for row in rows]

@@ -6,10 +6,13 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.harness.execution.crash_points import UNSYNCED
+from raftstorm.harness.exploring.real_search.items import ItemList
 from raftstorm.harness.exploring.real_search.log_events import LOG, POINT, STATUS_EVENTS
+from raftstorm.harness.exploring.real_search.reach import Reach
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.timing import calibration_failure, observed
 from raftstorm.harness.exploring.trial import Outcome
@@ -17,6 +20,23 @@ from raftstorm.harness.exploring.trial import Outcome
 MOSTLY_STALLED: Final = 0.85
 SNAPSHOT: Final = "snapshot"
 _SNAPSHOT_WORDS: Final = re.compile(r"(?<!no )snap ?shot(?! isolation)|state transfer|full (re)?sync", re.IGNORECASE)
+
+
+@dataclass
+class FamilyTotal:
+    episodes: int = 0
+    complete: int = 0
+    """In this many episodes, all faults took effect and the trigger fired."""
+    seconds: float = 0.0
+
+
+class ItemRow(NamedTuple):
+    """One event of the list, with the actions that struck at it, and those that only waited for it."""
+
+    event: str
+    situation: str
+    fired: dict[str, int]
+    never_fired: list[str]
 
 
 @dataclass(frozen=True)
@@ -34,17 +54,28 @@ class Reached:
     """For each event, how often each action hit it."""
     crash_points_seen: int
     crash_points_tried: int
+    disk_calls_seen: int
+    """The crash points had this many different pairs of a call and a file."""
+    disk_calls_tried: int
+    families: dict[str, FamilyTotal]
 
     def facts(self) -> list[str]:
-        facts = [
+        episodes = sum(total.episodes for total in self.families.values())
+        return [
+            *([plural(episodes, "episode")] if episodes else []),
             plural(self.elections, "election"),
-            f"{self.writes_during_faults} of {plural(self.writes, 'write')} acknowledged during faults",
+            plural(self.writes, "write"),
             f"{self.stalled_share:.0%} of the time stalled",
-            f"{plural(sum(self.events_seen.values()), 'event')} seen, {len(self.events_interrupted)} interrupted",
         ]
-        if self.crash_points_seen:
-            facts.append(f"{plural(self.crash_points_seen, 'crash point')} seen, {self.crash_points_tried} tried")
-        return facts
+
+    def coverage(self) -> str:
+        """Says how many families of episodes were played, and how many crash points and events were struck at."""
+        figures = {
+            "families of episodes": (sum(total.episodes > 0 for total in self.families.values()), len(self.families)),
+            "crash points by call and file": (self.disk_calls_tried, self.disk_calls_seen),
+            "events": (len(self.events_interrupted), sum(self.events_seen.values())),
+        }
+        return ", ".join(f"{tried} of {known} {what}" for what, (tried, known) in figures.items() if known)
 
 
 def add_up(outcomes: Sequence[Outcome]) -> Reached:
@@ -53,7 +84,7 @@ def add_up(outcomes: Sequence[Outcome]) -> Reached:
     interrupted: dict[str, dict[str, int]] = {}
     for (event, action), count in sorted(Counter(pair for run in runs for pair in run.interrupted).items()):
         interrupted.setdefault(event, {})[action] = count
-    seen = {event for run in runs for event in run.events}
+    seen = {event for run in runs for event in run.events} | interrupted.keys()
     tried_points = {event for event in interrupted if event.startswith(POINT)}
     points = tried_points | {event for event in seen if event.startswith(POINT)}
     return Reached(
@@ -66,7 +97,34 @@ def add_up(outcomes: Sequence[Outcome]) -> Reached:
         events_interrupted={event: actions for event, actions in interrupted.items() if event not in points},
         crash_points_seen=len(points),
         crash_points_tried=len(tried_points),
+        disk_calls_seen=len({point.partition("; ")[0] for point in points}),
+        disk_calls_tried=len({point.partition("; ")[0] for point in tried_points}),
+        families=_family_totals(runs),
     )
+
+
+def _family_totals(runs: Sequence[Reach]) -> dict[str, FamilyTotal]:
+    totals = {family: FamilyTotal() for run in runs for family in run.families}
+    for played in (played for run in runs for played in run.episodes):
+        total = totals.setdefault(played.family, FamilyTotal())
+        total.episodes += 1
+        total.complete += played.complete
+        total.seconds = round(total.seconds + played.seconds, 3)
+    return dict(sorted(totals.items()))
+
+
+def item_rows(outcomes: Sequence[Outcome]) -> list[ItemRow]:
+    """Returns a row for each listed event. Pairs of call and file come first, and log events last."""
+    items = ItemList(observed(outcomes))
+    rows = {}
+    for event in {*items.situations, *(item.event for item in items.armed | items.fired)}:
+        counts = items.situations[event]
+        rows[event] = ItemRow(event, max(counts, key=counts.__getitem__, default=""), {}, [])
+    for item, count in sorted(items.fired.items()):
+        rows[item.event].fired[item.action] = count
+    for item in sorted(items.armed.keys() - items.fired.keys()):
+        rows[item.event].never_fired.append(item.action)
+    return sorted(rows.values(), key=lambda row: (not row.event.startswith(POINT), UNSYNCED in row.event, row.event))
 
 
 def _topic(event: str) -> str:
@@ -88,7 +146,8 @@ def version_notice(outcomes: Sequence[Outcome]) -> str | None:
 def describe_run(outcome: Outcome) -> str:
     """Returns two lines: what the run tried, and what came of it."""
     choices = outcome.choices
-    tried = ["+".join(choices["workload"]), "+".join(choices["nemesis"]) or "no faults", *choices["param"]]
+    faults = plural(sum(outcome.faults.values()), "fault") if outcome.faults else "no faults"
+    tried = ["+".join(choices["workload"]), faults, *choices["param"]]
     verdict = "expected failure" if outcome.expected and not outcome.findings else outcome.verdict.value
     if outcome.shortfalls:
         verdict = f"no anomaly, but too few of: {', '.join(outcome.shortfalls)}"
@@ -123,8 +182,9 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
         yield "the servers logged nothing during the faults, so triggers had no line to wait for. Raise the log level."
     elif space.kinds and not space.actions:
         yield "no trigger was used: they need kill, power, pause or partition faults on local or container nodes."
-    for what, pool, key in (("workloads", space.workloads, "workload"), ("faults", space.kinds, "nemesis")):
-        tried = {name for outcome in outcomes for name in outcome.choices[key]}
-        tried.update(kind for outcome in outcomes for kind in outcome.faults)  # triggers start faults too
-        if untried := [name for name in pool if name not in tried]:
-            yield f"these {what} were not tried: {', '.join(untried)}. Resume the search, or name them with --{key}."
+    tried = {name for outcome in outcomes for name in outcome.choices["workload"]}
+    if untried := [name for name in space.workloads if name not in tried]:
+        yield f"these workloads were not tried: {', '.join(untried)}. Resume the search, or name them with --workload."
+    effective = {kind for outcome in outcomes for kind in outcome.faults}
+    if untried := [name for name in space.kinds if name not in effective]:
+        yield f"these faults have not taken effect: {', '.join(untried)}. Resume the search, or name them with --nemesis."
