@@ -101,6 +101,10 @@ class SessionClient:
         self._search = search or LeaderSearch(nodes)
         self._search.join(self, nodes[0])
 
+    def extend_timeout(self, timeout_s: float) -> None:
+        """Gives the sessions that are opened from now on at least this timeout."""
+        self._timeout_s = max(self._timeout_s, timeout_s)
+
     async def invoke(self, invocation: Invocation) -> Completion:
         if invocation.timeout_s is None:
             return await self._invoke(invocation)

@@ -42,6 +42,8 @@ DOCUMENTED = """
     workloads.guarantees
 """
 """The modules and names that the latest release's manual presents to programs and plug-ins."""
+INTERNAL = "raftstorm.harness.exploring.real_"
+"""The modules that plan searches and shrink runs on real nodes are no interface."""
 
 SIMULATIONS = (
     "--workload register,follower-reads --nemesis all --nodes 3",
@@ -261,7 +263,7 @@ def _modules() -> list[str]:
     root = Path(raftstorm.__file__).parent
     files = [*root.glob("*.py"), *(file for package in root.iterdir() for file in package.glob("**/*.py"))]
     names = (".".join(file.relative_to(root.parent).with_suffix("").parts) for file in files if file.stem != "__main__")
-    return sorted(name.removesuffix(".__init__") for name in names)
+    return sorted(name.removesuffix(".__init__") for name in names if not name.startswith(INTERNAL))
 
 
 def record(release: Path) -> None:

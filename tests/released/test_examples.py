@@ -92,3 +92,10 @@ def test_pytest_fixture(stored: Path) -> None:
     arguments = [sys.executable, "-m", "pytest", "pytest_examples.py"]
     process = subprocess.run(arguments, capture_output=True, text=True, check=False)
     assert "2 passed" in process.stdout, process.stdout
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
+@releases_with("client_program.py")
+def test_client_program(stored: Path) -> None:
+    verdicts = run_with_plug_ins("--cluster local --nodes 1 --system program_system.py --nemesis none")
+    assert verdicts["register: linearizable"] == "valid"

@@ -43,13 +43,14 @@ LOAD: Final[Mapping[str, Sequence[Any]]] = {
     "concurrency": ("3n", "4n"),
     "rate": (300.0, 400.0, 400.0, 600.0),
     "keys": (2, 2, 5, 10),
-    "ops-per-key": (100, 300, 300),
 }
 MIN_RATE: Final = 60.0
 # Successive runs take their values from these cycles, whose lengths have no common factor.
 NODES: Final = (3, 3, 3, 3, 3, 3, 5)
 SYNC_DELAYS_S: Final = (0.005, 0.005, 0.01, 0.0, 0.005)
 """Slow syncs widen the time between a commit and its application."""
+OPS_PER_KEY: Final = (100, 30, 300, 30)
+"""Each indeterminate write leaves more values possible for its key, and few keys that live long are without any."""
 TIMEOUT_FACTORS: Final = (3, 1, 1)
 """A short timeout frees the clients of an absent node. A long one lets them see how it responds on its return."""
 CHANGED_SHARES: Final = (1, 1, 1, 1, 1, 0.5, 1, 1, 1, 0.5, 1, 1, 0)
@@ -208,6 +209,7 @@ class RealStrategy:
         recovery_s = max(LEADER_AFTER_HEAL_S, traits(space.plan.system).startup_timeout_s)
         return choices | {
             "call-timeout": round(timeout_s * TIMEOUT_FACTORS[number % len(TIMEOUT_FACTORS)], 2),
+            "ops-per-key": OPS_PER_KEY[number % len(OPS_PER_KEY)],
             "final-restart": may_crash and rng.random() * timing.failover_s < QUICK_FAILOVER_S,
             "longest-recovery": round(0.9 * recovery_s, 1),
             "judge-time-limit": CHECK_TIMEOUT_S,

@@ -187,4 +187,4 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
         yield f"these workloads were not tried: {', '.join(untried)}. Resume the search, or name them with --workload."
     effective = {kind for outcome in outcomes for kind in outcome.faults}
     if untried := [name for name in space.kinds if name not in effective]:
-        yield f"these faults have not taken effect: {', '.join(untried)}. Resume the search, or name them with --nemesis."
+        yield f"these faults never took effect: {', '.join(untried)}. Resume the search, or name them with --nemesis."

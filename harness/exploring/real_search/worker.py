@@ -168,7 +168,11 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
     families = {episode.name: episode.family for episode in trial.episodes}
     if reach := measure(folder, decode_verdict(verdict).availability.failovers, trial.script, families):
         reach = msgspec.structs.replace(reach, families=tuple(trial.families))
-    reasons = tuple(unknown_reasons(results))
+    reasons, lacking = unknown_reasons(results), shortfalls(results)
+    # The time limit may cut off the last episodes. A later run makes up for them.
+    not_reached = {row["kind"] for row in verdict["faults"] if not row["asked"]}
+    if lacking and not (lacking := {name: count for name, count in lacking.items() if name not in not_reached}):
+        reasons = ()
     outcome = Verdict.INVALID if unexpected else Verdict.UNKNOWN if reasons else Verdict.VALID
     if services := folder.run()["options"]["services"]:  # the run may have corrected a guess about them
         trial = replace(trial, choices={**trial.choices, "services": services})
@@ -178,7 +182,7 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
         expected=tuple(finding for finding in findings if finding.expected),
         reasons=reasons,
         counts=coverage_counts(results),
-        shortfalls=shortfalls(results) if outcome is Verdict.UNKNOWN else {},
+        shortfalls=lacking if outcome is Verdict.UNKNOWN else {},
         faults={row["kind"]: row["effective"] for row in verdict["faults"] if row["effective"]},
         reach=reach,
     )

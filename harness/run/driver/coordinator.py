@@ -61,6 +61,8 @@ LEADER_AFTER_HEAL_S: Final = 20.0
 CATCH_UP_S: Final = 30.0
 """How long healed nodes get to catch up before the final reads."""
 FINAL_READS_S: Final = 30.0
+FINAL_CALL_TIMEOUT_S: Final = 3.0
+"""Final reads on real nodes get at least the default timeout. They may be large, and the verdict needs every one."""
 POLL_INTERVAL_S: Final = 0.05
 
 HEALING: Final = "healing"
@@ -267,6 +269,7 @@ class Coordinator:
             if self._read_back is None:
                 await self.interpreter.run(reads)
             else:
+                await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
                 await self._read_back.run(reads, FINAL_READS_S, self._convergence)
         self.steps[phase].done = True
         diverged = self.states is not None and compare_states(self.states).anomalies  # a restart could hide this

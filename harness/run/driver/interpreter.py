@@ -62,6 +62,7 @@ class Interpreter:
         self.backs_off_first: Final = backs_off_first
         """Records a failure only after its back-off, which the latency then includes. Stored simulations do that."""
         self._call_timeout_ns = round(call_timeout_s * NS)
+        self.extended_timeout_s: float | None = None
         self._threads = [_Thread(self, world, factory, number, log) for number in range(concurrency)]
         if nemesis is not None:
             self._threads.append(_Thread(self, world, factory, concurrency, log, nemesis))
@@ -129,6 +130,12 @@ class Interpreter:
         for thread in self._threads:
             await thread.retire()
             self.freed(thread.number)
+
+    async def extend_timeout(self, timeout_s: float) -> None:
+        """Continues with new clients that have this timeout, if it is longer. Call it between two runs."""
+        if timeout_s * NS > self._call_timeout_ns:
+            self._call_timeout_ns, self.extended_timeout_s = round(timeout_s * NS), timeout_s
+            await self.replace_processes()
 
     async def close(self) -> None:
         for thread in self._threads:
@@ -324,6 +331,8 @@ class _Thread:
             if self._client is None:
                 assert isinstance(self.process, int)
                 self._client = self._factory(self._world, self.process)
+                if (timeout_s := self._interpreter.extended_timeout_s) and hasattr(self._client, "extend_timeout"):
+                    self._client.extend_timeout(timeout_s)
             return await self._client.invoke(invocation), True
         except Exception as error:
             self._log(f"process {self.process} raised in {invocation.f} of {invocation.key}", error)

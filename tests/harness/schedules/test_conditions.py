@@ -95,6 +95,8 @@ def test_a_replay_repeats_only_the_faults_that_began_and_allows_more_time():
         ("end_when = {new_leader = 1}", "true or false"),
         ("begin_when = {served_share = 1}", "less than 1"),
         ('end_when = {timeout = "soon"}', "takes seconds"),
+        ("end_when = {fired = true}", "of a trigger"),
+        ("episode = 3", "takes a name"),
         ("begin_when = {new_leader = true}", "belongs in 'end_when'"),
     ],
 )

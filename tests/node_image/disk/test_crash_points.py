@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from raftstorm.node_image.disk.crash_points import Call, describe_call
+from raftstorm.node_image.disk.crash_points import Call, describe_call, without_numbers
 from raftstorm.node_image.disk.volume import ROOT, Node, Volume
 from tests.node_image.disk.memory_store import MemoryStore
 
@@ -57,3 +57,22 @@ def test_an_outage_tells_which_names_ext4_would_have_kept():
         outage = volume.lose_power(Random(seed))
         outcomes.add((len(outage.names), *outage.kept_by_ext4))
     assert outcomes == {(0,), (1,), (2, "creating synced")}
+
+
+@pytest.mark.parametrize(
+    ("path", "name"),
+    [
+        ("_js_/S-R3F-xKqPzRwB/tav.idx", "_js_/S-R#F-#/tav.idx"),
+        ("_js_/S-R3F-9mQ4tZxA/tav.idx", "_js_/S-R#F-#/tav.idx"),
+        ("meta.tmpk3x9zq_", "meta.#_"),
+        ("version-2/acceptedEpoch.tmp", "version-#/acceptedEpoch.tmp"),
+        ("MANIFEST-000005", "MANIFEST-#"),
+        ("ib_logfile0", "ib_logfile#"),
+    ],
+)
+def test_random_names_are_left_out_and_words_stay(path, name):
+    assert without_numbers(path) == without_numbers(name) == name
+
+
+def test_a_point_that_an_earlier_release_stored_still_matches():
+    assert Call("sync", "", without_numbers("sync RocksDB/7.log")).is_at("sync RocksDB/#.log")

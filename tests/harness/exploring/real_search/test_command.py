@@ -11,6 +11,7 @@ import pytest
 
 from raftstorm.harness.backends.local import run_directories
 from tests.command import RUN_NAME, command
+from tests.end_to_end.processes import run
 from tests.harness.exploring.real_search import compacting
 
 pytestmark = [
@@ -47,12 +48,15 @@ def printed(output, verb):
 
 
 def test_a_bug_behind_a_threshold_is_found_after_resuming_and_replays(capsys):
-    code, out, err = invoke(capsys, "explore", "raftstorm.toml", "--runs=1", f"--name={RUN_NAME}", "--json")
+    system = Path("system.py").read_text()
+    Path("system.py").write_text(system.replace("safe=(2,)", "safe=()"))
+    code, out, err = run(Path.cwd(), "explore", "raftstorm.toml", "--runs=1", f"--name={RUN_NAME}", "--json")
     first = json.loads(out)
     assert code != 1, err
     assert first["reached"]["writes"] > 0
     assert "no snapshot was seen" in first["warnings"][0]
 
+    Path("system.py").write_text(system)
     code, out, err = invoke(capsys, *printed(err, "explore"), "--runs=1")
     assert code == 1, out + err
     assert "run 1: set, no faults, threshold=2\n" in err
@@ -77,6 +81,34 @@ def test_bad_input_creates_no_search(capsys, arguments, message):
     assert code == 3
     assert message in err
     assert not Path("results/explore").exists()
+
+
+PLUGINS = """
+from dataclasses import replace
+from raftstorm.harness import plugins
+
+FAULT = replace(plugins.load("fault", "pause"), name="nap")
+WORKLOAD = replace(plugins.load("workload", "set"), name="bag")
+"""
+
+
+def test_a_fault_and_a_workload_from_a_file_reach_the_worker_also_after_resuming(capsys):
+    Path("own.py").write_text(PLUGINS)
+    options = ["--nemesis=own.py:FAULT", "--workload=own.py:WORKLOAD", "--param=threshold=99999", "--time-limit=3"]
+    code, out, err = invoke(capsys, "explore", "raftstorm.toml", *options, "--runs=1", "--seed=1")
+    assert code == 0, out + err
+    code, out, err = invoke(capsys, *printed(out, "explore"), "--runs=1", "--json")
+    assert "run 1: bag, " in err
+    assert (code, json.loads(out)["faults"]["nap"] >= 2) == (0, True)
+
+
+def test_final_reads_may_take_longer_than_the_timeout(capsys):
+    system = Path("system.py")
+    system.write_text(system.read_text().replace("lambda key: ", "lambda key: __import__('time').sleep(0.5) or "))
+    invoke(capsys, "run", "raftstorm.toml", "--call-timeout=0.3", f"--name={RUN_NAME}")
+    events = map(json.loads, Path("results/runs/latest/history.jsonl").read_text().splitlines())
+    reads = [event["type"] for event in events if event["f"] == "read" and event["type"] != "invoke"]
+    assert (reads[0], reads[-1]) == ("fail", "ok")
 
 
 def test_a_cluster_that_does_not_start_is_no_finding(capsys):

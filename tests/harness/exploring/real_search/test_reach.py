@@ -2,7 +2,8 @@
 
 import json
 
-from raftstorm.harness.exploring.real_search.reach import ANY_TIME, CUT, Attempt, measure
+from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, STEADY, Played, measure
+from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.results.storage.store import create
 from raftstorm.results.storage.stored_verdict import Failover
 
@@ -58,19 +59,23 @@ def test_an_isolated_leader_is_replaced_and_then_gets_a_snapshot(tmp_path):
     )
     (folder.path / "nodes/n1").mkdir()
     (folder.path / "nodes/n1/node.log").write_text(
-        "2026-01-01T00:00:01.000Z compacted 5 entries\n2026-01-01T00:00:06.500Z installing snapshot 12 from n2\n"
+        "2026-01-01T00:00:01.000Z compacted 5 entries\n2026-01-01T00:00:02.900Z voting\n"
+        "2026-01-01T00:00:06.500Z installing snapshot 12 from n2\n"
         "2026-01-01T00:00:11.000Z shutting down\n"
     )
 
-    reach = measure(folder, [Failover(fault="f1", failover_ms=1000)], {"f1": "isolate-leader"})
+    names = ("isolate", "strike", "", "never begun")
+    script = Script(tuple(ScriptedFault(at_s, at_s + 1, "any", episode=name) for at_s, name in enumerate(names)))
+    reach = measure(folder, [Failover(fault="f1", failover_ms=1000)], script, dict.fromkeys(names, "family"))
 
     assert (reach.seconds, reach.stalled_s, reach.elections, reach.failovers_s) == (10, 1, 1, (1,))
     assert (reach.writes, reach.writes_during_faults, reach.latency_s) == (901, 301, 0.002)
     assert reach.events == {
-        "log compacted.*entries": {ANY_TIME: 1},
-        "log installing snapshot.*from": {CUT: 1},
-        "elected": {CUT: 1},
-        "step-down": {CUT: 1},
+        "log compacted.*entries": {STEADY: 1},
+        "log voting": {ELECTION: 1},
+        "log installing snapshot.*from": {CATCH_UP: 1},
+        "elected": {ELECTION: 1},
+        "step-down": {ELECTION: 1},
     }
-    assert reach.attempts == (Attempt("partition", "isolate-leader", False, 4.007, 0.997, (0, 1, 2)),)
+    assert reach.episodes == (Played("family", "isolate", 5, True), Played("family", "strike", 2.995, False))
     assert (reach.armed, reach.interrupted) == ((("elected", "kill"), ("log never", "kill")), (("elected", "kill"),))

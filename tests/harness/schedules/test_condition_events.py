@@ -1,0 +1,63 @@
+"""Conditions on a sharded cluster and on triggers, in virtual time with scripted events."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.harness.nemesis.commands import End
+from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.run.driver.conditions import ConditionalSchedule
+from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.world.virtual import VirtualWorld
+
+NODES = ["n1", "n2", "n3"]
+
+
+def seconds_until_healed(fault, faults, leaders_at=lambda second: {}):
+    """n2 serves a write each second. `faults` has the id and the value of what the nemesis records at some seconds."""
+    world, sent_s = VirtualWorld(0), {}
+
+    def group_statuses():
+        return {group: {node: SimpleNamespace(role="leader")} for group, node in leaders_at(world.now() / 1e9).items()}
+
+    leadership = SimpleNamespace(group_statuses=group_statuses)
+    monitor = SimpleNamespace(view=dict, leadership=leadership, poll_faster=lambda seconds: None)
+    player = ConditionalSchedule(world, monitor, lambda command: sent_s.setdefault(type(command), world.now() / 1e9))
+
+    def record(**fields):
+        for type in (EventType.INVOKE, EventType.OK):
+            player.observe(Event(index=0, time=world.now(), type=type, **fields))
+
+    async def main():
+        playing = world.spawn(player.play(Script((fault,)).commands()), name="schedule")
+        for second in range(1, 90):
+            await world.sleep(1)
+            record(process=0, f="write", value=1, node="n2")
+            if second in faults:
+                record(process=NEMESIS, f="any", fault=faults[second][0], value=faults[second][1], effects=["any"])
+        playing.cancel()
+
+    world.run(main())
+    return round(sent_s[End])
+
+
+@pytest.mark.parametrize(("group", "expected_s"), [({"group": "a"}, 10), ({}, 5)])
+def test_an_isolated_leader_returns_once_its_group_has_failed_over_although_every_node_leads(group, expected_s):
+    def leaders_at(second):
+        return {"a": "n1" if second < 10 else "n2", "b": "n2", "c": "n3", "d": "n1" if second < 5 else "n3"}
+
+    fault = ScriptedFault(0, 0.1, "partition", "isolate-leader", end_when=Condition(2, new_leader=True, timeout_s=70))
+    begun = {"action": "begin", "targets": NODES, "groups": [NODES[:1], NODES[1:]], **group}
+    assert seconds_until_healed(fault, {1: ("f1", begun)}, leaders_at) == expected_s
+
+
+@pytest.mark.parametrize(("actions", "expected_s"), [([], 3), ([(2, 9)], 12), ([(2, 9), (11, 20)], 20)])
+def test_a_trigger_stays_armed_for_each_step_and_lets_its_actions_finish(actions, expected_s):
+    fault = ScriptedFault(0, 0.1, "trigger", exact={"steps": [{}, {}]}, end_when=Condition(fired=True, timeout_s=3))
+    faults = {
+        second: (f"f1-{number}", {"action": action, "triggered_by": "f1"})
+        for number, seconds in enumerate(actions, start=1)
+        for second, action in zip(seconds, ("begin", "end"), strict=True)
+    }
+    assert seconds_until_healed(fault, faults) == expected_s
