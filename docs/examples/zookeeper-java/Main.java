@@ -13,6 +13,14 @@ public class Main {
     static final Map<Long, Session> sessions = new ConcurrentHashMap<>();
     static final ExecutorService pool = Executors.newCachedThreadPool();
 
+    static void write(ZooKeeper zk, String path, byte[] data) throws Exception {
+        try {
+            zk.create(path, data, ZooDefs.Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT);
+        } catch (KeeperException.NodeExistsException exists) {
+            zk.setData(path, data, -1);
+        }
+    }
+
     static Object perform(JsonObject r) throws Exception {
         long client = r.get("client").getAsLong();
         Session session = sessions.get(client);
@@ -33,17 +41,11 @@ public class Main {
                 if (sessions.remove(client) != null) pool.submit(() -> session.zk.close(1000));
             }
             case "read" -> {
-                session.zk.setData("/", new byte[0], -1); // a write goes through a quorum; sync() does not
+                write(session.zk, "/barrier", new byte[0]); // a write goes through a quorum; sync() does not
                 if (session.zk.exists(path, false) == null) return null;
                 return JsonParser.parseString(new String(session.zk.getData(path, false, null)));
             }
-            case "write" -> {
-                try {
-                    session.zk.create(path, bytes(r, "value"), ZooDefs.Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT);
-                } catch (KeeperException.NodeExistsException exists) {
-                    session.zk.setData(path, bytes(r, "value"), -1);
-                }
-            }
+            case "write" -> write(session.zk, path, bytes(r, "value"));
             case "cas" -> {
                 var stat = new Stat();
                 if (!Arrays.equals(session.zk.getData(path, false, stat), bytes(r, "expected"))) return false;

@@ -20,7 +20,7 @@ class ZooKeeper(Client):
 
     def read(self, key, mode):
         if mode == "linearizable":
-            self.zk.set("/", b"")  # a write goes through a quorum; sync() does not
+            self.write("barrier", 0)  # a write goes through a quorum; sync() does not
         data = self.zk.exists(key) and self.zk.get(key)[0]
         return int(data) if data else None
 
