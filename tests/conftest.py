@@ -33,6 +33,13 @@ settings.load_profile("raftstorm")
 
 NEEDS = ("docker", "processes", "heavy", "slow")
 """A test is `quick` unless it has one of these markers or uses a browser. pyproject.toml describes them."""
+DEFAULT_MARKERS = "quick or smoke"
+
+
+def selected_markers(config: pytest.Config) -> str:
+    """A bare `pytest` runs the quick tests and the smoke tests. With a path or -k, it leaves out only the slow ones."""
+    is_bare = config.args_source is not config.ArgsSource.ARGS and not config.option.keyword
+    return config.option.markexpr or (DEFAULT_MARKERS if is_bare else "not slow")
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Scheduling | None:
@@ -40,11 +47,12 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Schedul
 
 
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
-    return worker_count(waiting=0 if config.getoption("markexpr") == "quick" else 2)
+    return worker_count(waiting=0 if selected_markers(config) in ("quick", DEFAULT_MARKERS) else 2)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     tune_process()
+    config.option.markexpr = selected_markers(config)
     if (worker := getattr(config, "workerinput", None)) is not None:
         lower_priority(worker["workerid"])
 

@@ -79,6 +79,7 @@ def timeline(folder: Path, name: str) -> tuple[list[Any], list[Any]]:
     return [(fault.kind, fault.exact) for fault in script.faults], [timed.command for timed in script.timed_commands]
 
 
+@pytest.mark.smoke
 def test_a_manual_run_is_checked_and_exported(session: Session) -> None:
     assert re.match(r"n\d killed, pid \d+ \(h1, for 1 s\)", session.done("kill", "leader", "--for", "1s"))
     assert "n1" in session.done("cut", "n1", "n2", "--hold")

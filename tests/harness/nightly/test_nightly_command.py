@@ -60,6 +60,7 @@ def journal() -> list[JournalEntry]:
     return read_entries(path, JournalEntry)
 
 
+@pytest.mark.smoke
 def test_simulated_and_real_cells(capsys: pytest.CaptureFixture[str]) -> None:
     assert nightly(SIMULATED.format(name="quick", runs=2) + REAL + CANARY, "--json") == 0
     response = json.loads(capsys.readouterr().out.splitlines()[-1])

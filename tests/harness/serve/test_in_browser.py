@@ -65,6 +65,7 @@ def test_reconnecting_does_not_duplicate_events(page: Page, tmp_path: Path) -> N
         expect(page.locator("#events li")).to_have_count(1)
 
 
+@pytest.mark.smoke
 def test_a_run_is_read_and_commented(browser: Browser, server: Served, runs: Path) -> None:
     (runs / "stale" / "report.html").write_text(REPORT)
     with opened(browser, viewport={"width": 1280, "height": 800}) as page, opened(browser) as colleague:
