@@ -11,11 +11,11 @@ discards some or all of the unsynced data.
 - Directory entries are separate from file content. A create, rename or unlink is durable only after an fsync of the
   directory, so syncing just the file may leave it unreachable. A prefix of the unsynced directory changes survives.
 
-**After a failed sync** the unsynced data is gone and the next sync succeeds. Real kernels do the same, so a server that
-simply retries relies on data that no longer exists.
+**After a failed sync** the data stays readable, but its pages count as clean, as in Linux. The next sync succeeds
+without writing them, and a power failure loses them unless they have been changed and synced again.
 
 This package knows nothing about Raft or any particular server. Reading order: `unsynced_changes` (of one file),
 `namespace` (directory entries), `backing_store`, `volume` (all together, with crashes), `corruption`, `crash_points`
 and `held_calls` (faults at one call), `filesystem` (FUSE requests and their faults), `control` (the control socket),
-`__main__`. The script node_image/bin/node-disk is its client.
+`fuse` and `event_loop`, `__main__`. The script node_image/bin/node-disk is its client.
 """

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
-from typing import Protocol
+from typing import Final, Protocol
 
 from .namespace import Inode
 from .unsynced_changes import Change, Resize
+
+MAX_OPEN_FILES: Final = 16
+"""A database has thousands of files, and Docker Engine 29 allows a process 1,024 descriptors."""
 
 
 class Store(Protocol):
@@ -29,39 +32,39 @@ class Store(Protocol):
 class FolderStore:
     """A store that keeps each inode in a file of a real directory. Its methods raise OSError if the real disk fails.
 
-    It never syncs, because the real disk keeps its power.
-    No file stays open: a database has thousands, and Docker Engine 29 allows a process 1,024 descriptors."""
+    It never syncs, because the real disk keeps its power."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = str(folder)
+        self._files: dict[Inode, int] = {}
 
     def size(self, inode: Inode) -> int:
-        with self._open(inode) as file:
-            return os.fstat(file).st_size
+        return os.fstat(self._open(inode)).st_size
 
     def read(self, inode: Inode, offset: int, size: int) -> bytes:
-        with self._open(inode) as file:
-            return os.pread(file, size, offset)
+        return os.pread(self._open(inode), size, offset)
 
     def apply(self, inode: Inode, changes: Sequence[Change]) -> None:
-        with self._open(inode) as file:
-            for change in changes:
-                if isinstance(change, Resize):
-                    os.ftruncate(file, change.size)
-                else:
-                    _write_all(file, change.data, change.offset)
+        file = self._open(inode)
+        for change in changes:
+            if isinstance(change, Resize):
+                os.ftruncate(file, change.size)
+            else:
+                _write_all(file, change.data, change.offset)
 
     def remove(self, inode: Inode) -> None:
+        if inode in self._files:
+            os.close(self._files.pop(inode))
         with suppress(FileNotFoundError):
             os.unlink(self._path(inode))
 
-    @contextmanager
-    def _open(self, inode: Inode) -> Iterator[int]:
-        file = os.open(self._path(inode), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        try:
-            yield file
-        finally:
-            os.close(file)
+    def _open(self, inode: Inode) -> int:
+        if inode not in self._files:
+            if len(self._files) == MAX_OPEN_FILES:
+                oldest = next(iter(self._files))
+                os.close(self._files.pop(oldest))
+            self._files[inode] = os.open(self._path(inode), os.O_RDWR | os.O_CREAT, 0o600)
+        return self._files[inode]
 
     def _path(self, inode: Inode) -> str:
         return f"{self._folder}/{inode}"

@@ -22,15 +22,17 @@ from __future__ import annotations
 
 import json
 import os
+import select
+import socket
+import time
 from contextlib import suppress
 from dataclasses import asdict
 from random import Random
 from typing import Any, Final
 
-import trio
-
 from .corruption import VolumeDamage, damage, repair
 from .crash_points import Call, Occurrences
+from .event_loop import EventLoop
 from .filesystem import Faults, FileSystem, PowerCutTrigger, SyncStats
 from .held_calls import Watch
 
@@ -42,29 +44,42 @@ a change cleanly, although a trigger may have waited long for that sync."""
 
 
 class Control:
-    def __init__(self, filesystem: FileSystem) -> None:
+    def __init__(self, loop: EventLoop, filesystem: FileSystem) -> None:
+        self._loop = loop
         self._disk = filesystem
         self._damages: list[VolumeDamage] = []
 
-    async def serve(self, path: str) -> None:
-        """Serves control commands forever. The socket appears at `path` only once it is ready to accept them."""
-        listening = trio.socket.socket(trio.socket.AF_UNIX, trio.socket.SOCK_STREAM)
-        await listening.bind(path + ".new")
-        listening.listen(16)
+    def listen(self, path: str) -> None:
+        """Starts serving commands. The socket appears at `path` only once it is ready to accept them."""
+        listening = socket.socket(socket.AF_UNIX)
+        listening.bind(path + ".new")
+        listening.listen(128)
         os.replace(path + ".new", path)
-        await trio.serve_listeners(self._handle, [trio.SocketListener(listening)])
+        self._loop.on_ready(listening.fileno(), lambda: self._loop.start(self._handle(listening.accept()[0])))
 
-    async def _handle(self, stream: trio.SocketStream) -> None:
+    async def _handle(self, connection: socket.socket) -> None:
         """Handles one connection. An invalid command gets an error response."""
-        async with stream:
+        # The client may have timed out or been cancelled. An exception here would end the whole file system.
+        with connection, suppress(OSError):
+            connection.setblocking(False)
             try:
-                command = json.loads(await _read_line(stream))
-                response = await self._execute(command)
-            except (ValueError, KeyError, TypeError, OSError, trio.BrokenResourceError) as error:
+                response = await self._execute(json.loads(await self._read_line(connection)))
+            except (ValueError, KeyError, TypeError, OSError) as error:
                 response = {"error": str(error) or type(error).__name__}
-            # The client may have timed out or been cancelled. An exception here would end the whole file system.
-            with suppress(trio.BrokenResourceError), trio.move_on_after(5):
-                await stream.send_all(json.dumps(response).encode() + b"\n")
+            unsent = json.dumps(response).encode() + b"\n"
+            while unsent:
+                await self._loop.wait_ready(connection.fileno(), select.POLLOUT)
+                unsent = unsent[connection.send(unsent) :]
+
+    async def _read_line(self, connection: socket.socket) -> bytes:
+        received = b""
+        while not received.endswith(b"\n"):
+            await self._loop.wait_ready(connection.fileno(), select.POLLIN)
+            part = connection.recv(65536)
+            if not part:
+                raise ValueError("the command is incomplete")
+            received += part
+        return received
 
     async def _execute(self, command: dict[str, Any]) -> dict[str, Any]:
         match command.pop("do"):
@@ -108,6 +123,7 @@ class Control:
             "syncs": syncs.count,
             "syncs_failed": syncs.failed,
             "slowest_sync_s": round(syncs.slowest_s, 6),
+            "unsupported_ages_s": {call: time.monotonic() - at for call, at in self._disk.unsupported.items()},
         }
 
     def _set(self, **faults: Any) -> dict[str, Any]:
@@ -123,8 +139,7 @@ class Control:
         triggered, held = False, self._disk.calls.held
         if deferred:
             self._disk.trigger = trigger = PowerCutTrigger(pid, rng, after or 0, tear)
-            with trio.move_on_after(within_s):
-                await trigger.fired.wait()
+            await trigger.fired.wait(within_s)
             triggered = self._disk.trigger is not trigger
             if not triggered:
                 self._disk.lose_power(pid, rng, tear=tear)
@@ -151,13 +166,3 @@ class Control:
 
 def _describe(call: Call | None) -> dict[str, Any]:
     return {} if call is None else {"call": call.name, "path": call.path, "point": call.point}
-
-
-async def _read_line(stream: trio.SocketStream) -> bytes:
-    received = b""
-    while not received.endswith(b"\n"):
-        part = await stream.receive_some(65536)
-        if not part:
-            raise ValueError("the command is incomplete")
-        received += part
-    return received

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections import deque
+from collections import defaultdict, deque
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
@@ -66,12 +66,12 @@ class Occurrences:
 
     def __init__(self) -> None:
         self._counts: dict[str, int] = {}
-        self._times: dict[str, deque[float]] = {}
+        self._times: dict[str, deque[float]] = defaultdict(lambda: deque(maxlen=MAX_TIMES))
 
     def add(self, point: str) -> None:
         if point in self._counts or len(self._counts) < MAX_POINTS:
             self._counts[point] = self._counts.get(point, 0) + 1
-            self._times.setdefault(point, deque(maxlen=MAX_TIMES)).append(time.monotonic())
+            self._times[point].append(time.monotonic())
 
     def to_json(self) -> list[dict[str, Any]]:
         """Times are given as ages, because the harness may have another clock."""

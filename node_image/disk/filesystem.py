@@ -12,16 +12,13 @@ import errno
 import os
 import stat
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass, field
 from random import Random
-from typing import Any, Final
+from typing import Final, NoReturn
 
-import pyfuse3
-import trio
-
+from . import fuse
 from .crash_points import WRITE, Occurrences, describe_call
+from .event_loop import Event, sleep
 from .held_calls import HeldCalls
 from .namespace import Inode
 from .processes import kill_server
@@ -34,7 +31,8 @@ fault without touching the server's data.
 PROBE: Final[Inode] = 1 << 62
 SYNC_JITTER: Final = (0.8, 1.2)
 """The range of the random factor applied to the delay of a slow sync."""
-BLOCK_BYTES: Final = 4096
+KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE = 1, 2, 16
+RENAME_NOREPLACE, RENAME_EXCHANGE = 1, 2
 WRITE_THROUGH: Final = os.O_DIRECT | os.O_DSYNC
 """The kernel follows a write to an O_SYNC or O_DSYNC file with a sync request, except for asynchronous direct I/O."""
 
@@ -60,7 +58,7 @@ class PowerCutTrigger:
     rng: Random
     left: int
     tear: bool
-    fired: trio.Event = field(default_factory=trio.Event)
+    fired: Event = field(default_factory=Event)
 
 
 @dataclass
@@ -72,11 +70,17 @@ class SyncStats:
     slowest_s: float = 0.0
 
 
-class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
-    """The FUSE request handlers of the faulty disk, with the method names that pyfuse3 requires."""
+@dataclass
+class _Handle:
+    inode: Inode
+    error: int | None
+    """Linux reports a failure to store a file's pages once to each of its descriptors, at their next sync."""
+
+
+class FileSystem:
+    """The FUSE request handlers of the faulty disk, with the names and arguments that `fuse` lists."""
 
     def __init__(self, volume: Volume, store_path: str) -> None:
-        super().__init__()
         self.volume = volume
         self.faults = Faults()
         self.syncs = SyncStats()
@@ -87,13 +91,15 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         self.trigger: PowerCutTrigger | None = None
         self.outage: Outage | None = None
         """The most recent power failure."""
+        self.unsupported: dict[str, float] = {}
+        """When each call was last refused that a real file system would have served."""
         self._store_path = store_path
         self._rng = Random()
-        self._handles: dict[int, Inode] = {}
-        """The inode of each open file handle."""
-        self._write_through: set[int] = set()
+        self._handles: dict[int, _Handle] = {}
         self._last_handle = 0
-        self._probe = b""
+        self._listings: dict[int, list[tuple[bytes, Inode, int]]] = {}
+        self._unreported: dict[Inode, int] = {}
+        """The errors that no descriptor has received yet, and that new descriptors therefore inherit."""
 
     def lose_power(self, pid: int, rng: Random, *, tear: bool = False) -> Outage:
         """Kills the server, discards unsynced data and switches the disk off."""
@@ -102,6 +108,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         self.calls.release_all()
         trigger, self.trigger = self.trigger, None
         self._handles.clear()
+        self._unreported.clear()
         self.outage = self.volume.lose_power(rng, tear=tear)
         if trigger is not None:
             trigger.fired.set()
@@ -109,194 +116,252 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
 
     # Names
 
-    async def lookup(self, parent_inode: Inode, name: bytes, ctx: Any = None) -> Any:
-        with self._errors():
-            if (parent_inode, name) == (ROOT, PROBE_NAME):
-                return self._attributes(PROBE)
-            return self._attributes(self.volume.lookup(parent_inode, name))
+    async def lookup(self, folder: Inode, name: bytes) -> bytes:
+        inode = PROBE if (folder, name) == (ROOT, PROBE_NAME) else self.volume.lookup(folder, name)
+        return self._attributes(inode, as_entry=True)
 
-    async def getattr(self, inode: Inode, ctx: Any = None) -> Any:
-        with self._errors():
-            return self._attributes(inode)
+    async def create(self, folder: Inode, mode: int, name: bytes, uid: int, gid: int) -> bytes:
+        entry = await self._make(folder, name, Node(mode, uid, gid))
+        return entry + await self.open(self.volume.lookup(folder, name))
 
-    async def create(self, parent_inode: Inode, name: bytes, mode: int, flags: int, ctx: Any) -> tuple[Any, Any]:
-        with self._errors():
-            await self._before_change("create", parent_inode, name)
-            inode = self.volume.create(parent_inode, name, self._node(mode, ctx))
-            return self._opened(inode, flags), self._attributes(inode)
+    async def mknod(self, folder: Inode, mode: int, name: bytes, uid: int, gid: int) -> bytes:
+        _fail_if(stat.S_ISCHR(mode) or stat.S_ISBLK(mode), errno.EPERM)
+        return await self._make(folder, name, Node(mode, uid, gid))
 
-    async def mknod(self, parent_inode: Inode, name: bytes, mode: int, rdev: int, ctx: Any) -> Any:
-        if not stat.S_ISREG(mode):
-            raise pyfuse3.FUSEError(errno.EPERM)
-        return await self._make(parent_inode, name, mode, ctx)
+    async def mkdir(self, folder: Inode, mode: int, name: bytes, uid: int, gid: int) -> bytes:
+        inherited = self.volume.node(folder).mode & stat.S_ISGID
+        return await self._make(folder, name, Node(mode | stat.S_IFDIR | inherited, uid, gid))
 
-    async def mkdir(self, parent_inode: Inode, name: bytes, mode: int, ctx: Any) -> Any:
-        return await self._make(parent_inode, name, mode | stat.S_IFDIR, ctx)
+    async def symlink(self, folder: Inode, name: bytes, target: bytes, uid: int, gid: int) -> bytes:
+        return await self._make(folder, name, Node(stat.S_IFLNK | 0o777, uid, gid, size=len(target), target=target))
 
-    async def _make(self, folder: Inode, name: bytes, mode: int, ctx: Any) -> Any:
-        with self._errors():
-            await self._before_change("create", folder, name)
-            return self._attributes(self.volume.create(folder, name, self._node(mode, ctx)))
+    async def readlink(self, inode: Inode) -> bytes:
+        return self.volume.node(inode).target
 
-    async def link(self, inode: Inode, new_parent_inode: Inode, new_name: bytes, ctx: Any) -> Any:
-        with self._errors():
-            await self._before_change("create", new_parent_inode, new_name)
-            self.volume.link(inode, new_parent_inode, new_name)
-            return self._attributes(inode)
+    async def _make(self, folder: Inode, name: bytes, node: Node) -> bytes:
+        await self._before_change("create", folder, name, needs_space=True)
+        parent = self.volume.node(folder)
+        node.mtime_ns = parent.mtime_ns
+        if parent.mode & stat.S_ISGID:
+            node.gid = parent.gid
+        return self._attributes(self.volume.create(folder, name, node), as_entry=True)
 
-    async def unlink(self, parent_inode: Inode, name: bytes, ctx: Any) -> None:
-        with self._errors():
-            await self._before_change("remove", parent_inode, name, grows=False)
-            self.volume.unlink(parent_inode, name)
+    async def link(self, folder: Inode, inode: Inode, name: bytes) -> bytes:
+        await self._before_change("create", folder, name, needs_space=True)
+        self.volume.link(inode, folder, name)
+        return self._attributes(inode, as_entry=True)
 
-    async def rmdir(self, parent_inode: Inode, name: bytes, ctx: Any) -> None:
-        with self._errors():
-            await self._before_change("remove", parent_inode, name, grows=False)
-            self.volume.rmdir(parent_inode, name)
+    async def unlink(self, folder: Inode, name: bytes) -> None:
+        await self._before_change("remove", folder, name)
+        self.volume.unlink(folder, name)
 
-    async def rename(
-        self, parent_inode_old: Inode, name_old: bytes, parent_inode_new: Inode, name_new: bytes, flags: int, ctx: Any
-    ) -> None:
-        if flags:  # RENAME_NOREPLACE and RENAME_EXCHANGE, which many file systems reject too
-            raise pyfuse3.FUSEError(errno.EINVAL)
-        with self._errors():
-            await self._before_change("rename", parent_inode_new, name_new, grows=False)
-            self.volume.rename(parent_inode_old, name_old, parent_inode_new, name_new)
+    async def rmdir(self, folder: Inode, name: bytes) -> None:
+        await self._before_change("remove", folder, name)
+        self.volume.rmdir(folder, name)
 
-    async def opendir(self, inode: Inode, ctx: Any) -> int:
-        return inode
+    async def rename(self, folder: Inode, to_folder: Inode, name: bytes, to_name: bytes) -> None:
+        await self.rename2(folder, to_folder, 0, name, to_name)
 
-    async def readdir(self, fh: int, start_id: int, token: Any) -> None:
-        """Lists a directory.
+    async def rename2(self, folder: Inode, to_folder: Inode, flags: int, name: bytes, to_name: bytes) -> None:
+        """Renames or exchanges. The kernel has already enforced RENAME_NOREPLACE, and keeps both directories locked."""
+        if flags & ~(RENAME_NOREPLACE | RENAME_EXCHANGE):
+            self._refuse("RENAME_WHITEOUT")
+        await self._before_change("rename", to_folder, to_name)
+        move = self.volume.exchange if flags & RENAME_EXCHANGE else self.volume.rename
+        move(folder, name, to_folder, to_name)
+        self.volume.node(folder).mtime_ns = time.time_ns()
 
-        Inodes serve as entry ids, so that a listing resumes correctly after concurrent changes.
-        """
-        with self._errors():
-            for name, inode in self.volume.entries(fh):
-                if inode > start_id and not pyfuse3.readdir_reply(token, name, self._attributes(inode), inode):
-                    return
+    async def readdir(self, folder: Inode, handle: int, start: int, max_bytes: int) -> bytes:
+        """Lists a directory as it was at the first request, so that concurrent changes do not shift the positions."""
+        if start == 0 or handle not in self._listings:
+            entries = [(b".", folder), (b"..", self.volume.lookup(folder, b"..")), *self.volume.entries(folder)]
+            self._listings[handle] = [(name, inode, self.volume.node(inode).mode) for name, inode in entries]
+        return fuse.encode_listing(self._listings[handle], start, max_bytes)
 
     # Content
 
-    async def open(self, inode: Inode, flags: int, ctx: Any) -> Any:
-        with self._errors():
-            if flags & os.O_TRUNC and inode != PROBE:
-                await self._before_change("truncate", inode, grows=False)
-                self.volume.resize(inode, 0)
-            return self._opened(inode, flags)
+    async def open(self, inode: Inode) -> bytes:
+        if inode != PROBE:
+            self.volume.opened(inode)
+        self._last_handle += 1
+        self._handles[self._last_handle] = _Handle(inode, self._unreported.get(inode))
+        return fuse.OPENED.pack(self._last_handle, fuse.OPEN_UNCACHED if inode == PROBE else 0)
 
-    async def read(self, fh: int, off: int, size: int) -> bytes:
-        with self._errors():
-            self._fail_if(self.faults.read_fails, errno.EIO)
-            inode = self._inode(fh)
-            return self._probe[off : off + size] if inode == PROBE else self.volume.read(inode, off, size)
-
-    async def write(self, fh: int, off: int, buf: bytes) -> int:
-        with self._errors():
-            inode = self._inode(fh)
-            await self._before_change(WRITE, inode)
-            if inode == PROBE:
-                self._probe = buf
-            else:
-                self.volume.write(inode, off, buf)
-                self.volume.node(inode).mtime_ns = time.time_ns()
-                if fh in self._write_through:
-                    self._make_durable(inode)
-            return len(buf)
-
-    async def setattr(self, inode: Inode, attr: Any, fields: Any, fh: int | None, ctx: Any) -> Any:
-        with self._errors():
-            if fields.update_size and inode != PROBE:
-                await self._before_change("truncate", inode, grows=attr.st_size > self.volume.node(inode).size)
-                self.volume.resize(inode, attr.st_size)
-            if inode != PROBE:
-                self._update_attributes(self.volume.node(inode), attr, fields)
-            return self._attributes(inode)
-
-    async def flush(self, fh: int) -> None:
-        """Does nothing, because closing a file does not make its data durable."""
-
-    async def release(self, fh: int) -> None:
-        self._write_through.discard(fh)
-        inode = self._handles.pop(fh, None)
-        if inode is not None and inode != PROBE:
+    async def release(self, inode: Inode, handle: int) -> None:
+        self._listings.pop(handle, None)
+        if self._handles.pop(handle, None) is not None:
             self.volume.closed(inode)
 
-    async def statfs(self, ctx: Any) -> Any:
-        real, stats = os.statvfs(self._store_path), pyfuse3.StatvfsData()
-        for name in ("f_bsize", "f_frsize", "f_blocks", "f_files", "f_ffree", "f_favail", "f_namemax"):
-            setattr(stats, name, getattr(real, name))
-        stats.f_bfree = 0 if self.faults.no_space else real.f_bfree
-        stats.f_bavail = 0 if self.faults.no_space else real.f_bavail
-        return stats
+    async def read(self, inode: Inode, handle: int, offset: int, size: int) -> bytes:
+        _fail_if(self.faults.read_fails or handle not in self._handles, errno.EIO)
+        return b"" if inode == PROBE else self.volume.read(inode, offset, size)
+
+    async def write(self, inode: Inode, handle: int, offset: int, origin: int, flags: int, data: bytes) -> bytes:
+        if origin & fuse.WRITE_FROM_CACHE:
+            await self._write_mapped_pages(inode, handle, offset, data)
+        elif inode == PROBE:
+            self._check_writable(needs_space=True)
+        else:
+            _fail_if(handle not in self._handles, errno.EIO)
+            await self._before_change(WRITE, inode)
+            _fail_if(self.faults.no_space and self.volume.needs_space(inode, offset, len(data)), errno.ENOSPC)
+            self.volume.write(inode, offset, data)
+            if flags & WRITE_THROUGH == WRITE_THROUGH:
+                await self.fsync(inode, handle)
+        return fuse.WRITTEN.pack(len(data))
+
+    async def _write_mapped_pages(self, inode: Inode, handle: int, offset: int, data: bytes) -> None:
+        """Accepts the pages of a shared mapping, or drops them if the power has failed since they were mapped.
+
+        An error is left to the next sync, because the kernel would remember it beyond a power failure."""
+        if handle not in self._handles:
+            return
+        error = None
+        try:
+            await self._before_change(WRITE, inode)
+        except OSError as failure:
+            error = failure.errno
+        if handle in self._handles:
+            self.volume.write(inode, offset, data)
+            if error:
+                self._fail_writeback(inode, error)
+
+    async def fallocate(self, inode: Inode, handle: int, offset: int, size: int, mode: int) -> None:
+        _fail_if(handle not in self._handles, errno.EIO)
+        needs_space = not mode & PUNCH_HOLE and self.volume.needs_space(inode, offset, size)
+        extends = not mode & KEEP_SIZE and offset + size > self.volume.node(inode).size
+        await self._before_change("truncate" if extends else WRITE, inode, needs_space=needs_space)
+        if mode & (PUNCH_HOLE | ZERO_RANGE):
+            self.volume.punch_hole(inode, offset, size)
+        if not mode & PUNCH_HOLE:
+            self.volume.allocate(inode, offset, size)
+        if extends:
+            self.volume.resize(inode, offset + size)
+
+    # Attributes
+
+    async def getattr(self, inode: Inode) -> bytes:
+        return self._attributes(inode)
+
+    async def setattr(
+        self, inode: Inode, fields: int, size: int, seconds: int, nanoseconds: int, mode: int, uid: int, gid: int
+    ) -> bytes:
+        node = self.volume.node(inode)
+        if fields & fuse.SET_SIZE:
+            await self._before_change("truncate", inode)
+            self.volume.resize(inode, size)
+        if fields & fuse.SET_MODE:
+            node.mode = mode
+        if fields & fuse.SET_UID:
+            node.uid = uid
+        if fields & fuse.SET_GID:
+            node.gid = gid
+        if fields & fuse.SET_MTIME:
+            node.mtime_ns = seconds * 10**9 + nanoseconds
+        return self._attributes(inode)
+
+    async def statfs(self, inode: Inode) -> bytes:
+        real = os.statvfs(self._store_path)
+        free = (0, 0) if self.faults.no_space else (real.f_bfree, real.f_bavail)
+        sizes = real.f_bsize, real.f_namemax, real.f_frsize
+        return fuse.STATISTICS.pack(real.f_blocks, *free, real.f_files, real.f_ffree, *sizes)
+
+    def _attributes(self, inode: Inode, *, as_entry: bool = False) -> bytes:
+        if inode == PROBE:
+            return fuse.encode_attributes(inode, Node(stat.S_IFREG | 0o600), 1, as_entry=as_entry)
+        return fuse.encode_attributes(inode, self.volume.node(inode), self.volume.links(inode), as_entry=as_entry)
+
+    # Unsupported calls
+
+    async def setxattr(self, inode: Inode, name: bytes) -> None:
+        """Refuses extended attributes, because the kernel would then ask for one before every write."""
+        _fail_if(name.startswith(b"system."), errno.EOPNOTSUPP)  # `cp -a` tries to set an ACL, and falls back to chmod
+        self._refuse("setxattr")
+
+    async def tmpfile(self, folder: Inode) -> None:
+        self._refuse("O_TMPFILE")
+
+    def _refuse(self, call: str) -> NoReturn:
+        self.unsupported[call] = time.monotonic()
+        raise OSError(errno.EOPNOTSUPP, call)
 
     # Durability
 
-    async def fsync(self, fh: int, datasync: bool) -> None:
-        with self._errors():
-            inode = self._inode(fh)
-            await self._sync(inode, is_probe=inode == PROBE)
-
-    async def fsyncdir(self, fh: int, datasync: bool) -> None:
-        with self._errors():
-            await self._sync(fh, is_probe=False)
-
-    async def _sync(self, inode: Inode, *, is_probe: bool) -> None:
-        """Makes a file or directory durable."""
-        began = time.monotonic()
-        if not is_probe:
-            await self._before_sync(inode)
-        self._fail_if(self.faults.off, errno.EIO)
-        # PostgreSQL syncs each of its thousand files as it recovers, which takes a real disk no time.
-        has_work = not is_probe and self.volume.is_dirty(inode)
-        if delay_s := (self.sync_delay_s if has_work else 0.0) + self.faults.sync_s:
-            await trio.sleep(delay_s * self._rng.uniform(*SYNC_JITTER))
-            self._fail_if(self.faults.off, errno.EIO)
-        if self.faults.sync_fails:
-            self._fail_sync(inode, is_probe)
-        if not is_probe:
-            self._make_durable(inode)
-            self.syncs.count += 1
-            self.syncs.slowest_s = max(self.syncs.slowest_s, time.monotonic() - began)
-
-    def _fail_sync(self, inode: Inode, is_probe: bool, error: int = errno.EIO) -> None:
-        if not is_probe:
-            self.syncs.failed += 1
-            # No kernel takes back the names in a directory while it stays writable.
-            if not self.volume.node(inode).is_folder:
-                self.volume.fail_sync(inode)
-        raise pyfuse3.FUSEError(error)
-
-    def _make_durable(self, inode: Inode) -> None:
-        if self.volume.node(inode).is_folder:
-            self.volume.sync_folder(inode)
+    async def fsync(self, inode: Inode, handle: int) -> None:
+        _fail_if(handle not in self._handles, errno.EIO)
+        if inode == PROBE:
+            await self._delay_sync(self.faults.sync_s)
+            _fail_if(self.faults.sync_fails, errno.EIO)
+            return
+        opened = self._handles[handle]
+        if error := await self._attempt_sync(inode):
+            self._fail_writeback(inode, error)
         else:
             self.volume.sync_file(inode)
+        if error := opened.error:
+            opened.error = None
+            self._unreported.pop(inode, None)
+            raise OSError(error, os.strerror(error))
+
+    async def fsyncdir(self, folder: Inode) -> None:
+        if error := await self._attempt_sync(folder):
+            raise OSError(error, os.strerror(error))
+        self.volume.sync_folder(folder)
+
+    async def _attempt_sync(self, inode: Inode) -> int | None:
+        """Takes the time of a sync, and returns the errno with which it fails, if any. Raises OSError without power."""
+        began = time.monotonic()
+        error = await self._admit("sync", inode)
+        if not error:
+            # PostgreSQL syncs each of its thousand files as it recovers, which takes a real disk no time.
+            work_s = self.sync_delay_s if self.sync_delay_s and self.volume.is_dirty(inode) else 0.0
+            if delay_s := work_s + self.faults.sync_s:
+                await self._delay_sync(delay_s)
+        if error or self.faults.sync_fails:
+            self.syncs.failed += 1
+            return error or errno.EIO
+        self.syncs.count += 1
+        self.syncs.slowest_s = max(self.syncs.slowest_s, time.monotonic() - began)
+        return None
+
+    async def _delay_sync(self, delay_s: float) -> None:
+        outage = self.outage
+        await sleep(delay_s * self._rng.uniform(*SYNC_JITTER))
+        _fail_if(self.faults.off or self.outage is not outage, errno.EIO)
+
+    def _fail_writeback(self, inode: Inode, error: int) -> None:
+        self.volume.fail_sync(inode)
+        self._unreported[inode] = error
+        for handle in self._handles.values():
+            if handle.inode == inode:
+                handle.error = error
 
     # Fault injection
 
-    async def _before_change(self, call: str, inode: Inode, name: bytes | None = None, *, grows: bool = True) -> None:
-        if inode != PROBE:
-            if error := await self._admit(call, inode, name):
-                raise pyfuse3.FUSEError(error)
-            self._advance_trigger(syncing=False)
-        self._fail_if(self.faults.off or self.faults.write_fails, errno.EIO)
-        self._fail_if(grows and self.faults.no_space, errno.ENOSPC)
+    async def _before_change(
+        self, call: str, inode: Inode, name: bytes | None = None, *, needs_space: bool = False
+    ) -> None:
+        """Raises OSError if a fault prevents a change, and otherwise updates the modification time."""
+        if error := await self._admit(call, inode, name):
+            raise OSError(error, os.strerror(error))
+        self._check_writable(needs_space=needs_space)
+        self.volume.node(inode).mtime_ns = time.time_ns()
 
-    async def _before_sync(self, inode: Inode) -> None:
-        if error := await self._admit("sync", inode):
-            self._fail_sync(inode, is_probe=False, error=error)
-        self._advance_trigger(syncing=True)
+    def _check_writable(self, *, needs_space: bool) -> None:
+        _fail_if(self.faults.off or self.faults.write_fails, errno.EIO)
+        _fail_if(needs_space and self.faults.no_space, errno.ENOSPC)
 
     async def _admit(self, name: str, inode: Inode, entry: bytes | None = None) -> int | None:
         """Records a call and lets triggers act on it. Returns the errno with which it must fail, if any."""
         outage = self.outage
         await self.calls.wait_for_turn()
-        self._fail_if(self.faults.off or self.outage is not outage, errno.EIO)
+        _fail_if(self.faults.off or self.outage is not outage, errno.EIO)
         call = describe_call(self.volume, name, self.volume.path(inode, entry))
         self.occurrences.add(call.point)
-        error = await self.calls.admit(call)
-        self._fail_if(self.faults.off or self.outage is not outage, errno.EIO)
+        error = await self.calls.admit(call) if self.calls.is_armed else None
+        if not error:
+            self._advance_trigger(syncing=name == "sync")
+        _fail_if(self.faults.off or self.outage is not outage, errno.EIO)
         return error
 
     def _advance_trigger(self, *, syncing: bool) -> None:
@@ -308,58 +373,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
             self.lose_power(trigger.pid, trigger.rng, tear=trigger.tear)
         trigger.left -= 1
 
-    def _fail_if(self, fails: bool, number: int) -> None:
-        if fails:
-            raise pyfuse3.FUSEError(number)
 
-    @contextmanager
-    def _errors(self) -> Iterator[None]:
-        """Converts OSErrors to FUSE errors."""
-        try:
-            yield
-        except OSError as error:
-            raise pyfuse3.FUSEError(error.errno or errno.EIO) from error
-
-    # Handles and attributes
-
-    def _opened(self, inode: Inode, flags: int) -> Any:
-        if inode != PROBE:
-            self.volume.opened(inode)
-        self._last_handle += 1
-        self._handles[self._last_handle] = inode
-        if flags & WRITE_THROUGH == WRITE_THROUGH:
-            self._write_through.add(self._last_handle)
-        return pyfuse3.FileInfo(fh=self._last_handle, keep_cache=False)
-
-    def _inode(self, handle: int) -> Inode:
-        """Returns the inode of an open handle. A power failure invalidates all handles."""
-        self._fail_if(handle not in self._handles, errno.EIO)
-        return self._handles[handle]
-
-    def _node(self, mode: int, ctx: Any) -> Node:
-        return Node(mode, ctx.uid, ctx.gid, time.time_ns())
-
-    def _update_attributes(self, node: Node, attr: Any, fields: Any) -> None:
-        if fields.update_mode:
-            node.mode = attr.st_mode
-        if fields.update_uid:
-            node.uid = attr.st_uid
-        if fields.update_gid:
-            node.gid = attr.st_gid
-        if fields.update_mtime:
-            node.mtime_ns = attr.st_mtime_ns
-
-    def _attributes(self, inode: Inode) -> Any:
-        attributes = pyfuse3.EntryAttributes()
-        attributes.st_ino, attributes.entry_timeout, attributes.attr_timeout = inode, 0, 0
-        node = Node(stat.S_IFREG | 0o600, size=len(self._probe)) if inode == PROBE else self.volume.node(inode)
-        attributes.st_mode, attributes.st_uid, attributes.st_gid, attributes.st_size = (
-            node.mode,
-            node.uid,
-            node.gid,
-            node.size,
-        )
-        attributes.st_mtime_ns = attributes.st_ctime_ns = attributes.st_atime_ns = node.mtime_ns
-        attributes.st_nlink = 1 if inode == PROBE else self.volume.links(inode)
-        attributes.st_blksize, attributes.st_blocks = BLOCK_BYTES, -(-node.size // 512)
-        return attributes
+def _fail_if(fails: bool, number: int) -> None:
+    if fails:
+        raise OSError(number, os.strerror(number))

@@ -9,14 +9,14 @@ from __future__ import annotations
 import errno
 import os
 import signal
+import time
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final
 
-import trio
-
 from .crash_points import Call
+from .event_loop import Event
 
 MAX_HOLD_S: Final = 20.0
 """A harness that has died never releases its call."""
@@ -40,7 +40,7 @@ class Watch:
     stop_file: str
     pid_file: str
     found: Call | None = None
-    fired: trio.Event = field(default_factory=trio.Event)
+    fired: Event = field(default_factory=Event)
 
     def matches(self, call: Call) -> bool:
         if self.call not in (None, call.name) or call.point in self.other_than:
@@ -59,7 +59,7 @@ class _Disturbance:
     outcome: str
     """`STALL`, or a key of `ERRORS`."""
     call: Call | None = None
-    begun: trio.Event = field(default_factory=trio.Event)
+    begun: Event = field(default_factory=Event)
 
 
 class HeldCalls:
@@ -69,16 +69,16 @@ class HeldCalls:
         """The number of calls that are stalled."""
         self._watches: list[Watch] = []
         self._disturbance: _Disturbance | None = None
-        self._released = trio.Event()
-        self._stall_ended = trio.Event()
+        self._released = Event()
+        self._hold_ended = Event()
+        self._stall_ended = Event()
 
     async def watch(self, watch: Watch, within_s: float) -> Call | None:
         """Waits for a matching call. Returns None if the watch is stopped first."""
         self._watches.append(watch)
-        deadline = trio.current_time() + within_s
-        while watch.found is None and not watch.is_stopped and trio.current_time() < deadline:
-            with trio.move_on_after(IDLE_POLL_INTERVAL_S):
-                await watch.fired.wait()
+        deadline = time.monotonic() + within_s
+        while watch.found is None and not watch.is_stopped and time.monotonic() < deadline:
+            await watch.fired.wait(IDLE_POLL_INTERVAL_S)
         if watch.found is None:
             self._watches.remove(watch)
         return watch.found
@@ -89,23 +89,27 @@ class HeldCalls:
             raise ValueError(f"unknown outcome {outcome!r}")
         self._disturbance = disturbance = _Disturbance(outcome)
         self._released.set()
-        with trio.move_on_after(within_s):
-            await disturbance.begun.wait()
+        await disturbance.begun.wait(within_s)
         self._disturbance = None
         return disturbance.call
 
     def end_stalls(self) -> None:
         self._stall_ended.set()
-        self._stall_ended = trio.Event()
+        self._stall_ended = Event()
 
     def release_all(self) -> None:
         self._released.set()
         self.end_stalls()
 
+    @property
+    def is_armed(self) -> bool:
+        """Whether a trigger or a fault is waiting for a call."""
+        return bool(self._watches) or self._disturbance is not None
+
     async def wait_for_turn(self) -> None:
         """Waits until no call is held."""
         while self.held is not None:
-            await self._released.wait()
+            await self._hold_ended.wait()
 
     async def admit(self, call: Call) -> int | None:
         """Holds or stalls a call for as long as required. Returns the errno with which it must fail, if any."""
@@ -136,18 +140,17 @@ class HeldCalls:
         return None
 
     async def _hold(self, call: Call, watch: Watch) -> None:
-        self.held, self._released = call, trio.Event()
-        deadline, was_running = trio.current_time() + MAX_HOLD_S, False
-        while not (self._released.is_set() or watch.is_stopped or trio.current_time() > deadline):
+        self.held, self._released, self._hold_ended = call, Event(), Event()
+        deadline, was_running = time.monotonic() + MAX_HOLD_S, False
+        while not (self._released.is_set or watch.is_stopped or time.monotonic() > deadline):
             # The kernel lets a process die or stop only once its call has returned.
             running = _is_running(watch.pid_file)
             if was_running and not running:
                 break
             was_running = running
-            with trio.move_on_after(POLL_INTERVAL_S):
-                await self._released.wait()
+            await self._released.wait(POLL_INTERVAL_S)
         self.held = None
-        self._released.set()
+        self._hold_ended.set()
 
 
 def _is_running(pid_file: str) -> bool:

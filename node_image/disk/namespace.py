@@ -33,29 +33,25 @@ class Namespace:
     implied: int = 0
     """How many of them precede the sync of a new or resized file. ext4 commits its journal then, but POSIX does not
     require that."""
-    latest_name: dict[Inode, Name] = field(default_factory=dict)
-    """The inverse of `current`, so that a path can be found without a search."""
+    links: dict[Inode, list[Name]] = field(default_factory=dict)
+    """The inverse of `current`: the names of each inode that has any, oldest first."""
 
     def change(self, *names: tuple[Name, Inode | None]) -> None:
         step = Step(names)
         for name, inode in names:
-            if name in self.current:
-                self._forget_name(self.current[name], name)
+            if (previous := self.current.get(name)) is not None:
+                self.links[previous].remove(name)
+                if not self.links[previous]:
+                    del self.links[previous]
             if inode is not None:
-                self.latest_name[inode] = name
+                self.links.setdefault(inode, []).append(name)
         _apply(self.current, step)
         self.journal.append(step)
 
-    def _forget_name(self, inode: Inode, name: Name) -> None:
-        self.latest_name.pop(inode, None)
-        for other, linked in self.current.items():
-            if linked == inode and other != name:
-                self.latest_name[inode] = other
-
-    def _revert(self) -> None:
-        self.journal, self.implied = [], 0
-        self.current = dict(self.durable)
-        self.latest_name = {inode: name for name, inode in self.current.items()}
+    def _rebuild_links(self) -> None:
+        self.links = {}
+        for name, inode in self.current.items():
+            self.links.setdefault(inode, []).append(name)
 
     def entries(self, folder: Inode) -> dict[bytes, Inode]:
         return {name: inode for (parent, name), inode in self.current.items() if parent == folder}
@@ -75,20 +71,17 @@ class Namespace:
         """Keeps a random prefix of the journal. Returns the lost steps, and those of them that ext4 would have kept."""
         self.sync(rng.randint(0, len(self.journal)))
         lost, implied = self.journal, self.implied
-        self._revert()
+        self.journal, self.implied = [], 0
+        self.current = dict(self.durable)
+        self._rebuild_links()
         return lost, lost[:implied]
-
-    def forget(self, steps: int) -> None:
-        """Discards the journal steps of a failed sync, along with all later steps, which depend on them."""
-        if steps:
-            self._revert()
 
     def drop(self, folder: Inode) -> None:
         """Removes all entries of a directory."""
         for names in (self.current, self.durable):
             for name in [name for name in names if name[0] == folder]:
                 del names[name]
-        self.latest_name = {inode: name for name, inode in self.current.items()}
+        self._rebuild_links()
 
     def used(self) -> set[Inode]:
         """Returns the inodes that have a name or may regain one after a crash."""

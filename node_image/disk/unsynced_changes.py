@@ -141,7 +141,7 @@ def _without_some_sectors(changes: Sequence[Change], size: int, rng: Random) -> 
     A lost sector reads as before, or as zeros if it is new. A sector written several times may keep any of its
     versions.
     """
-    write_counts = Counter(sector for change in changes if isinstance(change, Write) for sector, _ in _sectors(change))
+    write_counts = Counter(sector for change in changes if isinstance(change, Write) for sector, _ in split(change))
     kept = {
         sector: rng.randrange(count) if rng.random() < PER_SECTOR_LOSS_PROBABILITY else count
         for sector, count in write_counts.items()
@@ -153,17 +153,17 @@ def _without_some_sectors(changes: Sequence[Change], size: int, rng: Random) -> 
             surviving.append(change)
             continue
         surviving.append(Resize(size))
-        for sector, piece in _sectors(change):
+        for sector, piece in split(change):
             kept[sector] -= 1
             if kept[sector] >= 0:
                 surviving.append(piece)
     return surviving
 
 
-def _sectors(write: Write) -> Iterator[tuple[int, Write]]:
-    """Splits a write at sector boundaries and yields each piece with its sector number."""
+def split(write: Write, unit_bytes: int = SECTOR_BYTES) -> Iterator[tuple[int, Write]]:
+    """Splits a write at the boundaries of sectors or blocks, and yields each piece with the number of its unit."""
     begin = write.offset
     while begin < write.end:
-        end = min(write.end, (begin // SECTOR_BYTES + 1) * SECTOR_BYTES)
-        yield begin // SECTOR_BYTES, Write(begin, write.data[begin - write.offset : end - write.offset])
+        end = min(write.end, (begin // unit_bytes + 1) * unit_bytes)
+        yield begin // unit_bytes, Write(begin, write.data[begin - write.offset : end - write.offset])
         begin = end

@@ -8,7 +8,7 @@ from __future__ import annotations
 import errno
 import os
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from random import Random
 from typing import Final, NamedTuple
@@ -22,13 +22,15 @@ from .unsynced_changes import (
     can_tear,
     overlay,
     settled_after,
-    size_after,
+    split,
     survivors,
     torn,
     written_bytes,
 )
 
 ROOT: Final[Inode] = 1
+BLOCK_BYTES: Final = 4096
+"""The unit of allocation, and the size of a page in the cache."""
 
 
 @dataclass
@@ -47,14 +49,22 @@ class Node:
     """The number of bytes that were durable before the last sync that extended the file."""
     opened: int = 0
     """The number of open handles."""
-    risk: str | None = None
-    """It is "new data" if the unsynced changes began with an empty file, and "truncation" if they shortened it."""
     resized: bool = False
     """Whether the size has changed since the last sync."""
+    cached_only: dict[int, Write] = field(default_factory=dict)
+    """The writes of failed syncs, by page. They are readable, but no sync stores them until their page changes."""
+    allocated: int = 0
+    """The bit set of the blocks that can be written while the disk is full."""
+    target: bytes = b""
+    """The target of a symbolic link."""
 
     @property
     def is_folder(self) -> bool:
         return stat.S_ISDIR(self.mode)
+
+    def mark_dirty(self, pages: Iterable[int]) -> None:
+        """Lets the next sync store what a failed one has left in these pages."""
+        self.changes += [self.cached_only.pop(page) for page in pages if page in self.cached_only]
 
 
 class DurableFile(NamedTuple):
@@ -94,6 +104,8 @@ class Volume:
         self._names = Namespace()
         self._nodes: dict[Inode, Node] = {ROOT: Node(stat.S_IFDIR | 0o755)}
         self._last: Inode = ROOT
+        self._risks: dict[Inode, str] = {}
+        """A risk is "new data" if the unsynced changes began with an empty file, or "truncation" if they shrank it."""
 
     # Names
 
@@ -113,13 +125,13 @@ class Volume:
         return inode
 
     def entries(self, folder: Inode) -> list[tuple[bytes, Inode]]:
-        """Lists a directory in an order that is stable while entries are added and removed."""
+        """Lists a directory, oldest file first."""
         return sorted(self._names.entries(folder).items(), key=lambda entry: (entry[1], entry[0]))
 
     def links(self, inode: Inode) -> int:
         if self.node(inode).is_folder:
             return 2
-        return sum(1 for named in self._names.current.values() if named == inode)
+        return len(self._names.links.get(inode, ()))
 
     def create(self, folder: Inode, name: bytes, node: Node) -> Inode:
         """Creates a file or directory."""
@@ -158,6 +170,11 @@ class Volume:
             self._check_replaceable(self.node(inode), target)
         self._names.change(((folder, name), None), ((to_folder, to_name), inode))
 
+    def exchange(self, folder: Inode, name: bytes, to_folder: Inode, to_name: bytes) -> None:
+        """Swaps two names atomically."""
+        first, second = (folder, name), (to_folder, to_name)
+        self._names.change((first, self.lookup(*second)), (second, self.lookup(*first)))
+
     def _check_free(self, folder: Inode, name: bytes) -> None:
         if not self.node(folder).is_folder:
             raise _error(errno.ENOTDIR)
@@ -171,7 +188,7 @@ class Volume:
             raise _error(errno.ENOTEMPTY)
 
     def _parent(self, folder: Inode) -> Inode:
-        return next((parent for (parent, _), inode in self._names.current.items() if inode == folder), ROOT)
+        return next((parent for parent, _ in self._names.links.get(folder, ())), ROOT)
 
     # Content
 
@@ -181,21 +198,43 @@ class Volume:
         durable = self.store.read(inode, offset, len(content))
         content[: len(durable)] = durable
         overlay(content, offset, node.changes)
+        overlay(content, offset, node.cached_only.values())
         return bytes(content)
 
     def write(self, inode: Inode, offset: int, data: bytes) -> None:
-        self._change(inode, Write(offset, data))
+        node = self.node(inode)
+        if node.cached_only:
+            node.mark_dirty(page for page, _ in split(Write(offset, data), BLOCK_BYTES))
+        node.allocated |= _block_set(offset, len(data))
+        self._change(inode, node, Write(offset, data), max(node.size, offset + len(data)))
 
     def resize(self, inode: Inode, size: int) -> None:
-        self._change(inode, Resize(size))
-
-    def _change(self, inode: Inode, change: Change) -> None:
         node = self.node(inode)
-        size = size_after(node.size, [change])
-        if not node.changes:
-            node.risk = "new data" if size and not node.size else None
-        if size < node.size and node.risk is None:
-            node.risk = "truncation"
+        if size < node.size:
+            node.allocated &= _block_set(0, size)
+            node.mark_dirty([page for page, write in node.cached_only.items() if write.end > size])
+        self._change(inode, node, Resize(size), size)
+
+    def needs_space(self, inode: Inode, offset: int, size: int) -> bool:
+        return bool(_block_set(offset, size) & ~self.node(inode).allocated)
+
+    def allocate(self, inode: Inode, offset: int, size: int) -> None:
+        self.node(inode).allocated |= _block_set(offset, size)
+
+    def punch_hole(self, inode: Inode, offset: int, size: int) -> None:
+        """Zeroes a range without extending the file, and frees the blocks that lie entirely within it."""
+        node = self.node(inode)
+        if offset < node.size:
+            self.write(inode, offset, bytes(min(size, node.size - offset)))
+        end = min(offset + size, node.allocated.bit_length() * BLOCK_BYTES)
+        freed = _block_set(0, end - end % BLOCK_BYTES) & ~_block_set(0, offset)
+        node.allocated &= ~freed
+
+    def _change(self, inode: Inode, node: Node, change: Change, size: int) -> None:
+        if size and not node.size and not node.changes:
+            self._risks[inode] = "new data"
+        if size < node.size:
+            self._risks.setdefault(inode, "truncation")
         node.resized |= size != node.size
         node.changes.append(change)
         node.size = size
@@ -213,24 +252,28 @@ class Volume:
         node.changes.clear()
         if node.resized:
             self._names.implied = len(self._names.journal)
-        node.risk, node.resized = None, False
+        node.resized = False
+        self._risks.pop(inode, None)
 
     def sync_folder(self, folder: Inode) -> None:
         self._names.sync(self._names.steps_to_sync(folder))
         self.collect_garbage()
 
     def fail_sync(self, inode: Inode) -> None:
-        """Simulates a failed sync by discarding the file's unsynced changes, even for readers.
-
-        The next sync then succeeds trivially.
-        """
+        """Marks a file's unsynced pages as clean without storing them. The next sync stores only the file's size."""
         node = self.node(inode)
-        if node.is_folder:
-            self._names.forget(self._names.steps_to_sync(inode))
-            self.collect_garbage()
-        else:
-            node.changes.clear()
-            node.size = self.store.size(inode)
+        written: dict[int, list[Write]] = {}
+        for change in node.changes:
+            if isinstance(change, Write):
+                for page, piece in split(change, BLOCK_BYTES):
+                    written.setdefault(page, []).append(piece)
+        for page, pieces in written.items():
+            begin, end = min(piece.offset for piece in pieces), max(piece.end for piece in pieces)
+            if data := self.read(inode, begin, end - begin):
+                node.cached_only[page] = Write(begin, data)
+        node.changes = [change for change in node.changes if isinstance(change, Resize)]
+        if node.resized:
+            node.changes.append(Resize(node.size))
 
     def can_tear(self) -> bool:
         """Returns True if some unsynced write can be torn."""
@@ -244,8 +287,9 @@ class Volume:
         losses = [
             self._lose(inode, node, paths.get(inode, f"inode {inode}"), rng, tear)
             for inode, node in self._nodes.items()
-            if node.changes
+            if node.changes or node.cached_only
         ]
+        self._risks.clear()
         names, kept_by_ext4 = ([_describe(step, paths) for step in steps] for steps in self._names.lose_power(rng))
         for node in self._nodes.values():
             node.opened = 0
@@ -260,9 +304,11 @@ class Volume:
         else:
             surviving = survivors(node.changes, size, rng)
         self.store.apply(inode, surviving)
-        written, kept = written_bytes(node.changes), written_bytes(surviving)
+        written, kept = written_bytes([*node.changes, *node.cached_only.values()]), written_bytes(surviving)
+        node.cached_only.clear()
         node.changes.clear()
         node.size, node.settled = self.store.size(inode), 0
+        node.allocated |= _block_set(0, min(size, node.size))  # a truncation may have been undone
         return Loss(path, written - kept, kept)
 
     # Inspection and cleanup
@@ -271,19 +317,15 @@ class Volume:
         """Returns the path of an inode, or of the entry `name` in it."""
         parts = [] if name is None else [name]
         while inode != ROOT:
-            if inode not in self._names.latest_name:
+            if inode not in self._names.links:
                 return "(removed)"
-            inode, part = self._names.latest_name[inode]
+            inode, part = self._names.links[inode][-1]
             parts.append(part)
         return b"/".join(reversed(parts)).decode(errors="replace") or "."
 
     def at_risk(self) -> list[str]:
         """Describes the files whose whole content a power failure may lose, or else the last unsynced name."""
-        risks = [
-            f"{node.risk} of {self.path(inode)}"
-            for inode, node in self._nodes.items()
-            if node.changes and node.risk and inode in self._names.latest_name
-        ]
+        risks = [f"{risk} of {self.path(inode)}" for inode, risk in self._risks.items() if inode in self._names.links]
         if risks or not self._names.journal:
             return risks
         step = self._names.journal[-1]
@@ -302,9 +344,9 @@ class Volume:
     def durable_files(self) -> list[DurableFile]:
         """Returns all files, sorted by path. A file with unsynced changes has size 0, as its content is unsettled."""
         return sorted(
-            DurableFile(path, inode, 0 if node.changes else self.store.size(inode), node.settled)
+            DurableFile(path, inode, 0 if node.changes or node.cached_only else self.store.size(inode), node.settled)
             for inode, path in self.paths().items()
-            if not (node := self._nodes[inode]).is_folder
+            if stat.S_ISREG((node := self._nodes[inode]).mode)
         )
 
     def corrupt(self, inode: Inode, changes: Sequence[Change]) -> None:
@@ -319,7 +361,7 @@ class Volume:
         """Releases a handle, unless a power failure has lost the file."""
         if (node := self._nodes.get(inode)) is not None and node.opened:
             node.opened -= 1
-            if not node.opened:
+            if not node.opened and inode != ROOT and inode not in self._names.links:
                 self.collect_garbage()
 
     def collect_garbage(self) -> None:
@@ -330,16 +372,25 @@ class Volume:
                     self._names.drop(inode)
                 else:
                     self.store.remove(inode)
+                    self._risks.pop(inode, None)
 
     def _unused(self) -> list[Inode]:
         used = self._names.used() | {ROOT}
         return [inode for inode, node in self._nodes.items() if inode not in used and not node.opened]
 
 
+def _block_set(offset: int, size: int) -> int:
+    """Returns the bit set of the blocks that a range of bytes touches."""
+    first, last = offset // BLOCK_BYTES, (offset + size - 1) // BLOCK_BYTES
+    return ((1 << last - first + 1) - 1) << first
+
+
 def _describe(step: Step, paths: dict[Inode, str]) -> str:
     """Describes a lost directory change."""
     gone = [_name(name, paths) for name, inode in step.names if inode is None]
     new = [_name(name, paths) for name, inode in step.names if inode is not None]
+    if len(new) > 1:
+        return f"exchanging {new[0]} and {new[1]}"
     if gone and new:
         return f"renaming {gone[0]} to {new[0]}"
     return f"removing {gone[0]}" if gone else f"creating {new[0]}"

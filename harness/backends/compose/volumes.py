@@ -35,7 +35,9 @@ from raftstorm.harness.shell.disk_faults import SEEDED_MARKER
 MAX_COPY_BYTES: Final = 512 << 20
 _SEED: Final = "/var/lib/raftstorm-seed"
 COPY_TO_DISK: Final = f"cp -a {_SEED}/* {IMAGE.data}/"
-SYNC_DISK: Final = f"! find {IMAGE.data} -exec sync {{}} + 2>&1 | grep -v -e 'No such file' -e 'Stale file' >&2"
+SYNC_DISK: Final = (
+    f"! find {IMAGE.data} -type f,d -exec sync {{}} + 2>&1 | grep -v -e 'No such file' -e 'Stale file' >&2"
+)
 """The holder's command that makes all content durable. A running server may remove files in the meantime."""
 MARK_SEEDED: Final = f"{SYNC_DISK} && touch {IMAGE.state}/{SEEDED_MARKER}"
 

@@ -13,7 +13,6 @@ import sys
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
@@ -29,8 +28,6 @@ from raftstorm.harness.shell.execution import Details, FaultError, evidence
 from raftstorm.harness.shell.server import error_summary
 from raftstorm.harness.world import World
 
-_DEBIAN_PACKAGES: Final = Path("/usr/lib/python3/dist-packages")
-"""The package directory of Debian's system Python."""
 _MOUNT_TIMEOUT_S: Final = 60.0
 """The mount timeout. Mounting takes under a second unless the machine is overloaded."""
 
@@ -44,16 +41,7 @@ def unavailable_reason() -> str | None:
         return "only root can mount their disks"
     if not Path(DEVICE).is_char_device():
         return f"there is no {DEVICE} on this machine (`modprobe fuse` creates it, if the kernel has FUSE)"
-    if _python() is None:
-        return "this machine lacks pyfuse3 (install python3-pyfuse3)"
     return None
-
-
-def _python() -> str | None:
-    """Returns an interpreter that has pyfuse3, if there is one."""
-    if find_spec("pyfuse3") is not None and find_spec("trio") is not None:
-        return sys.executable
-    return "/usr/bin/python3" if any(_DEBIAN_PACKAGES.glob("pyfuse3*")) else None
 
 
 def environment(layout: Layout) -> dict[str, str]:
@@ -81,7 +69,7 @@ async def mount(name: str, variables: Mapping[str, str], layout: Layout) -> Loca
         "--mount",
         "--propagation",
         "private",
-        str(_python()),
+        sys.executable,
         "-B",
         "-m",
         "node_image.disk",

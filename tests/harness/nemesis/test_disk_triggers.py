@@ -14,7 +14,7 @@ from raftstorm.harness.nemesis.variant_subset import without_effects
 from tests.harness.nemesis.test_disks_on_nodes import needs_faulty_disks
 
 ACTIONS = ("stall", "power", "eio", "kill", "enospc", "pause", "terminate")
-STEP = "{{on = 'disk {}', node = 'n{}', do = '{}', for = 0.3}}"
+STEP = "{{on = 'disk {} wal-*', node = 'n{}', do = '{}', for = 0.3}}"
 
 
 def test_a_kind_can_be_limited_to_its_harmless_variants():

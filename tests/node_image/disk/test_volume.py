@@ -52,6 +52,7 @@ class VolumeFuzzer(RuleBasedStateMachine):
         self.tree: Tree = {}
         self.trees: list[Tree] = [{}]
         self.contents: dict[Inode, bytes] = {}
+        self.failed: set[Inode] = set()
         self.since: dict[Inode, list[bytes]] = {}
 
     def step(self) -> None:
@@ -76,6 +77,7 @@ class VolumeFuzzer(RuleBasedStateMachine):
     def write(self, data: st.DataObject, offset: int, written: bytes) -> None:
         inode = data.draw(st.sampled_from(sorted(self.tree.values())))
         self.disk.write(inode, offset, written)
+        self.failed.discard(inode)  # these files have one page, which is now dirty again
         self.change(
             inode,
             self.contents[inode].ljust(offset, b"\0")[:offset]
@@ -112,7 +114,8 @@ class VolumeFuzzer(RuleBasedStateMachine):
     def fsync(self, data: st.DataObject) -> None:
         inode = data.draw(st.sampled_from(sorted(self.tree.values())))
         self.disk.sync_file(inode)
-        self.since[inode] = [self.contents[inode]]
+        if inode not in self.failed:
+            self.since[inode] = [self.contents[inode]]
 
     @rule()
     def fsync_folder(self) -> None:
@@ -124,8 +127,7 @@ class VolumeFuzzer(RuleBasedStateMachine):
     def failed_fsync(self, data: st.DataObject) -> None:
         inode = data.draw(st.sampled_from(sorted(self.tree.values())))
         self.disk.fail_sync(inode)
-        self.contents[inode] = self.since[inode][0]
-        self.since[inode] = [self.contents[inode]]
+        self.failed.add(inode)
 
     @rule(seed=SEEDS, tear=st.booleans())
     def lose_power(self, seed: int, tear: bool) -> None:
@@ -209,22 +211,25 @@ def test_removed_file_may_reappear() -> None:
     assert outcomes(remove) == {(), ((b"a", b"x"),)}
 
 
-def test_failed_sync_discards_its_changes() -> None:
+def test_failed_sync_leaves_its_changes_readable_until_the_power_fails() -> None:
     disk = volume()
     inode = durable(disk, b"a", b"old")
     disk.write(inode, 0, b"new")
-    assert disk.is_dirty(inode)
     disk.fail_sync(inode)
     assert not disk.is_dirty(inode)
+    disk.sync_file(inode)
+    assert content(disk, inode) == b"new"
+    assert disk.lose_power(Random(1)).lost_bytes == 3
     assert content(disk, inode) == b"old"
 
 
-def test_failed_directory_sync_reverts_its_entries() -> None:
-    disk = volume()
-    durable(disk, b"a", b"x")
-    disk.rename(ROOT, b"a", ROOT, b"b")
-    disk.fail_sync(ROOT)
-    assert [name for name, _ in disk.entries(ROOT)] == [b"a"]
+def test_exchange_is_atomic() -> None:
+    def exchange(disk: Volume) -> None:
+        durable(disk, b"a", b"1")
+        durable(disk, b"b", b"2")
+        disk.exchange(ROOT, b"a", ROOT, b"b")
+
+    assert outcomes(exchange) == {((b"a", b"1"), (b"b", b"2")), ((b"b", b"1"), (b"a", b"2"))}
 
 
 def test_unlinked_file_exists_until_it_is_closed() -> None:
