@@ -28,7 +28,7 @@ ERROR_S: Final = 0.3
 """A server gets this long to react to a disk error before it is restarted."""
 TIMERS_S: Final = 3.0
 """This outlasts a short lease or session."""
-RECOVERY_STRIKES: Final = 4
+RECOVERY_STRIKES: Final = 2
 NETWORK_EFFECTS: Final = frozenset({Effect.CUTS_LINKS, Effect.IMPAIRS_LINKS, Effect.CUTS_CLIENTS})
 
 
@@ -140,10 +140,10 @@ def _lag_then_lead(kind: str, scene: Scene) -> Steps:
     return [away, timing.fell_behind, Heal(away), first, timing.served, second, Heal(first), timing.fell_behind]
 
 
-def _interrupted_recovery(action: str, scene: Scene) -> Steps:
+def _interrupted_recovery(scene: Scene) -> Steps:
     """A follower crashes again and again while it catches up, each time at another sync. The others keep serving."""
     away = scene.any_outage(scene.any_follower(), ("partition", "kill", "power"))
-    strikes = trigger(*[strike("disk sync", action, node=ABSENT)] * RECOVERY_STRIKES)
+    strikes = trigger(*[strike("disk sync", "power", node=ABSENT)] * RECOVERY_STRIKES)
     return [away, scene.timing.fell_behind, strikes, ARMING_S, Heal(away), scene.timing.fired]
 
 
@@ -182,7 +182,6 @@ COMPANION: Final = "failover with a second fault"
 DELAY: Final = "stall or late delivery"
 LAG: Final = "lagging replica"
 CRASH: Final = "crash"
-RECOVERY: Final = "interrupted recovery"
 TIMERS: Final = "long outage or quiet period"
 
 # fmt: off
@@ -222,9 +221,7 @@ TABLE: Final = (
     Row(CRASH, "restart the leader at once", lambda s: [s.any_outage("leader", ("power", "kill"))]),
     Row(CRASH, "cut the followers' power in turn", _power_off_in_turn),
     Row(CRASH, "fail a sync, restart the node and cut its power", _failed_sync, needs_leader=False),
-
-    Row(RECOVERY, "cut a recovering node's power repeatedly",
-        partial(_interrupted_recovery, "power"), needs_leader=False),
+    Row(CRASH, "cut a recovering node's power repeatedly", _interrupted_recovery, needs_leader=False),
 
     Row(TIMERS, "leave the cluster alone after a failover", _quiet_period),
     Row(TIMERS, "isolate the leader for long", partial(_long_outage, ISOLATE_LEADER)),

@@ -4,7 +4,8 @@ An episode provokes the situation in which an item's event was seen, and strikes
 journal, so it is cumulative.
 
 Tasks of a server that overlap by chance make hundreds of crash points from a few calls and a few unsynced things. So a
-point is listed as its call and file alone, and again with each other thing that was unsynced.
+point is listed as its call and file alone. Each thing that was unsynced while another file was synced is listed too,
+because that is what a missing sync looks like.
 """
 
 from __future__ import annotations
@@ -38,11 +39,13 @@ CALLS: Final = {
     "stall": ("sync",),
 }
 """Each action at a crash point applies to these calls."""
+SYNC: Final = f"{POINT}sync "
 LASTING_ACTIONS: Final = ("pause", "isolate", "stall", "hold")
 """These need an election behind the node's back. The others have done their harm at once."""
 DISK_ERRORS: Final = ("eio", "enospc")
 DELAY_S: Final = (0.0003, 0.02)
 """A line is often logged just before the step that it describes, so half of the strikes wait about this long."""
+MAX_MOMENTS: Final = 4
 MIN_SHARE: Final = 0.5
 """An event belongs to each situation that has at least this share of the occurrences in its most common one."""
 PHRASES: Final = {ELECTION: "during an election", START_UP: "during start-up", CATCH_UP: "during catch-up"}
@@ -58,8 +61,8 @@ class Item(NamedTuple):
 
     @property
     def subject(self) -> tuple[str, bool]:
-        """Items with the same subject test much the same: a crash or an error, at one event or one unsynced thing."""
-        return self.event.rpartition(UNSYNCED)[2], self.action in CALL_ACTIONS
+        """Items with the same subject test much the same: a crash or an error, at one event."""
+        return self.event, self.action in CALL_ACTIONS
 
 
 class Target(NamedTuple):
@@ -69,6 +72,8 @@ class Target(NamedTuple):
     situation: str
     share: float
     """This share of the event's occurrences were in that situation."""
+    calls: int
+    """An unsynced thing was at risk during this many different calls. For other events, it is 1."""
 
     @property
     def family(self) -> str:
@@ -76,6 +81,8 @@ class Target(NamedTuple):
             return "log event"
         if self.item.action in CALL_ACTIONS:
             return "disk error at a crash point"
+        if UNSYNCED in self.item.event:
+            return "power failure with unsynced data"
         return f"crash point {PHRASES.get(self.situation, 'at other times')}"
 
 
@@ -84,8 +91,12 @@ def listed_events(event: str) -> list[str]:
     if not event.startswith(POINT):
         return [event]
     call = event.partition("; ")[0]
-    own_file = " of " + call.split(" ", 2)[-1]
-    return [call, *(f"{call}; {UNSYNCED}{thing}" for thing in unsynced_things(event) if not thing.endswith(own_file))]
+    return [call, *(POINT + UNSYNCED + thing for thing in unsynced_things(event))]
+
+
+def _outlasts_a_sync(thing: str, calls: Iterable[str]) -> bool:
+    synced = [call.removeprefix(SYNC) for call in calls if call.startswith(SYNC)]
+    return any(not thing.endswith(f" of {file}") for file in synced)
 
 
 def applies(action: str, event: str) -> bool:
@@ -104,18 +115,25 @@ class ItemList:
         """For each event, this counts its occurrences in each situation."""
         self._needed: dict[str, frozenset[str]] = {}
         """For each event, these parameters were changed in every run that saw it."""
+        self._calls: defaultdict[str, set[str]] = defaultdict(set)
         for run in runs:
             for seen, situations in run.reach.events.items():
-                for event in listed_events(seen):
+                listed = listed_events(seen)
+                for event in listed:
+                    self._calls[event].add(listed[0])
                     self.situations[event].update(situations)
                     self._needed[event] = self._needed.get(event, run.changed) & run.changed
+        for event, calls in self._calls.items():
+            if UNSYNCED in event and not _outlasts_a_sync(event, calls):
+                del self.situations[event]
         for event in declared_events:
             self.situations[event].update([STEADY, *PHRASES])
         self.armed = Counter(Item(*pair) for run in runs for pair in run.reach.armed)
         struck = (pair for run in runs for pair in run.reach.interrupted)
         self.fired = Counter(Item(event, action) for seen, action in struck for event in listed_events(seen))
-        self._tries = self.armed | self.fired
-        self._subject_tries = Counter(item.subject for item in self._tries.elements())
+        # Two waits in vain count as one try, so an item gets a second chance before others are repeated.
+        self._tries = self.fired + Counter({item: misses // 2 for item, misses in (self.armed - self.fired).items()})
+        self._subject_tries = Counter(item.subject for item in (self.armed | self.fired).elements())
 
     def targets(self, actions: Collection[str], changed: frozenset[str]) -> Iterator[Target]:
         """Yields the targets that can occur in a run that changes these parameters."""
@@ -123,14 +141,19 @@ class ItemList:
             if not self._needed.get(event, changed) <= changed:
                 continue
             items = [Item(event, action) for action in actions if applies(action, event)]
+            calls = len(self._calls[event]) or 1
             for situation, count in counts.items():
                 if count >= MIN_SHARE * max(counts.values()):
-                    yield from (Target(item, situation, count / counts.total()) for item in items)
+                    yield from (Target(item, situation, count / counts.total(), calls) for item in items)
 
     def rank(self, target: Target) -> tuple[float, ...]:
-        """Returns a sort key: untried items, then new subjects, then new pairs of call and file, then likely ones."""
+        """Returns a sort key: untried items, then new subjects, then those most likely to fire and to lose data."""
         item = target.item
-        return self._tries[item], self._subject_tries[item.subject], UNSYNCED in item.event, -round(2 * target.share)
+        if UNSYNCED in item.event:  # a file's content is worth losing at several calls, and a name at one
+            moments = target.calls if " of " in item.event else 1
+            return ((1 + 2 * self._subject_tries[item.subject]) / min(moments, MAX_MOMENTS),)
+        keeps_data = item.is_crash_point and item.action != "power"
+        return self._tries[item], self._subject_tries[item.subject], keeps_data, target.share < 1 / 3
 
     def plan(self, item: Item) -> None:
         """Counts a try whose outcome is not known yet."""
@@ -140,31 +163,35 @@ class ItemList:
 
 def strike_episode(target: Target, scene: Scene) -> Episode:
     moment = "a crash point" if target.item.is_crash_point else "a log event"
+    moment = "unsynced data" if UNSYNCED in target.item.event else moment
     name = f"strike with {target.item.action} at {moment} {PHRASES.get(target.situation, '')}".rstrip()
     return Episode(target.family, name, [*_provoke(target, scene), scene.timing.fired])
 
 
 def _provoke(target: Target, scene: Scene) -> Steps:
     """Returns steps that arm the trigger and bring its situation about."""
-    item, situation, timing = target.item, target.situation, scene.timing
+    situation, timing = target.situation, scene.timing
     if situation == ELECTION:
         away = scene.any_outage("leader")
-        return [_trigger(item, scene), ARMING_S, away, timing.failed_over, Heal(away)]
+        return [_trigger(target, scene), ARMING_S, away, timing.failed_over, Heal(away)]
     if situation == START_UP:
         away = scene.any_outage(scene.any_follower(), ("kill", "power", "terminate"))
-        return [away, _trigger(item, scene, node=ABSENT), ARMING_S, Heal(away)]
+        return [away, timing.fell_behind, _trigger(target, scene, node=ABSENT), ARMING_S, Heal(away)]
     if situation == CATCH_UP:
         away = scene.any_outage(scene.any_follower(), ("partition", "kill", "power", "pause"))
-        return [away, timing.fell_behind, _trigger(item, scene), ARMING_S, Heal(away)]
+        return [away, timing.fell_behind, _trigger(target, scene), ARMING_S, Heal(away)]
     if situation in scene.space.kinds and situation not in scene.space.staged_kinds:
         fault, duration_s = single_fault(situation, scene)
         assert isinstance(fault, Fault)
-        return [_trigger(item, scene), ARMING_S, fault, duration_s, Heal(fault)]
-    return [_trigger(item, scene)]
+        return [_trigger(target, scene), ARMING_S, fault, duration_s, Heal(fault)]
+    return [_trigger(target, scene)]
 
 
-def _trigger(item: Item, scene: Scene, **keys: Any) -> Fault:
-    event = item.event
+def _trigger(target: Target, scene: Scene, **keys: Any) -> Fault:
+    item, event = target.item, target.item.event
+    # The later the call, the more may depend on the unsynced thing.
+    if skip := max(scene.rng.choices(range(target.calls), k=2)):
+        keys["skip"] = skip
     if item.is_crash_point:
         event, keys["points"] = POINT.strip(), [item.event.removeprefix(POINT)]
     elif scene.rng.random() < 0.5:

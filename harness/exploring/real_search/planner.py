@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
+from itertools import chain
 from statistics import median
 from typing import Final
 
@@ -47,6 +48,7 @@ class Planner:
                 self._spent_s[played.family] += played.seconds
                 if run.changed == changed:
                     self._lengths_s[played.name].append(played.seconds)
+        self._typical_s = median([*chain(*self._lengths_s.values())] or [2 * scene.timing.outage_s])
 
     @property
     def families(self) -> list[str]:
@@ -93,7 +95,7 @@ class Planner:
         return self._row_tries[entry.name], kinds <= self._used_kinds
 
     def _expected_s(self, episode: Episode) -> float:
-        guess_s = sum(step for step in episode.steps if isinstance(step, float)) + self._scene.timing.outage_s
+        guess_s = sum(step for step in episode.steps if isinstance(step, float)) + self._typical_s
         return max(MIN_EPISODE_S, median(self._lengths_s[episode.name] or [guess_s]))
 
     def _restarts_servers(self, episode: Episode) -> bool:

@@ -32,6 +32,8 @@ from raftstorm.results.storage.untrusted_values import mapping, mappings
 AFTERMATH_NS: Final = NS
 """A node that has been away is taken to be catching up for this long."""
 MOMENT_NS: Final = NS // 1000
+ROUTINE_FACTOR: Final = 4
+"""A crash point that occurred this many times as often as its times were kept needs no fault."""
 MAX_LINES: Final = 20_000
 MAX_EVENTS: Final = 400
 LEADER_OUTAGES: Final = ("leader", "isolate-leader")
@@ -253,7 +255,7 @@ def _within(time_ns: int, periods: Iterable[Gap]) -> bool:
 def _moments(run: RunModel, folder: RunFolder, main: Gap) -> Iterator[Moment]:
     """Yields the events of the main phase."""
     for seen in read_crash_points(folder.path):
-        is_routine = seen.count > len(seen.times_ns)  # too frequent for all its times to be kept
+        is_routine = seen.count > ROUTINE_FACTOR * len(seen.times_ns)
         for time_ns in seen.times_ns:
             if is_routine or _within(time_ns, [main]):
                 yield Moment(None if is_routine else time_ns, seen.node, POINT + seen.point)

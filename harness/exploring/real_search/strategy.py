@@ -139,7 +139,7 @@ class RealStrategy:
         available_s = max(MIN_LENGTH_S, self._available_s())
         length_s = min(max(LENGTH_S[0], FAILOVERS_PER_RUN * timing.failover_s), LENGTH_S[1], available_s)
         episodes = planner.plan(length_s)
-        return episodes, round(min(3 * length_s, available_s) if episodes else length_s, 1)
+        return episodes, round(min(2.5 * length_s, available_s) if episodes else length_s, 1)
 
     def _corrected_services(self) -> dict[str, Any]:
         """Returns the option that names the nodes of a compose file, if a run has found out which they are."""
@@ -174,7 +174,7 @@ class RealStrategy:
         for choices, played in earlier:
             shapes = [shape for shape in choices.get("load-shape", ()) if shape not in USUAL_SHAPES]
             for name in (*choices.get("workload", ()), *(shapes or [None])):
-                meetings[name] += len(families & played) if families else 1
+                meetings[name] += 1 + len(families & played)
         supported = supported_load_shapes(self._space.plan.system)
         extra = min([None, *(shape for shape in supported if shape not in USUAL_SHAPES)], key=meetings.__getitem__)
         shapes = [shape for shape in supported if shape in (*USUAL_SHAPES, extra)]

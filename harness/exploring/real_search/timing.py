@@ -89,7 +89,7 @@ class Timing:
 
     @property
     def fired(self) -> Condition:
-        return Condition(fired=True, timeout_s=self.outage_s)
+        return Condition(fired=True, timeout_s=round(self.outage_s + 0.5, 3))
 
     def _writes(self, wanted: int) -> int:
         """Returns fewer writes than `wanted` if the cluster is too slow for them."""

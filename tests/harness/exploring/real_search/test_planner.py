@@ -33,6 +33,7 @@ from tests.harness.exploring.real_search.fake_cluster import EVENTS, FakeRun, se
 
 pytestmark = pytest.mark.skipif("power" in LocalBackend.unavailable(), reason="this machine has no faulty disks")
 ALL_EVENTS = {listed for events in EVENTS.values() for event in events for listed in listed_events(event)}
+ALL_EVENTS.remove("disk unsynced: truncation of vote")  # its own sync follows
 
 
 def space_of(**options):
@@ -63,7 +64,7 @@ def test_every_row_is_played_and_every_item_fires():
     wanted = {
         Item(event, action) for event, action in product(ALL_EVENTS, space_of().actions) if applies(action, event)
     }
-    assert {Item("log replaying", "idle"), Item("disk sync wal; unsynced: new data of snap", "power")} <= wanted
+    assert {Item("log replaying", "idle"), Item("disk unsynced: new data of snap", "power")} <= wanted
     assert ItemList(observed(outcomes)).fired.keys() >= wanted
 
 
