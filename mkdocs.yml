@@ -50,6 +50,7 @@ nav:
       - guides/one-file.md
       - guides/client-programs.md
       - guides/topologies.md
+      - guides/brokers.md
       - guides/live.md
       - guides/testing.md
       - guides/schedules.md

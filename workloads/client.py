@@ -19,6 +19,7 @@ import msgspec
 from raftstorm.checkers.events import NOT_LEADER, EventType
 from raftstorm.harness.plugins.client import Client, ClientFactory, Completion, Invocation, is_read_only
 from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.session import Unacknowledged
 from raftstorm.harness.plugins.system import (
     Definite,
     Indefinite,
@@ -96,6 +97,7 @@ class SessionClient:
         self._timeout_s = timeout_s
         self._spread_reads = spread_reads
         self._sessions: dict[str, Session] = {}
+        self._session_names: dict[str, str] = defaultdict(lambda: session)
         self._reads = 0
         self._highest_index = 0
         self._search = search or LeaderSearch(nodes)
@@ -136,7 +138,10 @@ class SessionClient:
             return self._completion(EventType.FAIL, node, min_index, str(error), BACK_OFF_S)
         except Indefinite as error:
             self._search.failed(node, kind, self._world.now())
-            return self._completion(EventType.FAIL if read_only else EventType.INFO, node, min_index, str(error))
+            completion = self._completion(EventType.FAIL if read_only else EventType.INFO, node, min_index, str(error))
+            if isinstance(error, Unacknowledged):
+                return msgspec.structs.replace(completion, value=error.element)
+            return completion
         self._search.served(node, kind, self._world.now())
         self._highest_index = max(self._highest_index, response.log_index or 0)
         return self._ok(invocation, response, node, min_index)
@@ -159,7 +164,11 @@ class SessionClient:
         session = self._sessions.get(node.name)
         if session is None:
             view = node.seen_by(self._process) if getattr(node, "client_views", None) else node
-            session = self._system.connect(self._world, view, timeout_s=self._timeout_s, session=self._session)
+            if invocation.node is not None and not is_read_only(invocation.f, invocation.value, invocation.read):
+                # Sessions number their commands separately, so under one name they would be mistaken for retries.
+                self._session_names[node.name] = f"{self._session}-{node.name}"
+            name = self._session_names[node.name]
+            session = self._system.connect(self._world, view, timeout_s=self._timeout_s, session=name)
             self._sessions[node.name] = session
         return await self._call(session, invocation, min_index or 0)
 
@@ -171,7 +180,7 @@ class SessionClient:
             node=node.name,
             log_index=response.log_index,
             min_index=min_index,
-            session=response.session or self._session,
+            session=response.session or self._session_names[node.name],
             served_by=self._redirect_target(node),
         )
 
@@ -186,7 +195,12 @@ class SessionClient:
         self, outcome: EventType, node: Node, min_index: int | None, error: str, back_off_s: float = 0
     ) -> Completion:
         return Completion(
-            type=outcome, node=node.name, min_index=min_index, session=self._session, error=error, back_off_s=back_off_s
+            type=outcome,
+            node=node.name,
+            min_index=min_index,
+            session=self._session_names[node.name],
+            error=error,
+            back_off_s=back_off_s,
         )
 
 

@@ -61,6 +61,8 @@ class KeyedWorkload(_Checks):
     """Creates the final operations on the given keys, which run after healing."""
     steps: Sequence[str] = ()
     """The kinds of transaction step that it cannot do without, among those that a system may omit."""
+    drains_in_steps: bool = False
+    """True if the harness should `dequeue` through every node until the keys are empty, before the final operations."""
 
     def __post_init__(self) -> None:
         given = vars(self).pop("checkers")
@@ -107,14 +109,14 @@ def half_read(updates: Source, options: WorkloadOptions, processes: int) -> Sour
     return gen.reserve((processes // 2, updates), reads) if processes > 1 else gen.mix([updates, reads])
 
 
-def read_by_all(options: WorkloadOptions, keys: Sequence[str]) -> Source:
-    """Reads every key once to detect late losses, then lets every process read the most recent keys.
+def final_mode(options: WorkloadOptions) -> str:
+    """Final reads are linearizable even if the run uses a weaker mode, provided that the system offers that."""
+    return options.convergent_mode or (mode_of(options) if is_strong(mode_of(options)) else LINEARIZABLE)
 
-    These reads establish the final state, so they are linearizable even if the run uses a weaker mode, provided that
-    the system offers that.
-    """
-    mode = options.convergent_mode or (mode_of(options) if is_strong(mode_of(options)) else LINEARIZABLE)
-    reads = [Invocation(f="read", key=key, read=mode) for key in keys]
+
+def read_by_all(options: WorkloadOptions, keys: Sequence[str]) -> Source:
+    """Reads every key once to detect late losses, then lets every process read the most recent keys."""
+    reads = [Invocation(f="read", key=key, read=final_mode(options)) for key in keys]
     return [*reads, gen.each_process(reads[-2 * options.keys :])]
 
 

@@ -6,7 +6,7 @@ No element is added twice, so duplicates and losses are known by their value.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, Protocol, cast
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.invariants import TotalQueue
@@ -21,19 +21,32 @@ from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload
 
 DRAINS: Final = 5
 """The maximum number of drain attempts per queue."""
+ABANDONED_SHARE: Final = 0.05
+"""The fraction of deliveries after which the consumer disconnects instead of acknowledging."""
+
+
+class AbandonsDeliveries(Protocol):
+    async def abandon(self, key: str) -> Response:
+        """Receives an element, or None, and disconnects without acknowledging it."""
 
 
 def enqueues(number: int, context: Context) -> Invocation:
     return Invocation(f="enqueue", value=number)
 
 
+def deliveries(number: int, context: Context) -> Invocation:
+    return Invocation(f="abandon-delivery" if context.rng.fraction() < ABANDONED_SHARE else "dequeue")
+
+
 def operations(options: WorkloadOptions, processes: int) -> Source:
     put, take = gen.numbered(enqueues), gen.repeat(Invocation(f="dequeue"))
+    if "abandon" in options.broker_operations:
+        take = gen.numbered(deliveries)
     return gen.reserve((processes // 2, put), take) if processes > 1 else gen.mix([put, take])
 
 
 def drain_all(options: WorkloadOptions, keys: Sequence[str]) -> Source:
-    """Drains each queue until an attempt succeeds. Nothing runs concurrently, so any element still missing is lost."""
+    """Drains each queue until an attempt succeeds. On real nodes, the harness has already emptied it in steps."""
     return [gen.until_ok(gen.phases(*[Invocation(f="drain", key=key)] * DRAINS)) for key in keys]
 
 
@@ -43,6 +56,8 @@ async def call(session: Queues, invocation: Invocation, min_index: int) -> Respo
         return await session.enqueue(invocation.key, invocation.value)
     if invocation.f == "dequeue":
         return await session.dequeue(invocation.key)
+    if invocation.f == "abandon-delivery":
+        return await cast(AbandonsDeliveries, session).abandon(invocation.key)
     return await session.drain(invocation.key)
 
 
@@ -61,4 +76,5 @@ WORKLOAD: Final = KeyedWorkload(
     checkers=create_checkers,
     minimum={"enqueue": MIN_SUCCESSES, "dequeue": MIN_SUCCESSES, "drain": 1},
     final_operations=drain_all,
+    drains_in_steps=True,
 )

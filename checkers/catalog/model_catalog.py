@@ -101,6 +101,7 @@ def _invariant_checker(name: str, initial: Any) -> Checker:
     from raftstorm.checkers.invariants import CausalReverse, LongFork, Monotonic, UniqueIds
     from raftstorm.checkers.invariants.convergence import ConvergentCounter, ConvergentSet
     from raftstorm.checkers.invariants.imported_bank import BankFromFile
+    from raftstorm.checkers.invariants.imported_kafka import KafkaFromFile
 
     checkers: dict[str, Callable[[], Checker]] = {
         "bank": lambda: BankFromFile(initial),
@@ -113,6 +114,7 @@ def _invariant_checker(name: str, initial: Any) -> Checker:
         "pn-counter": lambda: ConvergentCounter(initial),
         "g-set": ConvergentSet,
         "broadcast": ConvergentSet,
+        "kafka": KafkaFromFile,
     }
     return checkers[name]()
 
@@ -239,6 +241,7 @@ _ENTRIES: Final = (
     _invariant(
         "broadcast", "messages reach every node", "broadcast", "read", empty=[], rewrites={"broadcast": {"f": "add"}}
     ),
+    _invariant("kafka", "logs with offsets", "send", "poll", "assign", "crash", raw_responses=True),
     _step_function("echo", "each response repeats its request", "echo"),
     _step_function(
         "etcd", "etcd's key-value API", "range", "txn", "leaseGrant", "leaseRevoke", "compact", "defragment"
@@ -255,8 +258,6 @@ MAELSTROM_WORKLOADS: Final[Mapping[str, str]] = {
 
 def model_named(name: str) -> Model:
     """Looks up a model by its own name or by the name of a Maelstrom workload. Raises UnknownModel."""
-    if name == "kafka":
-        raise UnknownModel("Maelstrom's kafka workload has no built-in model: pass a custom one with --model FILE.py.")
     if name not in MODELS and name not in MAELSTROM_WORKLOADS:
         raise UnknownModel(f"There is no model named {name!r}: {suggest(name, {**MODELS, **MAELSTROM_WORKLOADS})}")
     return MODELS[MAELSTROM_WORKLOADS.get(name, name)]

@@ -28,6 +28,7 @@ Key = str | None
 FULL_READS: Final = (*READS, "drain", "catch-up")
 NOT_WRITES: Final = frozenset(
     {*FULL_READS, *REMOVALS, "contains", "watch", "acquire", "release", "renew", "use", "generate"}
+    | {"abandon-delivery", "commit-offset", "fetch-offset"}
 )
 READ_STEPS: Final = ("r", "read")
 

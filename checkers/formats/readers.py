@@ -187,6 +187,7 @@ class _Interpretation:
         keys = self._home_made or "key" not in mapping.fields
         if not self._home_made:
             unused = [name for name in unused if name not in OWN_FIELDS - NATIVE_FIELDS.keys()]
+            unused = [name for name in unused if name != "seek-to-beginning?"]  # any Kafka assignment may rewind
             unused = [name for name in unused if may_matter(clients.values(name), keyed=not keys or name in OWN_FIELDS)]
         if self._format == CONVERTED or not (
             self._home_made or unused or mapping.fields.keys() & {"status", "success"}

@@ -32,6 +32,7 @@ from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "A request that is sent several times takes effect once, and its responses agree."
+AT_LEAST_ONCE: Final = "Every acknowledged request takes effect at least once, and no failed one does."
 
 
 @dataclass(frozen=True)
@@ -44,16 +45,18 @@ class ExactlyOnce:
     request: str = "send"
     read: str = "read"
     name: str = "exactly-once"
+    at_least_once: bool = False
+    """True allows a request to take effect several times."""
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings = Findings()
         tally = Counter[str]()
         for key, operations in by_key(recording.history.operations).items():
             own = [renamed for op in operations if (renamed := self._renamed(op)) is not None]
-            _Requests(key, own, findings, tally).check(budget)
+            _Requests(key, own, findings, tally).check(budget, allow_duplicates=self.at_least_once)
         return findings.result(
             self.name,
-            GUARANTEE,
+            AT_LEAST_ONCE if self.at_least_once else GUARANTEE,
             operations=tally["attempts"],
             unknown=_unknown_reason(tally),
             **{name: tally[name] for name in ("requests", "retried", "attempts", "reads", "stale")},
@@ -85,14 +88,15 @@ class _Requests:
             if op.f == "add":
                 self._attempts.setdefault(canonical(op.value), []).append(op)
 
-    def check(self, budget: Budget) -> None:
+    def check(self, budget: Budget, *, allow_duplicates: bool) -> None:
         observations = SetObservations(self._operations, budget)
         outcomes = Outcomes(observations)
         self._count(observations, int(outcomes.stale.sum()))
-        for attempts in self._attempts.values():
-            self._check_responses(attempts)
-        for read in observations.repeated:
-            self._report_duplicate(read)
+        if not allow_duplicates:
+            for attempts in self._attempts.values():
+                self._check_responses(attempts)
+            for read in observations.repeated:
+                self._report_duplicate(read)
         for element, read in observations.unexpected.values():
             self._report_never_sent(element, read)
         names = list(observations.numbers)

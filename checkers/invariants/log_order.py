@@ -94,9 +94,11 @@ def _compare(key: str | None, op: Operation, longest: Operation, order: list[Has
 def _check_times(
     key: str | None, read: Operation, order: list[Hashable], sent: Mapping[Hashable, _Sent], findings: Findings
 ) -> None:
-    """Scans backwards for a later message that was acknowledged before an earlier one was sent."""
+    """Scans backwards for a later message that was acknowledged before an earlier one was sent.
+
+    Only the first copy of a message counts, since a resent one may arrive at any time."""
     earliest: _Sent | None = None
-    for name in reversed(order):
+    for name in reversed(dict.fromkeys(order)):
         one = sent.get(name)
         if one is None:  # which is checked elsewhere
             continue

@@ -14,8 +14,14 @@ the queue empty and began after its enqueue was acknowledged; every indeterminat
 is suitable. These sets are nested, so assigning them by deadline, earliest first, excuses as many as possible (Hall's
 theorem). If an element gets none, one of those with deadlines up to its own is certainly lost.
 
+An excuse is no evidence that the element was delivered. So excused elements are always reported, and the verdict is
+unknown if there are more than a few, or if any needs a drain as its excuse.
+
 Some queues redeliver an element that its consumer has not acknowledged, and hide it until then. With `at_least_once`,
-duplicates are therefore counted but allowed, and only a drain shows that the queue is empty.
+duplicates are therefore counted but allowed, and only a drain shows that the queue is empty. One node may lack a
+working replica, so a drain that returns nothing counts only if the other nodes found the queue empty too. An
+indeterminate dequeue that names its element, whose acknowledgement got no response, accounts for that element alone. An
+abandoned delivery accounts for none.
 
 If an element was put in several times, as many dequeues as possible are assigned to the enqueues with the strictest
 conditions, which may excuse a loss but never invents one.
@@ -25,12 +31,12 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.events import EventType
+from raftstorm.checkers.events import NOT_LEADER, EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import PENDING, Operation
@@ -41,6 +47,10 @@ from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "Every enqueued element is dequeued exactly once, and nothing else is."
 AT_LEAST_ONCE: Final = "Every enqueued element is dequeued at least once, and nothing else is."
+MAX_EXCUSED_SHARE: Final = 0.05
+FEW_EXCUSED: Final = 2
+"""This many excused elements are tolerated however short the history is."""
+_COUNTS: Final = ("enqueued", "dequeued", "recovered", "excused", "excused_by_drains", "unacknowledged", "unsettled")
 
 
 class Missing(NamedTuple):
@@ -62,6 +72,11 @@ class Queue:
     """The operations that found the queue empty."""
     unknown_dequeues: list[Operation] = field(default_factory=list)
     unknown_drains: list[Operation] = field(default_factory=list)
+    unacknowledged: dict[Hashable, Operation] = field(default_factory=dict)
+    """The elements that were received, and whose acknowledgement got no response."""
+    abandoned: dict[Hashable, Operation] = field(default_factory=dict)
+    confirmed_until: int = PENDING
+    """Only the elements that were acknowledged before this event can be called lost."""
 
 
 @dataclass(frozen=True)
@@ -71,18 +86,51 @@ class TotalQueue:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings = Findings()
-        tally = dict.fromkeys(("enqueued", "dequeued", "recovered", "excused", "unsettled"), 0)
+        tally = dict.fromkeys(_COUNTS, 0)
         checked = 0
+        lost: list[tuple[Queue, Missing]] = []
+        nodes = {_node(op) for op in recording.history.operations if op.outcome is EventType.OK}
         for key, operations in by_key(recording.history.operations).items():
             budget.spend()
             queue = read_queue(operations)
             checked += sum(map(len, queue.enqueues.values())) + sum(map(len, queue.taken.values()))
             if self.at_least_once:
+                queue.confirmed_until = _confirmed_until(queue, operations, nodes)
                 queue.empty = [op for op in queue.empty if op.f == "drain"]
                 tally["again"] = tally.get("again", 0) + sum(len(takers) - 1 for takers in queue.taken.values())
-            _check(key, queue, findings, tally, allow_duplicates=self.at_least_once)
+            lost += [(queue, one) for one in _check(key, queue, findings, tally, allow_duplicates=self.at_least_once)]
+        for queue, one in lost:
+            _report_lost(findings, queue, one, len(lost), tally["enqueued"])
         guarantee = AT_LEAST_ONCE if self.at_least_once else GUARANTEE
-        return findings.result(self.name, guarantee, operations=checked, unknown=_unknown_reason(tally), **tally)
+        result = findings.result(self.name, guarantee, operations=checked, unknown=_unknown_reason(tally), **tally)
+        if warnings := [f"{text}." for text in _excuses(tally) if text != result.reason]:
+            result.details["warnings"] = warnings
+        return result
+
+
+def _node(op: Operation) -> str | None:
+    return (op.completion or op.invoke).node
+
+
+def _confirmed_until(queue: Queue, operations: Iterable[Operation], nodes: Iterable[str | None]) -> int:
+    """Returns the last event after which a drain returned elements, or every node that serves found the queue empty."""
+    rejected = [op for op in operations if op.completion and (op.completion.error or "").startswith(NOT_LEADER)]
+    latest = {_node(op): op.invoked for op in sorted([*queue.empty, *rejected], key=lambda op: op.invoked)}
+    by_every_node = min((latest.get(node, -1) for node in nodes), default=-1)
+    return max([by_every_node, *(op.invoked for op in queue.empty if op.value)])
+
+
+def _excuses(tally: dict[str, int]) -> list[str]:
+    texts = []
+    if tally["excused"]:
+        takers = "drains or dequeues" if tally["excused_by_drains"] else "dequeues"
+        texts.append(
+            f"{tally['excused']:,} of {plural(tally['enqueued'], 'acknowledged element')} never came out: either lost, "
+            f"or removed by {takers} that got no response"
+        )
+    if count := tally["unacknowledged"]:
+        texts.append(f"{plural(count, 'received element')} counted as dequeued after an unanswered acknowledgement")
+    return texts
 
 
 def _unknown_reason(tally: dict[str, int]) -> str | None:
@@ -90,7 +138,11 @@ def _unknown_reason(tally: dict[str, int]) -> str | None:
         return "no enqueue was acknowledged and nothing was dequeued"
     if tally["unsettled"]:
         count = tally["unsettled"]
-        return f"{plural(count, 'acknowledged element')} may remain: the queue was not seen empty since"
+        return (
+            f"{plural(count, 'acknowledged element')} may remain: the queue was not seen empty through every node since"
+        )
+    if tally["excused_by_drains"] or tally["excused"] > max(FEW_EXCUSED, MAX_EXCUSED_SHARE * tally["enqueued"]):
+        return _excuses(tally)[0]
     return None
 
 
@@ -103,6 +155,8 @@ def read_queue(operations: Iterable[Operation]) -> Queue:
             queue.enqueues[canonical(op.value)].append(op)
         elif op.f in ("dequeue", "drain"):
             _take(queue, op)
+        elif op.f == "abandon-delivery" and op.value is not None:
+            queue.abandoned[canonical(op.value)] = op
     for takers in queue.taken.values():
         takers.sort(key=lambda op: op.returned)
     return queue
@@ -110,7 +164,12 @@ def read_queue(operations: Iterable[Operation]) -> Queue:
 
 def _take(queue: Queue, op: Operation) -> None:
     if op.outcome is EventType.INFO:
-        (queue.unknown_dequeues if op.f == "dequeue" else queue.unknown_drains).append(op)
+        if op.f == "drain":
+            queue.unknown_drains.append(op)
+        elif op.completion is not None and op.completion.value is not None:
+            queue.unacknowledged[canonical(op.completion.value)] = op
+        else:
+            queue.unknown_dequeues.append(op)
         return
     elements: Sequence[Any] = op.value if op.f == "drain" else [op.value] if op.value is not None else []
     for element in elements:
@@ -119,7 +178,13 @@ def _take(queue: Queue, op: Operation) -> None:
         queue.empty.append(op)
 
 
-def _check(key: str | None, queue: Queue, findings: Findings, tally: dict[str, int], *, allow_duplicates: bool) -> None:
+def _check(
+    key: str | None, queue: Queue, findings: Findings, tally: dict[str, int], *, allow_duplicates: bool
+) -> list[Missing]:
+    """Reports the elements that came out too often, and returns those that are lost."""
+    for element, receiver in (queue.abandoned | queue.unacknowledged).items():
+        if element not in queue.taken:
+            _check_taken(key, queue.enqueues.get(element, []), [receiver], findings)
     for element, takers in queue.taken.items():
         _check_taken(key, queue.enqueues.get(element, []), takers[:1] if allow_duplicates else takers, findings)
     missing = []
@@ -127,6 +192,9 @@ def _check(key: str | None, queue: Queue, findings: Findings, tally: dict[str, i
     for element, enqueues in queue.enqueues.items():
         known = [op for op in enqueues if op.outcome is EventType.OK]
         out = len(queue.taken.get(element, ()))
+        if not out and element in queue.unacknowledged:
+            tally["unacknowledged"] += 1
+            out = 1
         tally["enqueued"] += len(known)
         tally["dequeued"] += out
         tally["recovered"] += max(0, min(out, len(enqueues)) - len(known))
@@ -137,10 +205,14 @@ def _check(key: str | None, queue: Queue, findings: Findings, tally: dict[str, i
                 tally["unsettled"] += 1
             else:
                 missing.append(Missing(enqueue, empty))
-    lost = list(_certainly_lost(missing, queue))
+    unexplained = _without_dequeue(missing, queue)
+    drained_from = min((op.invoked for op in queue.unknown_drains), default=PENDING)
+    lost = [one for one in unexplained if one.empty.returned < drained_from]
     tally["excused"] += len(missing) - len(lost)
-    for one in lost:
-        _report_lost(findings, key, one)
+    tally["excused_by_drains"] += len(unexplained) - len(lost)
+    confirmed = [one for one in lost if one.enqueue.returned < queue.confirmed_until]
+    tally["unsettled"] += len(lost) - len(confirmed)
+    return confirmed
 
 
 def _check_taken(
@@ -169,22 +241,19 @@ class _EmptyObservations:
         return self._first[count - 1] if count else None
 
 
-def _certainly_lost(missing: Sequence[Missing], queue: Queue) -> Iterator[Missing]:
-    """Yields the missing elements that no indeterminate dequeue or drain can have removed."""
-    drained_from = min((op.invoked for op in queue.unknown_drains), default=PENDING)
+def _without_dequeue(missing: Sequence[Missing], queue: Queue) -> list[Missing]:
+    """Returns the missing elements that no indeterminate dequeue can have removed."""
     invoked = sorted(op.invoked for op in queue.unknown_dequeues)
-    given = 0
+    given, unexplained = 0, []
     for one in sorted(missing, key=lambda one: one.empty.returned):
-        deadline = one.empty.returned
-        if drained_from < deadline:
-            return  # and so for all later deadlines
-        if given < len(invoked) and invoked[given] < deadline:
+        if given < len(invoked) and invoked[given] < one.empty.returned:
             given += 1
         else:
-            yield one
+            unexplained.append(one)
+    return unexplained
 
 
-def _report_lost(findings: Findings, key: str | None, one: Missing) -> None:
+def _report_lost(findings: Findings, queue: Queue, one: Missing, lost: int, enqueued: int) -> None:
     def describe() -> Description:
         put, saw = one.enqueue, one.empty
         emptied = "drained the queue" if saw.f == "drain" else "found the queue empty"
@@ -192,9 +261,13 @@ def _report_lost(findings: Findings, key: str | None, one: Missing) -> None:
             f"process {put.process}'s enqueue of {value(put.value)} was acknowledged {at(completed_ns(put))}, the "
             f"element was never dequeued, and process {saw.process} {emptied} {at(completed_ns(saw))}"
         )
+        if abandoned := queue.abandoned.get(canonical(put.value)):
+            text += f"; process {abandoned.process} received it {at(abandoned.done_ns)} but did not acknowledge it"
+        if lost > 1:
+            text += f"; {lost:,} of {enqueued:,} acknowledged elements were lost"
         return text, (put, saw)
 
-    findings.add("lost", describe, key=key, element=one.enqueue.value)
+    findings.add("lost", describe, key=one.enqueue.key, element=one.enqueue.value)
 
 
 def _report_extra_dequeue(

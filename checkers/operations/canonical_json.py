@@ -35,6 +35,13 @@ def is_integer(value: object) -> bool:
     return type(value) is int
 
 
+def are_offset_records(value: object) -> bool:
+    """Returns True for a list of [offset, message] pairs."""
+    return isinstance(value, list) and all(
+        isinstance(each, list | tuple) and len(each) == 2 and is_integer(each[0]) for each in value
+    )
+
+
 def from_canonical(form: Any) -> Any:
     """Converts a canonical form back to its JSON value."""
     match form:

@@ -23,7 +23,7 @@ QUERIES: Final = (*READS, "dequeue", "drain", "pop", "generate")
 """The operations that take no argument and return a value."""
 
 
-OBSERVING: Final = frozenset({*READS, "contains", "watch", "catch-up"})
+OBSERVING: Final = frozenset({*READS, "contains", "watch", "catch-up", "fetch-offset"})
 """The operations that create no log entry. Their index is that of the state they read."""
 
 

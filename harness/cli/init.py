@@ -60,6 +60,9 @@ class MySystem(Client):
     #
     # max_value_bytes = 200_000  # searches then also write strings up to this size: use json.dumps and json.loads
     #
+    # # A message broker has enqueue, receive and acknowledge, or publish, poll, commit_offset and committed_offset,
+    # # instead of read and write. See `raftstorm docs brokers`.
+    #
     # def status(self):
     #     """Return this node's role, "leader" or "follower", so that faults can target the leader."""
     #
@@ -115,6 +118,7 @@ class MySystem(ProgramClient):
     {program}
     client_ports = {ports}
     operations = ("read", "write")  # also "cas", "status", "set_add" with "set_read", and others
+    # A broker has "enqueue", "receive" and "acknowledge", or "publish" and "poll". See `raftstorm docs brokers`.
 '''
 
 EXPERIMENT: Final = """\

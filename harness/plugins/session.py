@@ -15,6 +15,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.client import READ_MODES
 from raftstorm.harness.plugins.system import (
     ChangesMembers,
+    Indefinite,
     KeyValue,
     Registers,
     ReplacesNodes,
@@ -61,6 +62,25 @@ class Queues(Protocol):
 
 
 @runtime_checkable
+class Deliveries(Protocol):
+    """The two steps of a dequeue, which a user's client may implement instead."""
+
+    async def receive(self, key: str) -> Response:
+        """Returns an element, or None. Unless it is acknowledged, it must be delivered again after `close`."""
+
+    async def acknowledge(self, key: str, element: Any) -> Response:
+        """Removes the element that this session has just received."""
+
+
+class Unacknowledged(Indefinite):
+    """A dequeue received `element`, but it is unknown whether the acknowledgement removed it."""
+
+    def __init__(self, reason: str, element: Any) -> None:
+        super().__init__(reason)
+        self.element = element
+
+
+@runtime_checkable
 class Streams(Protocol):
     """Append-only message logs."""
 
@@ -69,6 +89,24 @@ class Streams(Protocol):
 
     async def published(self, key: str, *, mode: str, min_index: int = 0) -> Response:
         """Returns all messages, oldest first."""
+
+
+@runtime_checkable
+class Offsets(Protocol):
+    """Streams that can be read from an offset. The system lists "poll" in the trait `broker_operations`."""
+
+    async def poll(self, key: str, offset: int, *, mode: str) -> Response:
+        """Returns the next `[offset, message]` pairs at or after `offset`. The list is empty only at the end."""
+
+
+@runtime_checkable
+class CommittedOffsets(Protocol):
+    """One stored consumer position per stream. The system lists "commit_offset" in the trait `broker_operations`."""
+
+    async def commit_offset(self, key: str, offset: int) -> Response: ...
+
+    async def committed_offset(self, key: str) -> Response:
+        """Returns the latest or the highest committed offset, or None. It must not be stale."""
 
 
 @runtime_checkable

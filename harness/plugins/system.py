@@ -278,7 +278,9 @@ class Traits:
     workloads: Sequence[str] = ()
     """The default workloads. If empty, they follow from the operations and read modes that the system supports."""
     at_least_once: bool = False
-    """True if queues may deliver an element more than once, and in any order."""
+    """True if queues may deliver an element more than once, and in any order, and streams may store it twice."""
+    broker_operations: Sequence[str] = ()
+    """The optional session methods that queues and streams use: "abandon", "poll" and "commit_offset"."""
     startup_timeout_s: float = 0.0
     """How long a server may take to become ready on a busy machine, if the usual timeouts are too short."""
     program: Program | None = None
@@ -328,7 +330,8 @@ class Traits:
     durable: bool = True
     """False if servers may keep nothing on disk. Faults that stop them, and the final restart, are then opt-in."""
     convergence_timeout_s: float = 30.0
-    """How long nodes may take to agree after healing, if the system has no linearizable reads."""
+    """How long nodes may take to agree after healing, if the system has no linearizable reads, and how long a
+    queue may take to redeliver a message."""
     default_backend: str | None = None
     """The backend of `--cluster auto`, if it should not depend on whether Docker is available."""
     client_only: bool = False

@@ -33,7 +33,7 @@ class WorkloadOptions:
     call_timeout_s: float = 5.0
     extra: Mapping[str, str] = field(default_factory=dict)
     at_least_once: bool = False
-    """True if the system's queues may redeliver and reorder elements."""
+    """True if the system's queues may redeliver and reorder elements, and its streams may hold duplicates."""
     lease_share: float | None = 0.9
     """The fraction of its TTL that a lease must last in real time, allowing for clock drift. None disables the check,
     for runs whose drift exceeds the bound that nodes assume.
@@ -59,6 +59,10 @@ class WorkloadOptions:
     """True if registers are also deleted."""
     max_value_bytes: int = 0
     """The size of the largest value to write to a register. With 0, all values are small."""
+    broker_operations: Sequence[str] = ()
+    """The optional session methods that the system has for queues and streams."""
+    nodes: Sequence[str] = ()
+    """The nodes that final reads should go through. Simulations have none."""
 
 
 class Workload(Protocol):

@@ -68,6 +68,11 @@ SCRIPTS: Final[Mapping[type, list[Step]]] = {
         Step("drain", ("queue0",), [2]),
     ],
     session.Streams: [Step("publish", ("stream0", 1)), Step("published", ("stream0",), [1])],
+    session.CommittedOffsets: [
+        Step("committed_offset", ("stream0",), None),
+        Step("commit_offset", ("stream0", 1)),
+        Step("committed_offset", ("stream0",), 1),
+    ],
     session.Locks: [Step("acquire", ("lock0",), TOKEN), Step("release", ("lock0", TOKEN))],
     session.Leases: [Step("acquire_for", ("lease0", 10), TOKEN), Step("release", ("lease0", TOKEN))],
     session.RenewableLeases: [Step("acquire_for", ("lease1", 10), TOKEN), Step("renew_for", ("lease1", TOKEN, 10))],

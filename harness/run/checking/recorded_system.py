@@ -62,6 +62,7 @@ class RecordedSystem(msgspec.Struct):
     failure_log_patterns: tuple[str, ...] = ()
     ignored_log_patterns: tuple[str, ...] = ()
     strict_logs: bool = False
+    broker_operations: tuple[str, ...] = ()
 
     def checkers(self) -> Sequence[Checker]:
         failures, ignored = self.failure_log_patterns, self.ignored_log_patterns
@@ -77,6 +78,7 @@ def record_system(system: System) -> Any:
     logs = next(filter(_is_storable, checkers), None)
     own = [checker.name for checker in checkers if checker is not logs]
     recorded = RecordedSystem(system.name, declared.at_least_once, list(declared.omitted_operations), bool(logs), own)
+    recorded.broker_operations = tuple(declared.broker_operations)
     if logs is not None:
         recorded.failure_log_patterns = tuple(logs.failure_patterns)
         recorded.ignored_log_patterns = tuple(logs.ignored_patterns)

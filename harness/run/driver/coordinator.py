@@ -39,6 +39,7 @@ from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.conditions import ConditionalSchedule
 from raftstorm.harness.run.driver.convergence import Convergence, convergent_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
+from raftstorm.harness.run.driver.queue_drain import QueueDrain
 from raftstorm.harness.run.driver.read_back import ReadBack
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.replica_comparison import (
@@ -134,6 +135,8 @@ class Coordinator:
         """The details of the user's faults by id. Unlike the history, they show whether a node or a role was named."""
         mode = convergent_mode(plan)
         options = replace(experiment.workload_options(traits(plan.system)), convergent_mode=mode)
+        if not plan.backend.simulated:
+            options = replace(options, nodes=plan.topology.client_nodes)
         self._workload_mix = WorkloadMix(plan.workloads, experiment, options, plan.script)
         self._commands: Queue[Any] = Queue(environment.world)
         manual_faults = None if manual_faults is None else by_role(manual_faults, plan.topology)
@@ -152,8 +155,10 @@ class Coordinator:
             backs_off_first=plan.backend.simulated,
         )
         self._read_back: ReadBack | None = None
+        self._queue_drain: QueueDrain | None = None
         if not plan.backend.simulated:  # the simulator verifies committed entries directly
             self._read_back = ReadBack(environment.world, recorder, self.interpreter, self._workload_mix)
+            self._queue_drain = QueueDrain(environment.world, recorder, self.interpreter, self._workload_mix)
         self._convergence: Convergence | None = None
         if mode is not None:
             self._convergence = Convergence(plan, mode, self._world, recorder, self.interpreter, self._workload_mix)
@@ -265,6 +270,8 @@ class Coordinator:
             if isinstance(self._system, PreparesFinalReads):
                 clients = self._plan.topology.client_nodes
                 await self._system.before_final_reads([node for node in self._nodes if node.name in clients])
+            if self._queue_drain is not None:
+                await self._queue_drain.run(self._plan.topology.client_nodes, traits(self._system))
             reads = self._workload_mix.final(FINAL_READS_S, self.interpreter.keys)
             if self._read_back is None:
                 await self.interpreter.run(reads)

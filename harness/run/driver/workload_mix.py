@@ -89,6 +89,9 @@ class WorkloadMix:
     def owner(self, invocation: Invocation) -> int | None:
         return owner(self._workloads, invocation)
 
+    def drains_in_steps(self, number: int) -> bool:
+        return getattr(self._workloads[number], "drains_in_steps", False)
+
     def _reserve(self, generators: Sequence[Generator | None]) -> Generator:
         return gen.reserve(*((self._per_workload, generator) for generator in generators[:-1]), generators[-1])
 

@@ -8,15 +8,18 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.operations.canonical_json import are_offset_records, is_integer
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import session
 from raftstorm.harness.plugins.client import READ_MODES
 from raftstorm.harness.plugins.declarations import declared_operations
 from raftstorm.harness.plugins.system import Refused, Registers, Response
+from raftstorm.harness.systems.custom.broker_operations import derived_operations
 
 PROTOCOLS: Final = (
     *(Registers, session.Sets, session.Counters, session.Queues, session.Streams, session.Locks, session.Leases),
     *(session.KeptLocks, session.Ids, session.Transactions, session.Claims, session.Watches, session.RenewableLeases),
+    *(session.Deliveries, session.Offsets, session.CommittedOffsets),
 )
 OPERATIONS: Final[Mapping[str, Any]] = {
     name: method for protocol in PROTOCOLS for name, method in vars(protocol).items() if not name.startswith("_")
@@ -25,10 +28,16 @@ OPTIONAL: Final = ("cas", "set_remove", "set_contains")
 """Workloads leave these operations out if the client does not have them."""
 UPDATES: Final = (
     "write", "set_add", "set_remove", "counter_add", "enqueue", "publish", "release", "claim",
-    "renew_for",
+    "renew_for", "acknowledge", "commit_offset",
 )  # fmt: skip
 """The return values of these operations are ignored."""
 LISTS: Final = ("set_read", "drain", "published", "transact", "read_together", "owners", "watch", "watch_to_newest")
+BROKER_STEPS: Final = (
+    ("enqueue", "dequeue", ("receive", "acknowledge")),
+    ("publish", "published", ("poll",)),
+    ("poll", "published", ("commit_offset", "committed_offset")),
+)
+"""Each row has a required operation, one that makes the client complete without the steps, and the steps."""
 
 
 class BadResult(Exception):
@@ -47,7 +56,19 @@ def describe_method(method: Callable[..., Any]) -> str:
 def implemented(client: type[Any]) -> list[str]:
     """Returns the standard operations that a client has. One that it declares itself only shares the name."""
     own = declared_operations(client)
-    return [name for name in OPERATIONS if callable(getattr(client, name, None)) and name not in own]
+    names = [name for name in OPERATIONS if callable(getattr(client, name, None)) and name not in own]
+    for required, alternative, steps in BROKER_STEPS:
+        # A client that is complete without these methods may have helpers with the same names.
+        if required not in names or (alternative in names and not all(_is_standard(client, step) for step in steps)):
+            names = [name for name in names if name not in steps]
+    return names
+
+
+def _is_standard(client: type[Any], name: str) -> bool:
+    """Returns whether the client has a method with exactly the documented parameters."""
+    method = getattr(client, name, None)
+    expected = {*signature(OPERATIONS[name]).parameters, "mode"}
+    return callable(method) and {*signature(method).parameters, "mode"} == expected
 
 
 def deletes_keys(client: type[Any]) -> bool:
@@ -71,10 +92,11 @@ def validate(client: type[Any]) -> None:
         raise BadInput(f"{label} has no operations: add read(key) and write(key, value), for example.")
     if hasattr(getattr(client, "model", None), "step") and not declared_operations(client):
         raise BadInput(f"{label} has a model, but no method that is decorated with @operation for it to check.")
+    available = {*names, *derived_operations(names), *OPTIONAL, "read_together"}
     for protocol in PROTOCOLS:
         group = [name for name in OPERATIONS if hasattr(protocol, name)]
         present = [name for name in names if name in vars(protocol)]
-        if present and (missing := [name for name in group if name not in (*names, *OPTIONAL, "read_together")]):
+        if present and (missing := [name for name in group if name not in available]):
             raise BadInput(f"{label} has {present[0]}(), so it also needs {'() and '.join(missing)}().")
     _require_tuple(client, "client_ports", "port numbers", lambda item: isinstance(item, int) and 0 < item < 65536)
     _require_tuple(client, "read_modes", " or ".join(map(repr, READ_MODES)), READ_MODES.__contains__)
@@ -96,6 +118,8 @@ def _validate_signature(client: type[Any], name: str) -> None:
     positional = [p.name for p in parameters.values() if p.kind is not Parameter.KEYWORD_ONLY]
     # Dropping any of these arguments would change the meaning of the operation.
     essential = {"name", "after", "seconds"} | ({"mode"} if len(client.read_modes) > 1 else set())
+    if getattr(client, "at_least_once", False) or "receive" in implemented(client):
+        essential.remove("name")
     keywords = [keyword for keyword in parameters if keyword in essential and keyword not in positional]
     try:
         signature(method).bind(*positional, **dict.fromkeys([*keywords, *accepted_keywords(client, name)]))
@@ -114,6 +138,14 @@ def to_response(client: type[Any], name: str, result: Any) -> Response:
         return Response()
     response = result if isinstance(result, Response) else Response(value=result)
     value = None if name in UPDATES else response.value
+    if name == "publish" and is_integer(response.value) and "poll" in implemented(client):
+        return Response(log_index=response.value)
+    if name == "committed_offset" and not (value is None or is_integer(value)):
+        raise BadResult(method, value, "an integer offset, if there is one")
+    if name == "poll":
+        if not are_offset_records(value):
+            raise BadResult(method, value, "a list of [offset, message] pairs with integer offsets")
+        value = [list(record) for record in response.value]
     if name in LISTS:
         if not isinstance(value, Iterable) or isinstance(value, str | bytes | dict):
             raise BadResult(method, value, "a list")

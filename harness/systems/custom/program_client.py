@@ -139,8 +139,9 @@ def _forward(name: str) -> Callable[..., Any]:
         except BadResult as error:
             expected = "true or false" if name == "cas" else error.expected.partition(":")[0]
             raise self._malformed(name, line, f"expected {expected}") from None
-        return msgspec.structs.replace(result, log_index=response.log_index)
+        return result if response.log_index is None else msgspec.structs.replace(result, log_index=response.log_index)
 
+    vars(operation)["__signature__"] = signature(OPERATIONS[name])
     return _on_harness_loop(operation)
 
 

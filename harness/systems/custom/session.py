@@ -18,6 +18,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import Transactions
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Response
 from raftstorm.harness.systems.custom import operations
+from raftstorm.harness.systems.custom.broker_operations import derived_operations
 from raftstorm.harness.systems.custom.client_thread import ClientThread, Outcome, uses_native_code
 from raftstorm.harness.systems.request_guard import NO_HELLO, TIMEOUT
 from raftstorm.results.storage.masking import mask
@@ -234,6 +235,7 @@ def session_class(client: type[Any]) -> type[ClientSession]:
         return operation
 
     methods = {name: forward(name) for name in [*operations.implemented(client), *operations.OPTIONAL]}
+    methods |= derived_operations(methods)
     if "transact" in methods:
         methods.setdefault("read_together", _read_in_transaction)
     return type(f"{client.__name__}Session", (ClientSession,), methods)

@@ -36,6 +36,7 @@ CLOSE_TIMEOUT_S: Final = 1.0
 PID_POLL_INTERVAL_S: Final = 0.5
 
 RETRY_INTERVAL_S: Final = 0.25
+BROKER_OPERATIONS: Final = ("abandon", "poll", "commit_offset")
 
 
 class ClientSystem(BaseSystem):
@@ -71,6 +72,9 @@ class ClientSystem(BaseSystem):
         if hasattr(client, "group_of"):
             self.group_of = self._group_of
         self.session_class = session_class(client)
+        self.broker_operations = [name for name in BROKER_OPERATIONS if hasattr(self.session_class, name)]
+        if "abandon" in self.broker_operations:
+            self.at_least_once = True
         self.deletes_keys = operations.deletes_keys(client)
         if self.deletes_keys:
             self.session_class = type(self.session_class.__name__, (self.session_class,), {"delete": _delete})

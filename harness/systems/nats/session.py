@@ -58,7 +58,7 @@ class StreamInfo(msgspec.Struct, frozen=True):
 
 
 class NatsSession:
-    """A NATS session that implements `Registers` and `Streams`. Calls must not overlap."""
+    """A NATS session that implements `Registers`, and `Streams` with offsets. Calls must not overlap."""
 
     def __init__(self, world: World, node: Node, *, timeout_s: float, session: str, replicas: int) -> None:
         self.session = session
@@ -79,6 +79,21 @@ class NatsSession:
     async def published(self, key: str, *, mode: str, min_index: int = 0) -> Response:
         stored = await self._call(self._all(f"log.{key}", mode))
         return Response(value=[value for _, value in stored], log_index=stored[-1][0] if stored else None)
+
+    async def poll(self, key: str, offset: int, *, mode: str) -> Response:
+        return Response(value=[list(record) for record in await self._call(self._all(f"log.{key}", mode, offset))])
+
+    async def commit_offset(self, key: str, offset: int) -> Response:
+        await self._call(self._publish(f"log.{key}.commits", offset, {}))
+        return Response()
+
+    async def committed_offset(self, key: str) -> Response:
+        """Commits form a log of their own. A deposed leader may serve it, so the read must include a new marker."""
+        marker = await self._call(self._publish(f"log.{key}.commits", None, {}))
+        commits = await self._call(self._all(f"log.{key}.commits", LINEARIZABLE))
+        if (marker, None) not in commits:
+            raise Definite("stale-leader")
+        return Response(value=max((offset for _, offset in commits if offset is not None), default=None))
 
     # Keys
 
@@ -125,11 +140,11 @@ class NatsSession:
             return found[-1] if found else (0, None)
         return await self._from_leader({"last_by_subj": subject}) or (0, None)
 
-    async def _all(self, subject: str, mode: str) -> list[tuple[int, Any]]:
-        """Fetches all messages on a subject, oldest first."""
+    async def _all(self, subject: str, mode: str, start: int = 1) -> list[tuple[int, Any]]:
+        """Fetches all messages on a subject from the sequence number `start`, oldest first."""
         found: list[tuple[int, Any]] = []
         while True:
-            after = {"seq": found[-1][0] + 1 if found else 1, "next_by_subj": subject}
+            after = {"seq": found[-1][0] + 1 if found else max(start, 1), "next_by_subj": subject}
             if mode == STALE:
                 more = await self._direct({**after, "batch": BATCH_SIZE})
             else:

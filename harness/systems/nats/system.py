@@ -90,6 +90,7 @@ class NatsSystem(TunableSystem):
 
     program: Final = Program("nats-server", package="nats-server")
     packages: Sequence[str] = (program.package,)
+    broker_operations: Final = ("poll", "commit_offset")
     read_modes: Sequence[str] = (LINEARIZABLE, STALE)
     client_ports: Sequence[int] = (4222,)
     peer_ports: Sequence[int] = (6222,)

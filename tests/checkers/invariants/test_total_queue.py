@@ -61,7 +61,7 @@ EMPTY = completed(9, "dequeue")
         ([put(0, 1), lost(1, "dequeue"), EMPTY], "valid", []),
         ([lost(1, "dequeue"), put(0, 1), EMPTY], "valid", []),
         ([put(0, 1), put(0, 2), lost(1, "dequeue"), EMPTY], "invalid", ["lost"]),
-        ([put(0, 1), put(0, 2), lost(1, "drain"), EMPTY], "valid", []),
+        ([put(0, 1), put(0, 2), lost(1, "drain"), EMPTY], "unknown", []),
         ([put(0, 1), EMPTY, lost(1, "dequeue")], "invalid", ["lost"]),
         ([put(0, 1), EMPTY, lost(1, "drain"), EMPTY], "invalid", ["lost"]),
         ([put(0, 1), lost(1, "dequeue"), EMPTY, put(0, 2), EMPTY], "invalid", ["lost"]),

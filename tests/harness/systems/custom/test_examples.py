@@ -55,6 +55,7 @@ def test_each_client_is_short_and_needs_a_compose_file(name: str, workload: str)
         ("postgres-standby", "psycopg", ["custom"], []),
         ("galera", "pymysql", ["set", "append"], []),
         ("nats", "nats", ["stream"], ["truncate-block"]),
+        ("rabbitmq", "pika", ["queue", "stream"], []),
         ("vault", "hvac", ["register"], []),
     ],
 )
