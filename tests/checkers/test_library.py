@@ -91,7 +91,7 @@ def test_a_timeout_is_unknown() -> None:
     assert "time" in str(result.reason)
 
 
-NEED_READS = ("long-fork", "causal-reverse", "monotonic", "unique-ids", "g-set", "broadcast")
+NEED_READS = ("long-fork", "causal-reverse", "monotonic", "unique-ids", "g-set", "broadcast", "kafka")
 """The models whose verdict is unknown without reads."""
 
 
@@ -111,6 +111,8 @@ def test_every_model(row: library.Model) -> None:
 def test_a_history_without_successes_is_unknown(row: library.Model, outcome: EventType | None) -> None:
     f = next(iter(row.functions))
     value = {"txn": [["read" if row.name == "multi-register" else "r", "x", None]], "acquire": None}.get(f, 1)
+    if row.name == "kafka":
+        value = [["send", "x", 1]]
     key = None if f == "txn" else "x"
     invoke = Event(index=0, time=0, process=0, type=EventType.INVOKE, f=f, key=key, value=value)
     ended = [] if outcome is None else [msgspec.structs.replace(invoke, index=1, type=outcome)]

@@ -51,6 +51,7 @@ CASES: dict[str, tuple[list[Step], Any]] = {
     "monotonic": ([query(2), query(1)], 7),
     "unique-ids": ([query(1, "generate"), query(1, "generate")], 7),
     "broadcast": ([update("broadcast"), query([])], 7),
+    "kafka": ([("send", [["send", "k", n]], [["send", "k", [0, n]]]) for n in (1, 2)], 7),
     "echo": ([("echo", "a", {"echo": "b"})] * 2, 7),
     "etcd": ([("range", {"Start": "k"}, {"Revision": 2})] * 2, 7),
     "model.py": ([query(7), query(7)], 7),
