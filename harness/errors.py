@@ -7,6 +7,7 @@ RaftstormError             reported to the user in one sentence, with exit code 
     PluginError            a plug-in raised an unexpected exception
     StartFailed            the system cannot be built or started; in a nightly run, a failure of that commit
     WrongGuess             a starting cluster contradicts its inferred topology, and starts again
+    HelperFailed           one of the harness's own processes or containers failed; never a finding
     ControlError           a node could not be controlled; a harness error, never a finding
       ServerEnded          a server exited immediately
   HealFailed               faults could not be healed in time
@@ -65,6 +66,14 @@ class WrongGuess(CannotRun):
         self.services = tuple(services)
         self.outsiders = outsiders
         """The services that turned out to be no nodes, with the reasons."""
+
+
+class HelperFailed(CannotRun):
+    """A process or container of the harness has failed. `disk_of` names a node that has thereby lost its disk."""
+
+    def __init__(self, message: str, disk_of: str | None = None) -> None:
+        super().__init__(message)
+        self.disk_of = disk_of
 
 
 class ControlError(CannotRun):

@@ -13,7 +13,7 @@ RUN printf '#!/bin/sh\nexit 101\n' > /usr/sbin/policy-rc.d \
  && export DEBIAN_FRONTEND=noninteractive \
  && apt-get -qq update \
  && apt-get -qq -o Dpkg::Use-Pty=0 install --no-install-recommends \
-        busybox-static iproute2 iptables libfaketime openssh-server procps python3 python3-msgpack python3-pyfuse3 \
+        busybox-static iproute2 iptables libfaketime openssh-server procps python3 python3-msgpack \
         python3-uvloop tcpdump > /dev/null \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/* /etc/ssh/ssh_host_* \
  && mkdir -p /run/sshd /run/raftstorm /etc/raftstorm /var/log/raftstorm /var/lib/raftstorm /opt/raftstorm \

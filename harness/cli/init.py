@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import json
 import shlex
+import shutil
 from pathlib import Path
 from typing import Final
 
 import click
 
 from raftstorm.harness.backends.compose import Project, read_project
-from raftstorm.harness.backends.compose.cli import resolve
+from raftstorm.harness.backends.compose.cli import ALL_PROFILES, resolve
 from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.topology import infer_topology
 from raftstorm.harness.cli.manual import examples_directory
@@ -18,6 +19,7 @@ from raftstorm.harness.cli.options import debug_option
 from raftstorm.harness.cli.output import echo
 from raftstorm.harness.cli.topology_table import format_topology
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.plugins import unknown
 from raftstorm.harness.plugins.node.layout import DeclaredPorts
 from raftstorm.harness.plugins.topology import Topology
 
@@ -166,7 +168,7 @@ NO_SERVICES: Final = "# services = []  # the nodes; `raftstorm doctor` prints th
 def init(compose: str, services: str, client: str | None, debug: bool) -> None:
     """Write system.py, raftstorm.toml and night.toml, to test your own system. Existing files are never overwritten."""
     entries = services.replace(",", " ").split()
-    service = client if client and client in resolve(compose)[0]["services"] else None
+    service = client if client and _is_service(client, compose) else None
     program = f"{'service' if service else 'command'} = {json.dumps(client, ensure_ascii=False)}"
     project = read_project(compose, entries, client=service)
     topology = infer_topology(project, DeclaredPorts())
@@ -189,11 +191,27 @@ def init(compose: str, services: str, client: str | None, debug: bool) -> None:
     if not missing:
         raise BadInput("system.py, raftstorm.toml and night.toml already exist: remove them to start again.")
     echo(format_topology(topology, project.others) + "\n")
+    if client:
+        echo(f"The client is the {'service' if service else 'local command'} {client!r}.")
     for name, text in files.items():
         if name in missing:
             _create(name, text)
         echo(f"Wrote {name}." if name in missing else f"Kept the existing {name}.")
     echo(NEXT_STEPS.format(recipe=shlex.quote(str(examples_directory() / "ci" / "github-actions.yml"))))
+
+
+def _is_service(client: str, compose: str) -> bool:
+    """Returns False for a command. Raises BadInput if it is neither. A path need not have been built yet."""
+    services = list(resolve(compose, ALL_PROFILES)[0]["services"])
+    if client in services:
+        return True
+    try:
+        program = shlex.split(client)[0]
+    except (ValueError, IndexError) as error:
+        raise BadInput(f"--client {client!r} is neither a service nor a valid command.") from error
+    if "/" not in program and shutil.which(program) is None:
+        raise unknown("command or service", program, services)
+    return False
 
 
 def _ports_line(ports: tuple[int, ...], project: Project, topology: Topology) -> str:

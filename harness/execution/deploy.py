@@ -27,6 +27,7 @@ from raftstorm.harness.run.config import server_binary
 from raftstorm.harness.run.config.plan import Plan, optional_capabilities
 from raftstorm.harness.run.config.plugin_selection import ALL, resolve_faults
 from raftstorm.harness.run.progress import Display, Progress
+from raftstorm.harness.shell.disk_faults import excusing_unsupported_calls
 from raftstorm.harness.shell.server import node_pid, run_after_start
 from raftstorm.results.storage.store import RunFolder
 
@@ -94,26 +95,20 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
     probe = None if deployment.correction else probes.probe
     cluster = await plan.backend.create(replace(_cluster_spec(deployment, first_start), probe=probe))
     try:
-        with deployment.phase("cluster up"):
-            try:
-                with closing(probes):
-                    await cluster.up()
-                if plan.upgrade is not None:
-                    paths = plan.experiment.server, plan.experiment.upgrade_to
-                    await server_binary.upload_versions(plan.server, plan.upgrade, paths, cluster.nodes, system)
-                elif plan.server is not None:
-                    await server_binary.upload(plan.server, cluster.nodes, system)
-                if not plan.backend.provides_servers:
-                    await system.install(cluster.nodes, plan.system_options)
-                    await asyncio.gather(*(system.start(node) for node in cluster.nodes))
-                await first_start.finish(cluster.nodes)
-            except Exception as error:
-                if isinstance(error, StartFailed):
-                    error.images = cluster.images()
-                if deployment.folder is not None and not isinstance(error, WrongGuess):
-                    await collect_logs(cluster, system, deployment.folder)
-                raise
-        yield cluster
+        async with excusing_unsupported_calls(lambda: cluster.nodes if plan.faulty_disks else ()):
+            with deployment.phase("cluster up"):
+                try:
+                    with closing(probes):
+                        await cluster.up()
+                    await _install_and_start(plan, system, cluster.nodes)
+                    await first_start.finish(cluster.nodes)
+                except Exception as error:
+                    if isinstance(error, StartFailed):
+                        error.images = cluster.images()
+                    if deployment.folder is not None and not isinstance(error, WrongGuess):
+                        await collect_logs(cluster, system, deployment.folder)
+                    raise
+            yield cluster
     finally:
         if isinstance(system, RunsClientProgram):
             await system.stop_program()
@@ -125,6 +120,17 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
         else:
             with deployment.phase("cluster down"):
                 await cluster.down()
+
+
+async def _install_and_start(plan: Plan, system: System, nodes: Sequence[Node]) -> None:
+    if plan.upgrade is not None:
+        paths = plan.experiment.server, plan.experiment.upgrade_to
+        await server_binary.upload_versions(plan.server, plan.upgrade, paths, nodes, system)
+    elif plan.server is not None:
+        await server_binary.upload(plan.server, nodes, system)
+    if not plan.backend.provides_servers:
+        await system.install(nodes, plan.system_options)
+        await asyncio.gather(*(system.start(node) for node in nodes))
 
 
 def skipped_faults(plan: Plan) -> dict[str, list[str]]:

@@ -22,6 +22,7 @@ from raftstorm.checkers.events import NEMESIS, Event
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.servers.server_exits import ORDERLY_CODES, Downtime, ServerExit, downtimes, is_crash
 from raftstorm.harness.errors import CannotRun, ControlError, PluginError, StartFailed
+from raftstorm.harness.execution.accidents import AccidentDetector
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import UNAVAILABLE, System, traits
 from raftstorm.harness.run.driver.status_monitor import Monitor
@@ -59,7 +60,9 @@ class ExitWatcher:
         nodes: Sequence[Node],
         monitor: Monitor,
         count_failures: CountFailures | None = None,
+        accidents: AccidentDetector | None = None,
     ) -> None:
+        self._accidents = accidents
         self._count_failures = count_failures
         self._logged_failures: Counter[str] = Counter()
         self._scanned: list[ServerExit] = []
@@ -106,6 +109,10 @@ class ExitWatcher:
         await self.inspect_all()
         try:
             return await self.guard(work(), abort)
+        except CannotRun:
+            if self._accidents is not None:
+                await self._accidents.check()
+            raise
         finally:
             self._world.raise_unretrieved()  # the more likely reason for a timeout
 
@@ -133,6 +140,8 @@ class ExitWatcher:
 
     async def _watch(self, on_crash: Callable[[ServerExit], Awaitable[None]]) -> None:
         while True:
+            if self._accidents is not None:
+                await self._accidents.poll()
             for exited in self.exits:
                 if exited not in self._reported and (is_crash(exited, self._downtimes) or await self._panicked(exited)):
                     self._reported.append(exited)

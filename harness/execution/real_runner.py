@@ -14,7 +14,7 @@ import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from functools import partial
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, Final
 
 import msgspec
 
@@ -27,6 +27,7 @@ from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, RaftstormError, ServerEnded, StartFailed
+from raftstorm.harness.execution.accidents import AccidentDetector
 from raftstorm.harness.execution.client_paths import client_paths
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
@@ -67,6 +68,9 @@ from raftstorm.results.storage.store import RunFolder, make_folder, write_atomic
 
 log = logging.getLogger("raftstorm")
 
+INTERRUPT_GRACE_S: Final = 5.0
+"""How long a run that is interrupted after its main phase may take to finish by itself."""
+
 
 class Runner:
     """Records one run, while updating the progress display and publishing events on the control socket."""
@@ -85,6 +89,9 @@ class Runner:
         self._system = plan.system
         self._coordinator: Coordinator | None = None
         self._capture: PacketCapture | None = None
+        self._accidents: AccidentDetector
+        self._cutoff: asyncio.Timeout | None = None
+        """Ends the coordinator early. It is set while that runs."""
         self._crashed: set[str] = set()
         self.stopped = False
         """Whether `stop` was called."""
@@ -94,10 +101,14 @@ class Runner:
         self._clock: Callable[[], int] = lambda: 0
 
     def stop(self) -> None:
-        """Ends the main phase gracefully. Healing, final reads and log collection still follow."""
+        """Ends the main phase gracefully. Healing, final reads and log collection still follow.
+
+        In a later phase, it cuts the run short, and what has been recorded is checked."""
         self.stopped = True
         if self._coordinator is not None:
             self._coordinator.stop()
+        if self._cutoff is not None and self._phases[-1]["name"] != "main":
+            self._cutoff.reschedule(asyncio.get_running_loop().time() + INTERRUPT_GRACE_S)
 
     @property
     def recording(self) -> bool:
@@ -111,6 +122,8 @@ class Runner:
         described = describe_run(self._plan, self._folder.name)
         self._save_run(**described, system=record_system(self._system), phases=self._phases)
         refresher = start_background(self._refresh(), name="progress")
+        if (task := asyncio.current_task()) is not None:
+            self._control.cancel_startup = partial(task.get_loop().call_soon_threadsafe, task.cancel)
         try:
             with capture_harness_log(self._folder), capture_client_log(self._folder.path):
                 await self._record()
@@ -124,6 +137,7 @@ class Runner:
                 error.add_note(notice)
             raise
         finally:
+            self._control.cancel_startup = None
             refresher.cancel()
             self._display.refresh()
 
@@ -159,6 +173,8 @@ class Runner:
     def _phase(self, name: str, seconds: float | None = None) -> Iterator[None]:
         log.info("phase: %s", phase_label(name))
         self._progress.begin(name, seconds)
+        if name == "main":
+            self._control.cancel_startup = None
         phase = {"name": name, "begin": self._clock()}
         self._phases.append(phase)
         steering = self._coordinator.steering if self._coordinator is not None and name == "main" else None
@@ -208,7 +224,9 @@ class Runner:
             topology=self._plan.topology,
         )
         self._progress.leader = lambda: _describe_leader(monitor)
-        watcher = ExitWatcher(world, self._system, cluster.nodes, monitor, partial(self._count_failures, cluster))
+        self._accidents = AccidentDetector(cluster, world.now)
+        count_failures = partial(self._count_failures, cluster)
+        watcher = ExitWatcher(world, self._system, cluster.nodes, monitor, count_failures, self._accidents)
         watcher.on_failed_restart = self._on_failed_restart
         monitor.start()
         try:
@@ -270,7 +288,24 @@ class Runner:
             await watcher.guard(self._coordinate(world, cluster), partial(self._on_crash, cluster, watcher))
         with self._recording_errors():
             await watcher.inspect_all()
+            await self._accidents.check()
             world.raise_unretrieved()
+        if self._accidents.accident is not None:
+            self._save_run(accident=msgspec.to_builtins(self._accidents.accident))
+
+    async def _run_until_cutoff(self, coordinator: Coordinator) -> None:
+        self._cutoff = cutoff = asyncio.timeout(None)
+        try:
+            async with cutoff:
+                await coordinator.run()
+        except TimeoutError:
+            if not cutoff.expired():
+                raise
+            raise CannotRun(
+                f"The run was interrupted in the phase {phase_label(self._phases[-1]['name'])!r}."
+            ) from None
+        finally:
+            self._cutoff = None
 
     async def _coordinate(self, world: RealWorld, cluster: Cluster) -> None:
         assert self._coordinator is not None
@@ -281,7 +316,7 @@ class Runner:
             if self._experiment.steered and self._coordinator.steering is not None:
                 background.append(world.spawn(self._end_unattended(self._coordinator.steering), name="idle"))
                 background.append(world.spawn(run_online_checker(self._folder, self._control.publish), name="checker"))
-            await self._coordinator.run()
+            await self._run_until_cutoff(self._coordinator)
             await self._verify_drift(world, cluster)
         finally:
             for task in background:
@@ -343,6 +378,9 @@ class Runner:
     async def _on_crash(self, cluster: Cluster, watcher: ExitWatcher, crash: ServerExit) -> None:
         """Reports a crash, and restarts the server once, so that the final reads can show what it has lost."""
         assert self._coordinator is not None
+        await self._accidents.check()
+        if self._plan.faulty_disks:
+            await self._accidents.check_unsupported_calls(crash, await self._read_log(cluster, crash.node) or "")
         text = crash.describe()
         log.error("%s", text)
         self._display.echo(f"server crashed {text}")

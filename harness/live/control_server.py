@@ -69,6 +69,8 @@ class ControlServer:
         self._handler: CommandHandler | None = None
         self._handler_loop: asyncio.AbstractEventLoop | None = None
         self._phase = "starting"
+        self.cancel_startup: Callable[[], object] | None = None
+        """Handles `stop` before the main phase. It is called on the server's thread."""
         self.last_activity_s: float | None = None
         """The monotonic time of the last connect or disconnect, or None before the first client."""
 
@@ -209,6 +211,10 @@ class ControlServer:
         if handler is None or loop is None:
             if list(words) == ["status"]:
                 return {"text": phase_label(self._phase), "status": None}
+            if list(words) == ["stop"] and (cancel := self.cancel_startup) is not None:
+                self.cancel_startup = None  # a second cancellation would interrupt the cleanup
+                cancel()
+                return {"text": "stopping: the run has not begun, so there will be no verdict"}
             return {"error": f"The run does not accept commands during the phase {phase_label(self._phase)!r}."}
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(handler(words), loop))
 

@@ -160,6 +160,9 @@ class FaultLifecycle:
         self._missed = False
         self._given_up = Event(context.world)
         self._interruptions: list[Task[None]] = []
+        self._heal_entry: LoggedAction | None = None
+        """The record of the healing in progress."""
+        self._failed_attempt: Evidence | None = None
         self.is_healing = False
         self.fault = command.fault
         """The id of the latest attempt."""
@@ -358,8 +361,21 @@ class FaultLifecycle:
         if self._injection is None:
             return
         self.is_healing = True
-        entry = self._entry("end", self._injection)
-        evidence = await self._end_repeatedly(self._injection)
+        self._heal_entry, self._failed_attempt = self._entry("end", self._injection), None
+        self._record_healing(await self._end_repeatedly(self._injection))
+
+    def report_overdue(self) -> str | None:
+        """Returns why the fault is still active at the deadline for healing, or None if it is not.
+
+        A failed attempt is recorded as if it were the last, so that a server that cannot start counts as crashed."""
+        if self._injection is None:
+            return None
+        if self._heal_entry is not None and self._failed_attempt is not None:
+            self._record_healing(self._failed_attempt)
+        return f"{self.label}: {self.heal_error or 'it has not ended on ' + (', '.join(self.targets) or 'the cluster')}"
+
+    def _record_healing(self, evidence: Evidence) -> None:
+        entry, self._heal_entry = self._heal_entry or self._entry("end", self._injection), None
         self._note_traffic(evidence)
         if evidence.effective:
             self._injection, self.heal_error = None, None
@@ -375,6 +391,7 @@ class FaultLifecycle:
         for attempt in range(MAX_HEAL_ATTEMPTS - 1):
             if evidence.effective:
                 break
+            self._failed_attempt = evidence
             await self._context.world.sleep(min(HEAL_BACKOFF_S * 2**attempt, MAX_HEAL_BACKOFF_S))
             evidence = await self._end_once(injection)
         return evidence

@@ -7,6 +7,7 @@ every fault and then verifies the state of the nodes themselves.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import cached_property
 from random import Random
@@ -66,7 +67,10 @@ class Nemesis:
         statuses: Callable[[], Mapping[str, Status | None]],
         topology: Topology | None = None,
         leadership: Leadership | None = None,
+        *,
+        simulated: bool = False,
     ) -> None:
+        self._simulated = simulated
         check_kinds(kinds, capabilities)
         self._world = world
         self._kinds = kinds
@@ -196,10 +200,15 @@ class Nemesis:
         deadline_s = HEAL_DEADLINE_S if deadline_s is None else deadline_s
         entry = LoggedAction(self._sink, "heal", {"action": "heal"})
         deadline_ns = self._world.now() + int(deadline_s * 1e9)
-        problems = await self._heal()
-        while problems and self._world.now() < deadline_ns:
-            await self._world.sleep(HEAL_RETRY_INTERVAL_S)
-            problems = await self._heal()
+        problems = ["the nodes could not be verified in time"]
+        try:
+            # A simulation finishes its last pass, which costs no real time, so that stored seeds replay unchanged.
+            async with nullcontext() if self._simulated else self._world.timeout(deadline_s):
+                while (problems := await self._heal()) and self._world.now() < deadline_ns:
+                    await self._world.sleep(HEAL_RETRY_INTERVAL_S)
+        except TimeoutError:
+            overdue = [lifecycle.report_overdue() for lifecycle in self._lifecycles.values()]
+            problems = list(filter(None, overdue)) or problems
         if problems:
             entry.fail("not-healed: " + "; ".join(problems))
             raise HealFailed(problems, deadline_s)

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from pathlib import Path
-from typing import Any, ClassVar, Final, NamedTuple, Protocol
+from typing import Any, ClassVar, Final, NamedTuple, Protocol, runtime_checkable
 
 import msgspec
 
@@ -142,6 +142,14 @@ class Cluster(Protocol):
     async def container_logs(self) -> dict[str, bytes]:
         """Returns the output of each service that the backend runs itself."""
         return {}
+
+
+@runtime_checkable
+class HasHelpers(Protocol):
+    """A cluster with processes or containers of its own, whose failure must not be blamed on the system."""
+
+    async def check_helpers(self) -> None:
+        """Raises HelperFailed if one of them is gone. It is called every few seconds, and before a crash counts."""
 
 
 class Backend:

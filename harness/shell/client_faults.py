@@ -7,13 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
+from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
 from raftstorm.checkers.coverage.fault_coverage import AFFECTED
+from raftstorm.harness.on_nodes import reset_forwarder
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, Link
 from raftstorm.harness.plugins.node.client_access import ClientService
-from raftstorm.harness.shell.execution import Details, FaultError, evidence, run
+from raftstorm.harness.shell.execution import Details, FaultError, evidence, python_command, run
 from raftstorm.harness.shell.firewall import INPUT_CHAIN, PREFIX, BuiltInChain, parse_chain_names
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import gather
@@ -21,6 +23,7 @@ from raftstorm.harness.world.sync import gather
 FIRST_TRAFFIC_S: Final = 0.2
 """How long a new fault waits for traffic, so that it is not taken for idle."""
 OUTPUT_CHAIN: Final = BuiltInChain("filter", "OUTPUT")
+_FORWARDER: Final = Path(reset_forwarder.__file__).read_text("utf-8")
 
 
 class ClientRule(NamedTuple):
@@ -91,8 +94,8 @@ class ClientFaults:
 class ClientFirewall:
     """A `ClientBarrier` for a client program inside the cluster's network.
 
-    A cut drops packets in both directions. A lost response resets the server's end of the connection, because TCP would
-    otherwise deliver it later. The client finds out when it next sends a packet."""
+    A cut drops packets in both directions. A lost response resets both ends of the connection, because TCP would
+    otherwise deliver it later."""
 
     def __init__(self, world: World, nodes: Mapping[str, Node], service: ClientService) -> None:
         self._world = world
@@ -112,6 +115,9 @@ class ClientFirewall:
                 f"{hook.restore_command(_chain(fault, hook), rules)} && {hook.jump(_chain(fault, hook))}"
                 for hook, rules in chains.items()
             )
+            if rule.response_loss is not None:
+                forwarder = python_command(self._nodes[node], _FORWARDER, *(str(addresses[group]) for group in groups))
+                commands[node] = f"{forwarder} > {self._pid_file(node, fault)} && {commands[node]}"
         await self._run(commands)
 
     async def count(self, fault: str, rule: ClientRule) -> Mapping[Link, int]:
@@ -129,9 +135,14 @@ class ClientFirewall:
     async def remove(self, fault: str, rule: ClientRule) -> None:
         chains = {hook: _chain(fault, hook) for hook in _hooks(rule)}
         command = "; ".join([*(hook.removal(chain) for hook, chain in chains.items()), INPUT_CHAIN.listing])
-        for node, listing in (await self._run(dict.fromkeys(_groups_by_node(rule), command))).items():
+        pid_files = {node: self._pid_file(node, fault) for node in _groups_by_node(rule)}
+        commands = {node: f"{command} && {{ kill $(cat {file}); rm -f {file}; }}" for node, file in pid_files.items()}
+        for node, listing in (await self._run(commands)).items():
             if set(parse_chain_names(listing)).intersection(chains.values()):
                 raise FaultError(f"{node} still has the rules of {fault}")
+
+    def _pid_file(self, node: str, fault: str) -> str:
+        return f"{self._nodes[node].layout.state}/reset-forwarder-{fault}.pid"
 
     async def _run(self, commands: Mapping[str, str]) -> dict[str, str]:
         runs = {node: run(self._nodes[node], command) for node, command in commands.items()}

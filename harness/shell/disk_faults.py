@@ -6,16 +6,18 @@ harness error, never a finding.
 
 from __future__ import annotations
 
+import math
 import shlex
 from abc import ABC, abstractmethod
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
+from contextlib import asynccontextmanager
 from fnmatch import fnmatchcase
 from random import Random
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from raftstorm.harness.errors import ControlError, ServerEnded
+from raftstorm.harness.errors import ControlError, HelperFailed, ServerEnded, StartFailed
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure, Evidence, FileKind
 from raftstorm.harness.plugins.system import System, traits
@@ -87,6 +89,32 @@ async def wait_for_call(node: Node, watch: dict[str, Any], within_s: float) -> D
     """Returns the call that a watch has found, or nothing. Raises FaultError or ControlError."""
     request = msgspec.json.encode({"do": "watch", "within_s": within_s, **watch})
     return _responses(node, await node.control.run("node-disk -", input=request, timeout_s=2 * within_s))[0]
+
+
+async def describe_unsupported_calls(node: Node, within_s: float = math.inf) -> str | None:
+    """Returns a sentence about the calls that a node's disk has recently refused as not supported, if any."""
+    try:
+        [status] = await request_disk(node, STATUS)
+    except (ControlError, FaultError):
+        return None
+    calls = " and ".join(call for call, age_s in status.get("unsupported_ages_s", {}).items() if age_s < within_s)
+    if not calls:
+        return None
+    return (
+        f"{node.name} used {calls}, which raftstorm's faulty disk does not support: run without power and disk faults."
+    )
+
+
+@asynccontextmanager
+async def excusing_unsupported_calls(nodes_with_disks: Callable[[], Sequence[Node]]) -> AsyncIterator[None]:
+    """Turns a failed start into a harness error if a disk has refused a call."""
+    try:
+        yield
+    except (StartFailed, ServerEnded) as error:
+        for node in nodes_with_disks():
+            if refused := await describe_unsupported_calls(node):
+                raise HelperFailed(f"{refused} {error}") from error
+        raise
 
 
 def _responses(node: Node, result: CommandResult) -> list[Details]:

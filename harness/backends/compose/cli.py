@@ -22,6 +22,7 @@ from raftstorm.results.storage.masking import known_secrets, mask
 MAX_FILE_BYTES: Final = 1 << 20
 CONFIG_TIMEOUT_S: Final = 60.0
 _UNSET_VARIABLE: Final = re.compile(r'The [\\"]*(\w+)[\\"]* variable is not set')
+ALL_PROFILES: Final = {"COMPOSE_PROFILES": "*"}
 _DOTENV_NAME: Final = re.compile(r"^\s*(?:export\s+)?([A-Za-z_][A-Za-z0-9_]*)\s*[=:]", re.MULTILINE)
 _VARIABLE_KEY: Final = "x-environment"
 _BASES_KEY: Final = "x-base-builds"

@@ -28,7 +28,7 @@ from raftstorm.harness.backends.docker.cluster import SSH_PORT, DockerCluster, N
 from raftstorm.harness.backends.docker.published_ports import wait_published
 from raftstorm.harness.backends.docker.shared_fuse_mounts import create_shared_mount
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, in_thread
-from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.harness.errors import BadInput, CannotRun, HelperFailed
 from raftstorm.harness.plugins.backend import ClientProbe, StartHook
 from raftstorm.harness.plugins.node import Address, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
@@ -36,6 +36,7 @@ from raftstorm.harness.plugins.node.layout import IMAGE, DeclaredPorts
 from raftstorm.harness.plugins.system import System, Traits
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
 from raftstorm.harness.shell.assertion_files import output_environment
+from raftstorm.harness.shell.disk_faults import excusing_unsupported_calls
 from raftstorm.harness.shell.server import run_checked
 from raftstorm.harness.world import World
 
@@ -91,6 +92,8 @@ class ComposeCluster(DockerCluster):
         self._probe = probe
         self._volumes = Volumes(project, service_images, self._labels, self._resource_name, traits.data_directory)
         self._containers: dict[str, ServiceContainer] = {}
+        self._client_containers: list[ServiceContainer] = []
+        self._recreating = {name: asyncio.Lock() for name in project.services}
         self._failed_logs: dict[str, bytes] | None = None
         """The logs after a failed start, which removes the containers."""
         self._main_ports = {node.name: self._main_port(node) for node in self._topology}
@@ -127,6 +130,14 @@ class ComposeCluster(DockerCluster):
         if self._faulty_disks:
             await gather_all([run_checked(node, "sync the faulty disk", SYNC_DISK) for node in self.nodes])
 
+    async def check_helpers(self) -> None:
+        await super().check_helpers()
+        for container in (*self._containers.values(), *self._client_containers):
+            name = container.service.name
+            async with self._recreating[name]:
+                if await container.call("inspect", partial(self._container_status, container.name)) is None:
+                    raise HelperFailed(f"The container of service {name} was removed, but not by a fault.")
+
     async def _up(self) -> None:
         self._describe()
         await super()._up()
@@ -145,7 +156,8 @@ class ComposeCluster(DockerCluster):
         client = ComposeClientService(self.client.api, self._create_client) if self._project.client else None
         nodes = {node.name: replace(node, server=self._server(node), client_service=client) for node in self.nodes}
         try:
-            await self._start_services(nodes)
+            async with excusing_unsupported_calls(lambda: self.nodes if self._faulty_disks else ()):
+                await self._start_services(nodes)
         except Exception:
             self._failed_logs = await self.container_logs()
             raise
@@ -325,6 +337,7 @@ class ComposeCluster(DockerCluster):
         spec.host_options |= {**service.network_options, "network_mode": self._network}
         spec.create_options |= {"stdin_open": True, "tty": False}
         await container.create(spec, self._labels)
+        self._client_containers.append(container)
         await container.call("copy files to", partial(self._volumes.copy_files, self.client, name, container.name))
         return container
 
@@ -332,8 +345,9 @@ class ComposeCluster(DockerCluster):
         """Replaces a stopped container, as `compose up` does for a new image. Only what is mounted survives."""
         container, where = self._containers[name], (self.client, name, self._containers[name].name)
         saved = await container.call("copy files from", partial(self._volumes.save_files, *where))
-        await container.remove()
-        await container.create(self._service_spec(name), self._labels)
+        async with self._recreating[name]:
+            await container.remove()
+            await container.create(self._service_spec(name), self._labels)
         await container.call("copy files to", partial(self._volumes.restore_files, *where, saved))
 
     async def _remove_data(self, name: str) -> None:

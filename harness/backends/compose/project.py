@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import docker
 
-from raftstorm.harness.backends.compose.cli import resolve
+from raftstorm.harness.backends.compose.cli import ALL_PROFILES, resolve
 from raftstorm.harness.backends.compose.roles import UNREFERENCED, find_outsiders, group_services, needs
 from raftstorm.harness.backends.compose.service_definition import (
     Config,
@@ -183,6 +183,8 @@ def read_project(
     others = {name: service for name, service in config["services"].items() if name != client}
     project = parse_project(path, {**config, "services": others}, services, unset_variables)
     if client is not None:
+        if client not in config["services"]:  # as with `compose run`, naming a service overrides its profiles
+            config, _ = resolve(path, {**variables, **ALL_PROFILES})
         project = _with_client(project, config, client)
     nodes = {name: project.services[name] for name in (*project.nodes, client) if name is not None}
     nodes = {name: replace(node, environment={**node.environment, **variables}) for name, node in nodes.items()}

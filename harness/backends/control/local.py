@@ -82,6 +82,10 @@ class LocalControl:
         except OSError as error:
             raise self._error(f"could not write {path}: {error.strerror}") from error
 
+    def has_mounts(self) -> bool:
+        """Returns False once the process that serves one of its mounts has exited."""
+        return all(map(os.path.exists, self._mounts.values()))
+
     def _locate(self, path: str) -> Path:
         for directory, outside in self._mounts.items():
             if Path(path).is_relative_to(directory):

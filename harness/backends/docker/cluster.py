@@ -47,7 +47,7 @@ from raftstorm.harness.backends.docker.published_ports import (
 from raftstorm.harness.backends.docker.resource_limits import ContainerLimits
 from raftstorm.harness.backends.owner_process import owner
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, in_thread
-from raftstorm.harness.errors import CannotRun, ControlError
+from raftstorm.harness.errors import CannotRun, ControlError, HelperFailed
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.node import Address, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
@@ -68,6 +68,8 @@ CAPABILITIES: Final = ("NET_ADMIN", "NET_RAW", "NET_BIND_SERVICE", "SETUID", "SE
 MOUNT_CAPABILITY: Final = "SYS_ADMIN"
 """The capability that FUSE needs. Only nodes with a faulty disk get it."""
 
+_DISK_EXIT: Final = re.compile(rb"the faulty disk (exited with code \d+)")
+"""node-boot prints this line."""
 _CONNECT_TIMEOUT_S: Final = 2.0
 _CONNECT_ATTEMPTS: Final = 15
 """sshd normally responds within half a second, but takes many times longer on a busy machine."""
@@ -162,6 +164,28 @@ class DockerCluster(Cluster):
         common = capabilities(world, self._nodes, system, faulty_disks=self._faulty_disks)
         assert common.processes is not None
         return replace(common, limits=ContainerLimits(world, self._nodes, system, common.processes, self._set_limits))
+
+    async def check_helpers(self) -> None:
+        with engine_errors("inspect the run's containers"):
+            await in_thread(self._check_containers)
+
+    def _check_containers(self) -> None:
+        for name in self._node_names:
+            container = self._resource_name(name)
+            if self._container_status(container) != "running":
+                message = f"The container {container} of node {name} was stopped or removed, but not by a fault."
+                raise HelperFailed(message, disk_of=name if self._faulty_disks else None)
+            with suppress(docker.errors.APIError):  # the engine may keep no logs
+                if self._faulty_disks and (exited := _DISK_EXIT.search(self.client.api.logs(container, stderr=False))):
+                    raise HelperFailed(f"raftstorm's disk process on {name} {exited[1].decode()}.", disk_of=name)
+
+    def _container_status(self, container: str) -> str | None:
+        """Returns None for a container that has been removed, or is being removed."""
+        try:
+            status: str = self.client.api.inspect_container(container)["State"]["Status"]
+        except docker.errors.NotFound:
+            return None
+        return None if status in ("removing", "dead") else status
 
     async def _set_limits(self, node: Node, **limits: Any) -> None:
         with engine_errors(f"limit node {node.name}"):

@@ -30,7 +30,7 @@ from raftstorm.harness.backends.local.relay_client import RelayClient, start_rel
 from raftstorm.harness.backends.local.run_processes import NODE, RUN
 from raftstorm.harness.backends.prerequisites import check_script, describe_missing
 from raftstorm.harness.backends.uncancellable_tasks import gather_all
-from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.errors import CannotRun, HelperFailed
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.node import Address, Node
 from raftstorm.harness.plugins.node.bundle import shipped_source
@@ -139,6 +139,13 @@ class LocalCluster(Cluster):
             await relay.end()
         if folder is not None:
             await asyncio.to_thread(run_directories.remove, folder)
+
+    async def check_helpers(self) -> None:
+        for node in self._nodes:
+            if isinstance(node.control, LocalControl) and not await asyncio.to_thread(node.control.has_mounts):
+                raise HelperFailed(f"raftstorm's disk process on {node.name} exited.", disk_of=node.name)
+        if self._relay is not None:
+            self._relay.check_running()
 
     def detach(self) -> None:
         self._ports.close()

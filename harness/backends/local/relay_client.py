@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from raftstorm.harness.backends.local.relay.control_protocol import Command, PathState, Request, Response, Start
-from raftstorm.harness.errors import CannotRun, ControlError
+from raftstorm.harness.errors import CannotRun, ControlError, HelperFailed
 from raftstorm.harness.world.real import start_background
 from raftstorm.python_child import python_argv
 
@@ -71,6 +71,10 @@ class RelayClient:
         for future in self._pending.values():
             if not future.done():
                 future.set_exception(self._error("has exited"))
+
+    def check_running(self) -> None:
+        if self._listening.done():
+            raise HelperFailed(str(self._error("has exited")))
 
     def _error(self, problem: str) -> ControlError:
         output = self._log.read_text("utf-8", "replace").strip() if self._log.exists() else ""

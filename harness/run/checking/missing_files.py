@@ -19,6 +19,7 @@ from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.system import ReplicaSummary
+from raftstorm.harness.run.checking.accident import Accident
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.driver.coordinator import Interrupted
 from raftstorm.harness.run.driver.final_restart import PHASE, READS_PHASE
@@ -86,6 +87,7 @@ class RunMetadata(msgspec.Struct):
     run_seconds: float | None = None
     """None if the run was killed or is still in progress."""
     trouble: str | None = None
+    accident: Accident | None = None
     interrupted: Interrupted | None = None
     evidence: dict[str, int | None] | None = None
     simulation: SimulationMetadata | None = None

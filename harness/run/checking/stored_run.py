@@ -32,6 +32,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.plugins.workload import Workload
+from raftstorm.harness.run.checking.accident import infer_accident
 from raftstorm.harness.run.checking.missing_files import HISTORY, RunMetadata, check_completeness, parse_metadata
 from raftstorm.harness.run.checking.recorded_system import NOT_IMPORTED, with_recorded_system
 from raftstorm.harness.run.checking.time_budgets import Budgets, budgets
@@ -112,16 +113,20 @@ def check_run(
 def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Result]:
     """Returns the results of all checks, in the order in which they are reported."""
     folder, metadata, recording = stored.folder, stored.metadata, stored.recording
+    outputs, known_ns = folder.assertions(), math.inf
+    if accident := metadata.accident or infer_accident(metadata.trouble or "", metadata.exits or ()):
+        recording, known_ns = accident.evidence_before(recording), accident.intact_until - 1
+        outputs = [output for output in outputs if output.node != accident.disk_of]
     simulation = None if metadata.simulation is None else msgspec.to_builtins(metadata.simulation)
     results = run_checkers(stored.experiment, recording, simulation, time_limit_s, jobs)
     if metadata.states is not None:
         results.append(compare_states(metadata.states))
-    if outputs := folder.assertions():
+    if outputs:
         results.append(check_assertions(outputs))
-    missing = check_completeness(folder, metadata, recorded_backend(stored.run), recording, stored.damage)
+    missing = check_completeness(folder, metadata, recorded_backend(stored.run), stored.recording, stored.damage)
     if metadata.exits is not None:
-        known_ns = math.inf
-        if missing is not None:  # past the end of a truncated history, a kill cannot be told from a crash
+        # Past the end of a truncated history, a kill cannot be told from a crash.
+        if missing is not None:
             known_ns = recording.history.events[-1].time if recording.history.events else 0
         exits = [each for each in metadata.exits if each.time <= known_ns]
         results.insert(0, check_exits(exits, recording.history.nemesis, recording.logs))

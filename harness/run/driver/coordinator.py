@@ -142,7 +142,14 @@ class Coordinator:
         manual_faults = None if manual_faults is None else by_role(manual_faults, plan.topology)
         kinds = {**(manual_faults or {}), **plan.kinds}
         self._nemesis = Nemesis(
-            self._world, kinds, self._capabilities, recorder, monitor.view, plan.topology, monitor.leadership
+            self._world,
+            kinds,
+            self._capabilities,
+            recorder,
+            monitor.view,
+            plan.topology,
+            monitor.leadership,
+            simulated=plan.backend.simulated,
         )
         client_nodes = [node for node in environment.nodes if node.name in plan.topology.client_nodes]
         self.interpreter = Interpreter(

@@ -97,7 +97,7 @@ BEGIN = Begin("f1", "partition", "isolate-leader")
 )
 def test_partition_lifecycle(scripts: dict[str, list[str]], lines: list[str]) -> None:
     played = stage(scripts=scripts)
-    assert played.play((1, BEGIN), (4, End("f1"))) == lines
+    assert played.play((1, BEGIN), (4, End("f1")), heal_deadline_s=10) == lines
     assert played.cluster.healthy
 
 
@@ -142,6 +142,21 @@ def test_failed_healing_reports_the_reason(scripts: dict[str, list[str]], reason
     last = played.recorder.events[-1]
     assert (last.f, last.type) == ("heal", EventType.FAIL)
     assert reason in str(last.error)
+
+
+@pytest.mark.parametrize(("attempt_s", "recorded"), [(100, []), (3, ["f1 end fail not-lifted"])])
+def test_healing_ends_at_its_deadline_in_the_middle_of_an_attempt(monkeypatch, attempt_s, recorded) -> None:
+    played = stage()
+
+    async def heal(*arguments: object) -> Evidence:
+        await played.world.sleep(attempt_s)
+        return Evidence(effective=False, reason="n3 does not respond")
+
+    monkeypatch.setattr(played.cluster.capabilities.network, "heal", heal)
+    with pytest.raises(HealFailed, match="within 5 s: partition isolate-leader f1: "):
+        played.play((1, BEGIN), (2, End("f1")))
+    assert played.recorder.lines == ["f1 begin ok", *recorded, "heal fail not-healed"]
+    assert played.recorder.events[-1].time == 7_000_000_000
 
 
 def test_without_a_leader_the_fault_waits_until_there_is_one() -> None:

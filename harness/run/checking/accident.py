@@ -1,0 +1,49 @@
+"""Limits a run's evidence to what was recorded before an accident of the harness."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+import msgspec
+
+from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.servers.server_exits import ServerExit
+
+ERROR_REPORT_LINES: Final = 100
+"""The length that is assumed for the report of one error, with its stack trace."""
+_DEAD_MOUNT: Final = re.compile(r"(endpoint is|socket) not connected|connection abort|ENOTCONN", re.IGNORECASE)
+_FAILED_REMOUNT: Final = re.compile(r"start service (\S+): invalid mount config.*transport endpoint is not connected")
+
+
+class Accident(msgspec.Struct, frozen=True):
+    """The failure of a helper process or container, as stored in run.json."""
+
+    intact_until: int
+    """The last time of the run at which all helpers are known to have worked."""
+    disk_of: str | None = None
+    """The node whose faulty disk failed, if that was the accident."""
+
+    def evidence_before(self, recording: Recording) -> Recording:
+        events = [event for event in recording.history.events if event.time < self.intact_until]
+        return replace(
+            recording,
+            history=replace(recording.history, events=events),
+            statuses=[poll for poll in recording.statuses if poll["time"] < self.intact_until],
+            logs={node: _log_before(log) if node == self.disk_of else log for node, log in recording.logs.items()},
+        )
+
+
+def _log_before(log: str) -> str:
+    """Returns the lines well before the first error of a dead mount, or none, since a log's times are unknown."""
+    error = _DEAD_MOUNT.search(log)
+    return "".join(log[: error.start()].splitlines(keepends=True)[:-ERROR_REPORT_LINES]) if error else ""
+
+
+def infer_accident(harness_error: str, exits: Sequence[ServerExit]) -> Accident | None:
+    """Recognises a dead disk in the run of a release that recorded no accidents, but failed to restart the server."""
+    if failed := _FAILED_REMOUNT.search(harness_error):
+        return Accident(max((each.earliest for each in exits if each.node == failed[1]), default=0), failed[1])
+    return None
