@@ -6,7 +6,7 @@ failure. Writing earlier would hide missing syncs, because the kernel keeps a ki
 their own thread, so that a large one does not delay the log.
 
 A failed write or fsync ends the process. After a failed fsync the kernel may drop the data and report success next
-time, so retrying is unsafe. Recovery reads what is really on disk.
+time, so retrying is unsafe. The next process may still read that data from the cache, so it rewrites its last segment.
 """
 
 from __future__ import annotations
@@ -111,10 +111,12 @@ class Files:
 
     def _open(self, file: str) -> int:
         path = self._folder / file
-        is_new = not path.exists()
         descriptor = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o644)
-        if is_new:
-            _sync_folder(self._folder)
+        # An earlier process may have failed to sync the content or the name.
+        if os.fstat(descriptor).st_size:
+            with path.open("r+b") as existing:
+                existing.write(path.read_bytes())
+        _sync_folder(self._folder)
         return descriptor
 
     def _replace(self, file: str, data: bytes, token: int) -> None:

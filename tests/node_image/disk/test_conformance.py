@@ -14,6 +14,7 @@ from contextlib import closing
 import pytest
 
 from raftstorm.harness.backends.local.faulty_disk import unavailable_reason
+from raftstorm.node_image.runtime.files import Files
 from tests.node_image.disk import writers
 from tests.node_image.disk.mounted import PAGE, Ext4, FaultyDisk
 from tests.node_image.disk.writers import DATA, libc
@@ -182,3 +183,21 @@ def test_unsupported_calls_are_reported(tmp_path):
         with pytest.raises(OSError, match="not supported"):
             os.setxattr(durable(disk, "file"), "user.name", b"value")
         assert list(disk.request(do="status")["unsupported_ages_s"]) == ["setxattr"]
+
+
+def test_the_bundled_node_keeps_a_log_that_it_recovered_after_a_failed_sync(tmp_path):
+    def append(disk):
+        outcomes = []
+        with closing(Files(disk.root, outcomes.append, lambda error: outcomes.append("failed"))) as files:
+            files.write("log", DATA)
+            files.sync("log", "synced")
+        return outcomes
+
+    with closing(FaultyDisk(tmp_path)) as disk:
+        with open(durable(disk, "log", b""), "wb", buffering=0) as log, disk.failing(log.fileno(), 0):
+            log.write(DATA)
+            with pytest.raises(OSError, match="Input/output"):
+                os.fsync(log)
+        assert append(disk) == ["synced"]
+        power_failure(disk)
+        assert (disk.root / "log").read_bytes() == 2 * DATA
