@@ -48,7 +48,16 @@ class ReplicationGroup:
             claims += [state for state in tied if self.timelines[state.node].is_silent(now)]
         lasting = {state.node for state in earlier}
         settled = all(state.node in lasting for state in claims)
-        return sorted(state.node for state in (claims if settled else _newest(claims)))
+        leaders = claims if settled else _newest(claims)
+        if len(leaders) > 1 and not self._lead_together(leaders):
+            leaders = [max(leaders, key=attrgetter("time"))]
+        return sorted(state.node for state in leaders)
+
+    def _lead_together(self, leaders: Sequence[NodeState]) -> bool:
+        """One round of polls can show both a leader and its successor, so the round before or after must agree."""
+        before = [self.timelines[state.node].at(state.time - 1) for state in leaders]
+        after = [self.timelines[state.node].after(state.time) for state in leaders]
+        return any(sum(state is not None and state.role == LEADER for state in polls) > 1 for polls in (before, after))
 
     @cached_property
     def leaderships(self) -> Sequence[Leadership]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
 from typing import Final
 
 from raftstorm.checkers.checker import Recording
@@ -184,9 +185,10 @@ def _single_leader_changes(group: ReplicationGroup, run: RunOutline, disturbed: 
         yield Gap("undeclared-groups", f"{len(group.usual_leaders)} nodes led without any fault. {DECLARE_GROUPS}")
     if disturbed and _changed_leader(group, run):
         yield "Faults caused a change of leader."
-    elif disturbed and len(held := {(each.node, each.term) for each in _during_main(group.leaderships, run)}) == 1:
-        node, (begin, end) = held.pop()[0], run.main
+    elif disturbed and len(held := {each.node for each in _during_main(group.leaderships, run)}) == 1:
+        node, (begin, end) = held.pop(), run.main
         deposed = any(begin <= each.time <= end and each.role != LEADER for each in group.timelines[node].states)
+        deposed |= any(begin <= each.begin <= end for each in group.elections)
         led = f"No node but {node} was seen to lead before healing" if deposed else f"{node} stayed leader throughout"
         yield Gap("undisturbed-leader", f"{led}, so no failover was tested. {advice}")
 
@@ -196,7 +198,7 @@ def _during_main(leaderships: Iterable[Leadership], run: RunOutline) -> list[Lea
 
 
 def _changed_leader(group: ReplicationGroup, run: RunOutline) -> bool:
-    elections = group.elections
+    elections = [new for old, new in pairwise(group.leaderships) if new.node != old.node]
     if len(group.usual_leaders) > 1:  # then only a further node that leads shows an election
         others = [timeline for node, timeline in group.timelines.items() if node not in group.usual_leaders]
         elections = [each for timeline in others for each in timeline.leaderships]

@@ -15,8 +15,11 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.cluster.fault_intervals import HEAL, injected_faults
 from raftstorm.checkers.cluster.version_changes import NOT_LAUNCHED, not_launched
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.history import History
+from raftstorm.checkers.invariants.outages import is_write, longest_gap
 from raftstorm.checkers.verdict import Result, Verdict
 
 BYPASS: Final = "bypass"
@@ -40,7 +43,9 @@ class FaultCoverage:
         required = set(recording.requested_faults) - _optional_kinds(recording.history.nemesis)
         requested = [row for row in table if row["kind"] in required]  # the rest were manual or triggered
         idle = [row["kind"] for row in requested if not row["effective"] and row["reason"] == NO_TRAFFIC]
-        reasons = [reason for row in requested if row["kind"] not in idle and (reason := _missing(row))]
+        reasons = [
+            reason for row in requested if row["kind"] not in idle and (reason := _missing(row, recording.history))
+        ]
         if idle:
             reasons.append(
                 f"no {' or '.join(idle)} fault affected any traffic between the nodes: target nodes and links that "
@@ -73,12 +78,25 @@ def _unfired_warning(nemesis: Sequence[Event]) -> dict[str, list[str]]:
     return {"warnings": [f"{subject} did not fire, waiting for {named}."]}
 
 
-def _missing(row: Mapping[str, Any]) -> str | None:
+def _missing(row: Mapping[str, Any], history: History) -> str | None:
     if row["effective"]:
         return None
     if not row["asked"]:
-        return f"no {row['kind']} was started: the run was too short"
+        return f"no {row['kind']} was started: {_why_not_started(history)}"
     return f"no {row['kind']} took effect out of {row['asked']} requested ({row['reason']})"
+
+
+def _why_not_started(history: History) -> str:
+    """A schedule that waits for writes makes no progress while its earlier faults keep the cluster down."""
+    faults = injected_faults(history.nemesis)
+    if not faults:
+        return "the run was too short"
+    end_ns = next((event.time for event in history.nemesis if event.f == HEAL), history.events[-1].time)
+    gap = longest_gap([op for op in history.operations if op.invoke.time <= end_ns and is_write(op)])
+    outage_ns = min(gap.end, end_ns) - max(gap.begin, faults[0].from_ns)
+    if outage_ns > end_ns / 3:
+        return f"after earlier faults, no write succeeded for {outage_ns / 1e9:.1f} s of {end_ns / 1e9:.0f} s"
+    return "other faults took the time until the run ended"
 
 
 def _bypass(nemesis: Sequence[Event]) -> str | None:

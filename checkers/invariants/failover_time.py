@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from itertools import islice
 from math import inf
 from operator import attrgetter
-from statistics import median_high
+from statistics import median
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.cluster.fault_intervals import FaultInterval
@@ -154,7 +154,7 @@ def _row(
 def summarize_failovers(rows: Iterable[Mapping[str, Any]]) -> dict[str, float] | None:
     """Returns the count, median and maximum of the failovers that completed without a further outage."""
     times_ms = [row["failover_ms"] for row in rows if row["failover_ms"] is not None and not row["meanwhile"]]
-    return {"count": len(times_ms), "p50": median_high(times_ms), "max": max(times_ms)} if times_ms else None
+    return {"count": len(times_ms), "p50": median(times_ms), "max": max(times_ms)} if times_ms else None
 
 
 def _is_well_formed(status: Status) -> bool:

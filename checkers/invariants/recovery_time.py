@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import zip_longest
+from statistics import median
 from typing import Any, Final
 
 import numpy as np
@@ -149,4 +150,4 @@ def by_kind(rows: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
 
 def _median_and_max(times_ms: Sequence[float | None]) -> dict[str, float] | None:
     known = sorted(time_ms for time_ms in times_ms if time_ms is not None)
-    return {"p50": known[len(known) // 2], "max": known[-1]} if known else None
+    return {"p50": median(known), "max": known[-1]} if known else None

@@ -209,10 +209,15 @@ def _forced_stops(nemesis: Iterable[Event]) -> Iterator[tuple[str, str]]:
                 yield FORCED, f"{text} Check that the signal reaches the server, or raise the grace period."
 
 
+def _after_upgrade(exited: ServerExit, nemesis: Sequence[Event]) -> str:
+    changes = [each for each in version_changes(nemesis) if each.node == exited.node and each.time <= exited.time]
+    return f" after its {changes[-1].describe()}" if changes else ""
+
+
 def _circumstance(exited: ServerExit, nemesis: Sequence[Event]) -> str:
     """Names the node's last change of version, or else the last fault that hit it just before the exit."""
-    if changes := [each for each in version_changes(nemesis) if each.node == exited.node and each.time <= exited.time]:
-        return f" after its {changes[-1].describe()}"
+    if upgrade := _after_upgrade(exited, nemesis):
+        return upgrade
     faults = (each for each in fault_intervals(nemesis, FaultInterval) if exited.node in each.names("targets"))
     recent = [each for each in faults if each.overlaps(exited.time - RECENT_NS, exited.earliest)]
     if not recent:
@@ -255,6 +260,11 @@ def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], l
         "site": crash.site if crash else exited.how,
         "frames": [*crash.frames] if crash else [],
     }
+    if crash:  # the text also names the latest fault, which need not be the guilty one
+        where = f" (at {crash.location})" if crash.location else ""
+        details["brief"] = (
+            f"{exited.node} {exited.how}{_after_upgrade(exited, nemesis)}: {bounded(crash.error.strip())}{where}"
+        )
     return Anomaly(kind="node-failed", text=exited.describe(_circumstance(exited, nemesis), log), details=details)
 
 

@@ -19,6 +19,7 @@ _GO_PANIC: Final = ("panic: ", "fatal error: ")
 _GO_FRAME: Final = re.compile(r"\t(\S+\.go):(\d+)")
 _RUST_PANIC: Final = re.compile(r"panicked at (\S+\.rs):(\d+):\d+:$")
 _JAVA_THREAD: Final = re.compile(r'Exception in thread "[^"]*" (.+)')
+_JAVA_EXCEPTION: Final = re.compile(r"(?:Caused by: )?((?:[\w$]+\.)+[\w$]*(?:Exception|Error)\b.*)")
 _JAVA_FRAME: Final = re.compile(r"\s+at (?:\S+/)?(\S+)\((\S+):(\d+)\)")
 _NATIVE_FRAME: Final = re.compile(
     r"\s*#\d+ +(?P<address>0x[0-9a-f]+) (?:in )?(?P<function><unknown>|[^\s(]+)(?:.* (?P<file>\S+:\d+)(?::\d+)?$)?"
@@ -49,6 +50,7 @@ MAX_NATIVE_FRAMES: Final = 10
 """Frames further down are those of the thread's start."""
 MAX_SITE_CHARACTERS: Final = 200
 MAX_REPORT_LINES: Final = 5000
+MAX_SHUTDOWN_LINES: Final = 8
 MAX_TRAILING_LINES: Final = 40
 """An exception that is logged earlier than this before the end of a log was probably handled."""
 
@@ -89,7 +91,18 @@ def last_crash(lines: Sequence[str], *, gave_up: bool = False) -> Crash | None:
         crash = _python(lines[start:]) or _rust(lines[start:]) or _java(lines[start:])
         if crash is not None and len(lines) - start - crash.lines < MAX_TRAILING_LINES:
             return crash
-    return logged_error(lines[-1]) if lines and gave_up else None
+    return (_logged_exception(lines[-MAX_LINES:]) or logged_error(lines[-1])) if lines and gave_up else None
+
+
+def _logged_exception(lines: Sequence[str]) -> Crash | None:
+    """Returns the root cause of a JVM exception that a server logged as an error just before it exited."""
+    messages = [number for number, line in enumerate(lines) if line[:1].strip()]
+    for start in reversed(messages[-MAX_SHUTDOWN_LINES:]):
+        if exception := _JAVA_EXCEPTION.match(lines[start]):
+            earlier = (lines[number] for number in reversed(messages) if number < start)
+            heading = next((line for line in earlier if not _JAVA_EXCEPTION.match(line)), "")
+            return _with_java_frames(exception[1], lines[start:]) if _SEVERE.search(heading) else None
+    return None
 
 
 def logged_error(line: str) -> Crash | None:
@@ -160,11 +173,14 @@ def _rust(lines: Sequence[str]) -> Crash | None:
 
 
 def _java(lines: Sequence[str]) -> Crash | None:
-    if (thread := _JAVA_THREAD.match(lines[0])) is None:
-        return None
+    thread = _JAVA_THREAD.match(lines[0])
+    return _with_java_frames(thread[1], lines) if thread else None
+
+
+def _with_java_frames(error: str, lines: Sequence[str]) -> Crash:
     matches = takewhile(bool, map(_JAVA_FRAME.match, lines[1 : 1 + MAX_FRAMES]))
     frames = [f"{frame[2]}:{frame[3]} in {frame[1]}" for frame in matches if frame]
-    return Crash(thread[1], frames[0] if frames else "", frames=frames)
+    return Crash(error, frames[0] if frames else "", frames=frames)
 
 
 def _short_path(path: str) -> str:

@@ -22,7 +22,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     SIMULATION,
     first_words,
 )
-from raftstorm.results.storage.claims import Cause
+from raftstorm.results.storage.claims import Cause, Claim
 from raftstorm.results.storage.stored_verdict import (
     AnyVerdict,
     StoredAnomaly,
@@ -31,7 +31,6 @@ from raftstorm.results.storage.stored_verdict import (
 )
 from raftstorm.results.storage.untrusted_values import listing, mapping, plain, whole
 
-MAX_EVENTS: Final = 3
 SMALL_QUORUM: Final = "committed-by-a-quorum"
 MISCOUNTS: Final = ("leaders-count-what-is-durable", "only-voters-count")
 """A quorum that is simply too small looks like one of these miscounts in some runs, but not the other way round."""
@@ -103,9 +102,10 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     group: int = 0
     """Symptoms of the same bug in a run share this number. 0 means that they were stored without grouping."""
     cause: str = ""
-    """The cause, followed by the most unusual events of its account. Only the first symptom of a group has it."""
+    """Only the first symptom of a group has the cause, and the `events` that led to it."""
     returned: bool = False
     """True if the value that the anomaly calls lost was read again."""
+    events: tuple[Claim, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -129,6 +129,10 @@ class FailureGroup:
     @property
     def cause(self) -> str:
         return self.evidence[0].cause
+
+    @property
+    def events(self) -> tuple[Claim, ...]:
+        return self.evidence[0].events
 
     @property
     def title(self) -> str:
@@ -338,7 +342,10 @@ def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anom
         if rule == CRASH and index in sites:
             signature = msgspec.structs.replace(signature, site=sites[index])
         returned = "returned_ns" in anomaly.details and not signature.rule
-        observed = ObservedFailure(signature, plain(anomaly.text, 1200), cause=explanation, returned=returned)
+        events = cause.events if cause and explanation else ()
+        observed = ObservedFailure(
+            signature, plain(anomaly.text, 1200), cause=explanation, returned=returned, events=events
+        )
         yield _Anomaly(observed, anomaly.operations, "" if cause is None else cause.circumstance, index)
 
 
@@ -346,9 +353,7 @@ def _explanation(cause: Cause, position: int) -> str:
     """An unknown cause describes only its clearest anomaly, and is worth repeating only with an account."""
     if not cause.is_known and not (cause.account and position == cause.anomalies[0]):
         return ""
-    events = [claim for claim in cause.account if not cause.mentions(claim)][:MAX_EVENTS]
-    account = "; ".join(claim.as_event() for claim in sorted(events, key=lambda claim: claim.time or 0))
-    return plain(f"{cause.text}. Most unusual: {account}" if account else cause.text, 4000)
+    return plain("".join(claim.text for claim in cause.brief), 4000)
 
 
 def causes_by_failure(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[Failure, str]:

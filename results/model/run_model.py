@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from operator import attrgetter
-from typing import Any, Self
+from typing import Any, Final, Self
 
 from raftstorm.checkers.cluster.leadership import ReplicationGroup, polled_groups
 from raftstorm.checkers.cluster.node_timelines import (
@@ -26,6 +26,8 @@ from raftstorm.results.model.logs.clocks import Clock, node_clock
 from raftstorm.results.model.logs.lines import Line, place
 from raftstorm.results.storage.stored_verdict import Phase, convert
 from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, plain
+
+UNLOCATED: Final = "an unknown group"
 
 
 @dataclass(frozen=True)
@@ -141,7 +143,7 @@ class RunModel:
     @cached_property
     def group(self) -> ReplicationGroup:
         """The selected group. It is empty if the system has several, and none is selected."""
-        if len(self.groups) == 1:
+        if len(self.groups) == 1 and not self.group_name:
             return next(iter(self.groups.values()))
         return self.groups.get(self.group_name) or ReplicationGroup({})
 
@@ -175,8 +177,10 @@ class RunModel:
 
     def about(self, operations: Iterable[Operation]) -> Self:
         """Returns the model of the one group that holds these operations, without the other groups' operations."""
-        names = self.groups_of(operations) if len(self.groups) > 1 else set()
-        if len(names) != 1 or (name := names.pop()) not in self.groups:
+        names = set() if "" in self.groups else self.groups_of(operations)
+        if len(self.groups) == 1 and names - {*self.groups}:  # the only known group may hold none of the keys
+            return self._by_group.setdefault(UNLOCATED, replace(self, group_name=UNLOCATED))
+        if len(self.groups) == 1 or len(names) != 1 or (name := names.pop()) not in self.groups:
             return self
         if name not in self._by_group:
             own = [operation for operation in self.operations if name in self.groups_of([operation])]

@@ -8,6 +8,11 @@ import msgspec
 
 UNKNOWN = ""
 """The rule id of an unexplained anomaly."""
+FAILURE = "failure"
+CAVEAT = "caveat"
+FRAME = "frame"
+MAX_EVENTS = 5
+MAX_SENTENCES = 2
 
 
 class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -30,10 +35,29 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The node that the claim is about, or whose trace or log holds the evidence. Line numbers start at 1."""
     trace_line: int | None = None
     log_line: int | None = None
+    others: tuple[str, ...] = ()
+    """The other nodes that the fault hit."""
+
+    @property
+    def span_ns(self) -> tuple[int, int]:
+        return self.time or 0, self.until or self.time or 0
+
+    @property
+    def moment_ns(self) -> int:
+        """When the event happened. For an operation, that is its response."""
+        return self.span_ns[0 if self.operation is None else 1]
+
+    @property
+    def predicate(self) -> str:
+        """The words of an event that follow its node's name."""
+        return f"logged: {self.text}" if self.log_line and not self.fact else self.text
 
     def as_event(self) -> str:
-        """Formats a claim of an account, such as "4.2 s n1 was paused until 6.0 s"."""
-        return f"{(self.time or 0) / 1e9:.1f} s {self.node} {'logged: ' if self.log_line else ''}{self.text}"
+        """Formats a claim of an account, such as "4.20 s n1 was paused until 6.0 s"."""
+        return f"{self.moment_ns / 1e9:.2f} s {self.node} {self.predicate}"
+
+    def as_sentence(self) -> str:
+        return f"At {self.moment_ns / 1e9:.1f} s, {self.node} {self.predicate}"
 
 
 class Cause(msgspec.Struct, frozen=True, kw_only=True):
@@ -49,15 +73,24 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
     log_lines: tuple[Claim, ...] = ()
     """The log lines of `account`. Earlier releases stored only these."""
     account: tuple[Claim, ...] = ()
-    """What happened to the nodes that misbehaved, the most unusual event first."""
+    """What happened to the nodes that misbehaved, the most relevant event first."""
+    notes: tuple[Claim, ...] = ()
+    """The caveats on which the finding may depend, and the top frames of a crash."""
 
     @property
     def is_known(self) -> bool:
         return bool(self.rule or self.circumstance)
 
-    def mentions(self, event: Claim) -> bool:
-        """Returns True if the sentence already tells of a fault in the account."""
-        return event.fault is not None and any(claim.fault == event.fault for claim in self.claims)
+    @property
+    def brief(self) -> tuple[Claim, ...]:
+        """The claims of the first sentences. The others are details."""
+        ends = [position for position, claim in enumerate(self.claims) if claim.text.startswith(". ")]
+        return self.claims[: ends[MAX_SENTENCES - 1]] if len(ends) >= MAX_SENTENCES else self.claims
+
+    @property
+    def events(self) -> tuple[Claim, ...]:
+        """The most relevant events of the account, in order of time."""
+        return tuple(sorted((self.account or self.log_lines)[:MAX_EVENTS], key=lambda event: event.moment_ns))
 
 
 def cause(rule: str, claims: Sequence[Claim], anomalies: Sequence[int] = ()) -> Cause:

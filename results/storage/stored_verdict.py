@@ -16,6 +16,7 @@ from msgspec import Struct, field
 
 from raftstorm.checkers.verdict import Gap, Verdict
 from raftstorm.results.storage.claims import Cause
+from raftstorm.results.storage.untrusted_values import mapping, whole
 
 T = TypeVar("T")
 
@@ -23,6 +24,7 @@ AVAILABILITY: Final = "availability"
 """The name of the checker whose details are `Availability`."""
 NOT_APPLICABLE: Final = "not applicable"
 NOT_PROVEN: Final = "not proven"
+_COVERAGE_ADVICE: Final = ("undisturbed-leader", "unused-groups", "unused-nodes", "unlocated-keys", "omitted-workloads")
 
 
 class StoredAnomaly(Struct):
@@ -45,6 +47,11 @@ class CheckerResult(Struct):
     operations: int | None = None
     details: dict[str, Any] = {}
     seconds: float | None = None
+
+    @property
+    def counts(self) -> dict[str, int]:
+        """How many anomalies of each kind the checker found, if it counts more than it lists."""
+        return {kind: whole(count) or 0 for kind, count in mapping(self.details.get("findings")).items()}
 
     @property
     def outcome(self) -> str:
@@ -206,7 +213,12 @@ class StoredVerdict(Struct, dict=True):
     @property
     def warnings(self) -> list[Gap]:
         """The gaps in the evidence that do not affect the verdict. The others are reasons of an unknown result."""
-        return [gap for gap in self.gaps if gap.harmless]
+        return [gap for gap in self.shown_gaps if gap.harmless]
+
+    @property
+    def shown_gaps(self) -> list[Gap]:
+        """A run that found a bug needs no advice on how to test more."""
+        return [gap for gap in self.gaps if not (self.anomalies and gap.kind in _COVERAGE_ADVICE)]
 
     @cached_property
     def availability(self) -> Availability:

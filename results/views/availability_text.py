@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from statistics import median_high
+from statistics import median
 from typing import Any, Final
 
 from raftstorm.checkers.formatting.operation_text import fault_label
@@ -69,7 +69,7 @@ def _distribution(times_ms: Sequence[float | None], missing_label: str) -> str:
     measured = [time for time in times_ms if time is not None]
     parts = [time_text(time) for time in measured]
     if len(measured) > 1:
-        parts = [f"median {time_text(median_high(measured))}, max {time_text(max(measured))} (n={len(measured)})"]
+        parts = [f"median {time_text(median(measured))}, max {time_text(max(measured))} (n={len(measured)})"]
     if unmeasured := len(times_ms) - len(measured):
         parts.append(f"{unmeasured} {missing_label}")
     return "; ".join(parts)

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
-from msgspec.structs import replace
-
-from raftstorm.results.analysis.cause.direct_violations import CRASH, SIMULATION, is_declared_failure
+from raftstorm.results.analysis.cause.direct_violations import SIMULATION, is_declared_failure
 from raftstorm.results.analysis.failure_signature import failure, failure_groups, failure_title
-from raftstorm.results.storage.claims import Cause, Claim
+from raftstorm.results.storage.claims import CAVEAT, FRAME, Cause, Claim
 from raftstorm.results.storage.stored_verdict import (
     AnyVerdict,
     StoredAnomaly,
+    StoredVerdict,
     decode_verdict,
 )
 from raftstorm.results.storage.untrusted_values import plain
@@ -39,46 +38,60 @@ class Headline:
     text: str
     cause: Sequence[Claim] = ()
     """The root cause, or the reason why it is unknown. Empty if it would only repeat `text`."""
-    account: Sequence[Claim] = ()
+    events: Sequence[Claim] = ()
+    details: Sequence[Claim] = ()
+    """The further sentences of the cause."""
+    caveats: Sequence[str] = ()
+    frames: Sequence[str] = ()
+    amount: str = ""
+    """How often it happened, such as " (one of 226)"."""
 
     @property
     def sentence(self) -> str:
-        return f"{self.title}: {self.text}"
+        return f"{self.title}{self.amount}: {self.text}"
 
     @property
     def cause_text(self) -> str:
         return _join(self.cause)
 
-    def events(self, most: int | None = None) -> list[Claim]:
-        """Returns the most unusual events of the account in order of time, each prefixed with its time and node."""
-        chosen = sorted(self.account[:most], key=lambda event: event.time or 0)
-        return [replace(event, text=plain(event.as_event(), 4000)) for event in chosen]
+    @property
+    def details_text(self) -> str:
+        return _join(self.details).removeprefix(". ")
 
 
 def headlines(checked: AnyVerdict) -> list[Headline]:
     """Returns one headline for each distinct failure of a run, however many checkers detected it."""
     verdict = decode_verdict(checked)
     positions = {plain(anomaly.text, 1200): i for i, anomaly in reversed([*enumerate(verdict.anomalies)])}
-    return [headline(verdict.anomalies, positions[group.text], verdict.causes) for group in failure_groups({}, verdict)]
+    return [headline(verdict, positions[group.text], verdict.causes) for group in failure_groups({}, verdict)]
 
 
-def headline(anomalies: Sequence[StoredAnomaly], position: int, causes: Sequence[Cause]) -> Headline:
+def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> Headline:
     """Describes the anomaly at `position` in a verdict's list of anomalies."""
-    anomaly = anomalies[position]
+    anomaly = verdict.anomalies[position]
     key = "" if anomaly.key is None else f" on {plain(anomaly.key, 200)}"
     expected = " (expected)" if anomaly.expected else ""
-    title, text = _headline_title(anomaly) + key + expected, plain(anomaly.text, 1200)
+    text = plain(anomaly.details.get("brief") or anomaly.text, 1200)
     cause = next((cause for cause in causes if position in cause.anomalies), None)
+    bare = Headline(_headline_title(anomaly) + key + expected, text, amount=_amount(anomaly, verdict, cause))
     if cause is None or cause.text == anomaly.text:
-        return Headline(title, text, account=cause.account if cause else ())
+        return replace(bare, events=cause.events if cause else ())
     # An unknown cause gives its reason first, and then the circumstances of its clearest anomaly.
     if not cause.is_known and position != cause.anomalies[0]:
         has_reason = not cause.account and not is_declared_failure(anomaly)
-        return Headline(title, text, cause.claims[:1] if has_reason else ())
-    account = cause.account or cause.log_lines
-    if cause.rule == CRASH:  # its sentence already has the damage that a fault did
-        account = tuple(event for event in account if not cause.mentions(event))
-    return Headline(title, text, cause.claims, account)
+        return replace(bare, cause=cause.claims[:1] if has_reason else ())
+    caveats, frames = ([plain(note.text, 600) for note in cause.notes if note.fact == fact] for fact in (CAVEAT, FRAME))
+    details = cause.claims[len(cause.brief) :]
+    return replace(bare, cause=cause.brief, events=cause.events, details=details, caveats=caveats, frames=frames)
+
+
+def _amount(anomaly: StoredAnomaly, verdict: StoredVerdict, cause: Cause | None) -> str:
+    """A verdict lists only the first few anomalies, so the amount comes from a count by the checker or the cause."""
+    for result in verdict.checkers:
+        if result.checker == anomaly.checker and (count := result.counts.get(anomaly.kind, 0)) > 1:
+            return f" (one of {count:,})"
+    burst = next((claim for claim in cause.claims if claim.count), None) if cause else None
+    return f" (at least {burst.count:,} {plain(burst.fact, 40).replace('-', ' ')})" if burst else ""
 
 
 def _headline_title(anomaly: StoredAnomaly) -> str:

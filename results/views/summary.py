@@ -11,7 +11,6 @@ from typing import Final, NamedTuple
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.analysis.cause.direct_violations import SIMULATION
 from raftstorm.results.analysis.read_consistency import Mode, modes
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.stored_verdict import (
@@ -36,8 +35,6 @@ MAX_LINES: Final = 24
 MIN_COLUMNS: Final = 60
 MAX_FAILURES: Final = 3
 MAX_WARNINGS: Final = 3
-MIN_EVENTS: Final = 3
-MAX_EVENTS: Final = 6
 LABEL_WIDTH: Final = 14
 TRUNCATED: Final = "The last line of the history is incomplete and was ignored."
 UNTIMED: Final = "The file has no timestamps, so each event counts as one millisecond."
@@ -63,13 +60,12 @@ def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | Non
     evidence = _evidence(verdict)
     isolation = [Field("Isolation", line, 2) for line in isolation_lines(verdict)]
     if verdict.anomalies and not verbose:
-        # What a run left untested matters less than its anomalies, but a warning may be another symptom.
-        evidence = [field._replace(optional=5) for field in evidence if field.label == "Warning"]
-        if any(anomaly.checker == SIMULATION for anomaly in verdict.anomalies):
-            evidence = []  # a violation ends a simulation, which explains the steps that were not done
+        # What a run left untested matters less than its anomalies, but these warnings may explain or extend them.
+        kept = [gap for gap in verdict.warnings if gap.kind in ("overload", "unrecovered-node")]
+        evidence = [Field("Warning", plain(gap.text, 2000), 5) for gap in kept]
     remarks = [*isolation, *_notes(verdict), *evidence]
     if verbose:
-        body = [_join(_wrap([*_findings(verdict, None), *remarks], columns)), *tables(verdict, columns)]
+        body = [_join(_wrap([*_findings(verdict, verbose=True), *remarks], columns)), *tables(verdict, columns)]
     else:
         # Paths and commands are never wrapped or shortened, so that they can be copied.
         lines = MAX_LINES - sum(-(-len(line) // columns) for line in (status, *footer)) - bool(footer)
@@ -87,7 +83,7 @@ def _status(verdict: StoredVerdict) -> str:
     return f"{', '.join(filter(None, parts))}{f': {plain(run)}' if run else ''}{model}"
 
 
-def _findings(verdict: StoredVerdict, events: int | None) -> Iterator[Field]:
+def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Field]:
     """Yields the summary lines for the failures, or else for the reasons why the run is inconclusive or its pass is
     unproven.
     """
@@ -96,9 +92,11 @@ def _findings(verdict: StoredVerdict, events: int | None) -> Iterator[Field]:
         yield Field("Anomaly", failure.sentence, 1 if rank else 0)
         if failure.cause and not verdict.source:  # a history file alone never reveals a cause
             yield Field("Cause", failure.cause_text, 4 if rank else 0)
-        if rank == 0 or events is None:
-            for number, event in enumerate(failure.events(events)):
-                yield Field("" if number else "Account", event.text)
+        if rank == 0 or verbose:
+            yield from (Field("Caveat", f"{caveat}.") for caveat in failure.caveats)
+            yield from _list("Events", [plain(event.as_event(), 4000) for event in failure.events])
+        if verbose:
+            yield from _list("Details", [*filter(None, (failure.details_text, *failure.frames))])
     if len(failures) > MAX_FAILURES:
         yield Field("", f"and {plural(len(failures) - MAX_FAILURES, 'more failure')}")
     labels = {Verdict.INVALID.value: "Failed", Verdict.UNKNOWN.value: "Inconclusive", NOT_PROVEN: "Not proven"}
@@ -111,6 +109,10 @@ def _findings(verdict: StoredVerdict, events: int | None) -> Iterator[Field]:
                 yield Field(label, f"{plain(result.checker, 60)}: {reason}", 2 if rank else 0)
             if len(results) > MAX_FAILURES:
                 yield Field("", f"and {plural(len(results) - MAX_FAILURES, 'more checker')}")
+
+
+def _list(label: str, lines: Sequence[str]) -> list[Field]:
+    return [Field("" if number else label, line) for number, line in enumerate(lines)]
 
 
 def _notes(verdict: StoredVerdict) -> list[Field]:
@@ -157,7 +159,8 @@ def _read_modes(verdict: StoredVerdict) -> Iterator[str]:
 
 def _checkers(verdict: StoredVerdict) -> str:
     counts = Counter(result.outcome for result in verdict.checkers)
-    anomalies = len(verdict.anomalies)
+    anomalies = sum(max(len(each.anomalies), sum(each.counts.values())) for each in verdict.checkers if each.anomalies)
+    anomalies = max(anomalies, len(verdict.anomalies))
     labels = {
         Verdict.INVALID.value: f"failed ({plural(anomalies, 'anomaly')})" if anomalies else "failed",
         Verdict.UNKNOWN.value: "inconclusive",
@@ -229,16 +232,13 @@ def _wrap(fields: Sequence[Field], columns: int) -> list[list[str]]:
 def _fit(verdict: StoredVerdict, remarks: Sequence[Field], lines: int, columns: int) -> list[str]:
     """Returns the findings and the statistics in at most `lines`, unless the essential fields alone are longer.
 
-    No text is cut. Whole fields are omitted: first statistics, and then the account's least unusual events."""
+    No text is cut. Whole fields are omitted, beginning with the statistics."""
 
     def height(fields: Sequence[Field]) -> int:
         return sum(map(len, _wrap(fields, columns))) + 2  # a blank line precedes each part
 
     statistics = [field for field in _statistics(verdict) if field.text]
-    for events in range(MAX_EVENTS, MIN_EVENTS - 1, -1):
-        findings = [*_findings(verdict, events), *remarks]
-        if height([field for field in (*findings, *statistics) if field.optional <= 3]) <= lines:
-            break
+    findings = [*_findings(verdict), *remarks]
     while height([*findings, *statistics]) > lines:
         least = max(reversed([*findings, *statistics]), key=lambda field: field.optional)
         if not least.optional:

@@ -1,199 +1,231 @@
-"""Describes what happened to a node between the last moment at which it was right and the first at which it was wrong.
+"""Chooses the few events that led to an anomaly, from a run that may have hundreds of faults.
 
-No rule knows a user's bug, but a bug needs something to happen that seldom does, or it would show all the time. So the
-account gathers the node's faults, roles, exits and log messages in that period, and ranks them by how rare they are in
-the rest of the run. It states what happened, and never that this was the reason.
+An event is relevant only if it precedes the anomaly and something ties it to that. `Tie` lists the ties, strongest first.
+Among events with the same tie, the one closest to an operation of the anomaly wins. An account states what happened, and
+never that this was the reason.
 """
 
 from __future__ import annotations
 
-import re
-from bisect import bisect_left, bisect_right, insort
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from math import log2
-from typing import Any, Final
+from enum import IntEnum, auto
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.node_timelines import Leadership
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.fault_effects import Effect, Effects
-from raftstorm.results.analysis.cause.disruptions import CRASH_VERBS, NEAR_NS, crash_effect, fault_claim
+from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
+from raftstorm.checkers.fault_effects import Effect
+from raftstorm.results.analysis.cause.circumstances import LOST_IN_POWER_LOSS
+from raftstorm.results.analysis.cause.damaged_files import damage_of, display_path
+from raftstorm.results.analysis.cause.disruptions import CRASH_VERBS, NEAR_NS, REPLICATION_NS, crash_effect, fault_claim
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_duration, format_time
-from raftstorm.results.analysis.cause.log_messages import Periods, Ranked, log_message, unusual_lines
-from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.storage.claims import Cause, Claim
-from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, number, plain, whole
-
-MAX_EVENTS: Final = 14
-MAX_FILES: Final = 4
-DECISIVE: Final = -10.0
-"""The rank of damage to files and of rival leaders. Other events start at 0, and grow with their frequency."""
-ROUTINE: Final = 2.0
-"""What is added to the rank of events that a correct server handles in every run, such as an election."""
-DIRECTORY_CAVEAT: Final = (
-    "POSIX lets a name be lost until its directory is synced, but ext4 would have kept some of these"
+from raftstorm.results.analysis.cause.log_messages import (
+    REPLACED_DATA,
+    ROLE_CHANGE,
+    last_line,
+    log_message,
+    logs_of,
+    recent_election,
+    warning_about,
 )
-_VOLUME_NUMBER: Final = re.compile(r"(?<!\S)\d+-(?=[a-z_.][^\s/]*(?:/|$))", re.I)
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.storage.claims import CAVEAT, MAX_EVENTS, Cause, Claim
+from raftstorm.results.storage.untrusted_values import mapping, number, plain
+
+MIN_CONTEXT: Final = 2
+"""Events with a weak tie are added only until this many accompany those of the anomaly itself."""
 
 
-def with_account(cause: Cause, periods: Periods, evidence: Evidence) -> Cause:
-    """Adds the events of some nodes, each in its own period, to a cause."""
-    events = [*_spread(unusual_lines(periods, evidence))]
-    for node, (begin, end) in periods.items():
-        events += _faults(node, begin, end, evidence)
-        events += _roles(node, begin, end, evidence)
-        events += _exits(node, begin, end, evidence)
-    # Of equally rare events, the later one is closer to the failure.
-    events.sort(key=lambda event: (event.rank, -(event.claim.time or 0)))
-    account = tuple(event.claim for event in events[:MAX_EVENTS])
-    return replace(cause, account=account, log_lines=tuple(claim for claim in account if claim.log_line))
+class Tie(IntEnum):
+    CITED = auto()
+    """The cause rests on the event, or the event names the key."""
+    IN_EFFECT = auto()
+    """It was the state of a suspect during an operation of the anomaly: a fault, a new role or replaced data."""
+    LED_TO_STATE = auto()
+    """It is the fault after which a suspect was elected, or replaced its data."""
+    NODE = auto()
+    """It happened to a suspect since that was last right. This tie and the next are weak."""
+    GROUP = auto()
+    """It happened to another replica of the key, between the operations of the anomaly."""
 
 
-def _spread(lines: Sequence[Ranked]) -> Iterator[Ranked]:
-    """One moment, such as an election, is logged in many lines. Each further one ranks lower."""
-    better_times: defaultdict[str | None, list[int]] = defaultdict(list)
-    for rank, claim in sorted(lines, key=lambda line: line.rank):
-        times, time = better_times[claim.node], claim.time or 0
-        nearby = bisect_left(times, time + NEAR_NS) - bisect_right(times, time - NEAR_NS)
-        yield Ranked(rank + nearby, claim)
-        insort(times, time)
+class Suspects(NamedTuple):
+    """The nodes that may have misbehaved in an anomaly, and when."""
+
+    periods: Mapping[str, tuple[int, int]]
+    """For each node, the time from when it was last known to be right until it was wrong."""
+    events: Sequence[Claim] = ()
+    """What the anomaly consists of, such as a write and the read that missed it. The failure is the last."""
+
+    @property
+    def end_ns(self) -> int:
+        return max((end for _, end in self.periods.values()), default=0)
+
+    def distance_ns(self, begin: int, end: int) -> int:
+        """Returns the time between a period and the closest event of the anomaly."""
+        spans = [event.span_ns for event in self.events] or [(self.end_ns, self.end_ns)]
+        return min(max(0, begin - until, since - end) for since, until in spans)
 
 
-def _faults(node: str, begin: int, end: int, evidence: Evidence) -> Iterator[Ranked]:
-    """Only the last fault with the same effects ranks high, or a burst of them would crowd out everything else."""
-    later: Counter[Effects] = Counter()
-    for fault in reversed(evidence.during(begin, end)):
-        if not _hits(fault, node, evidence):
-            continue
-        alike = [each for each in evidence.faults if each.in_force and each.effects == fault.effects]
-        damage = [*damage_clauses(fault, node)]
-        clauses = "; ".join([*_effect(fault, node, evidence), *damage])
-        name = f"{fault.label} {fault.kind}" if fault.id else "the final restart"
-        text = ". ".join([f"{clauses} ({name})", *(() if later[fault.effects] else caveats(fault, node))])
-        claim = replace(fault_claim(text, fault, evidence), node=node)
-        if not fault.effects and fault.begun is not None:  # a trigger waits from its request until it fires
-            claim = replace(claim, fact="", time=fault.begun.time, until=None)
-        if begin <= (claim.until or claim.time or 0) and (claim.time or 0) <= end:
-            is_decisive = damage and not later[fault.effects]
-            yield Ranked(DECISIVE if is_decisive else log2(max(1, len(alike))) / 2 + later[fault.effects], claim)
-            later[fault.effects] += 1
+class Relevant(NamedTuple):
+    tie: Tie
+    event: Claim
 
 
-def _hits(fault: Fault, node: str, evidence: Evidence) -> bool:
-    if links := fault.names("cut") or fault.names("links"):
-        return any(node in link.split("->") for link in links)
-    return node in fault.names("targets") or _evidence(fault).get("node") == node
+def with_account(cause: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
+    """Adds the most relevant events to a cause, and the caveats on which the cause depends."""
+    cited = [claim.fault for claim in cause.claims if claim.fault]
+    account = [*reversed(suspects.events)]
+    for tie, event in relevant_events(suspects, evidence, cited):
+        if len(account) < (MAX_EVENTS if tie < Tie.NODE else len(suspects.events) + MIN_CONTEXT):
+            account.append(event)
+    log_lines = tuple(event for event in account if event.log_line)
+    notes = (*cause.notes, *(Claim(text=text, fact=CAVEAT) for text in _caveats(cause, suspects, evidence)))
+    return replace(cause, account=tuple(account), log_lines=log_lines, notes=notes)
 
 
-def _evidence(fault: Fault) -> Mapping[str, Any]:
-    return mapping(fault.begun and fault.begun.evidence)
+def _caveats(cause: Cause, suspects: Suspects, evidence: Evidence) -> list[str]:
+    if not suspects.events or (key := suspects.events[-1].key) is None:
+        return []
+    cited = [fault for fault in evidence.faults if any(claim.fault == fault.id for claim in cause.claims)]
+    damage = [each for fault in cited for node in suspects.periods for each in damage_of(fault, node)]
+    caveats = [each.caveat for each in damage if each.caveat and cause.circumstance == LOST_IN_POWER_LOSS][:1]
+    if "" not in evidence.groups and not evidence.timelines:
+        caveats.append(f"The replication group of {plain(key, 200)} is unknown, and so is its leader")
+    return caveats
 
 
-def _effect(fault: Fault, node: str, evidence: Evidence) -> Iterator[str]:
-    """Describes what a fault did to a node, by its effects."""
-    until = f"until {format_time(fault.to_ns(evidence.end_ns))}" if fault.lifted else "for the rest of the run"
-    offset_s = number(fault.details.get("offset_s"))
-    if (crash := crash_effect(fault)) is not None:
-        stayed_down = Effect.STOPS_PROCESS in fault.effects and not _crashed_again(fault, node, evidence)
-        yield CRASH_VERBS[crash][0] + (f", and was down {until}" if stayed_down else "")
-    elif Effect.PAUSES_PROCESS in fault.effects:
-        yield f"was paused {until}"
-    elif Effect.CUTS_LINKS in fault.effects:
-        own = [link.split("->") for link in fault.names("cut") if node in link.split("->")]
-        peers = sorted({name for link in own for name in link} - {node})
-        one_way = "" if len(own) == 2 * len(peers) else ", partly in one direction,"
-        yield f"was cut off from {plain(join_and(peers), 400)}{one_way} {until}"
-    elif Effect.CUTS_CLIENTS in fault.effects:
-        lossy = "probability" in fault.details
-        yield f"{'had its responses to clients dropped' if lossy else 'was cut off from clients'} {until}"
-    elif Effect.SKEWS_CLOCK in fault.effects and offset_s is not None and "period_s" not in fault.details:
-        yield f"had its clock {abs(offset_s):.1f} s {'ahead' if offset_s > 0 else 'behind'} {until}"
-    elif line := _evidence(fault).get("line"):
-        yield f"set off a trigger by logging: {log_message(str(line))}"
-    elif _evidence(fault).get("node") == node:
-        yield _path(_evidence(fault).get("summary") or "set off a trigger")
-    else:
-        name = fault.kind if fault.variant in ("", "exact") else fault.variant
-        yield f"was under the fault {name} {until}"
+def relevant_events(suspects: Suspects, evidence: Evidence, cited: Sequence[str] = ()) -> list[Relevant]:
+    """Returns the events that are tied to an anomaly, the most relevant first. `cited` has ids of faults."""
+    states = [each for node in suspects.periods for each in _states(node, suspects, evidence)]
+    changes = [event for tie, event in states if tie is Tie.IN_EFFECT]
+    found = [*states, *_faults(suspects, changes, cited, evidence)]
+    if suspects.events and (warning := warning_about(suspects.events, evidence)):
+        found.append(Relevant(Tie.CITED, warning))
+    found.sort(key=lambda each: (each.tie, suspects.distance_ns(*each.event.span_ns)))
+    distinct: dict[Claim, Relevant] = {}
+    for each in found:
+        if each.event not in suspects.events:
+            distinct.setdefault(each.event, each)
+    return [*distinct.values()]
 
 
-def _crashed_again(fault: Fault, node: str, evidence: Evidence) -> bool:
-    """A trigger can crash a node that is restarting. The first fault then counts as healed only after the second."""
-    meanwhile = evidence.during(fault.from_ns, fault.to_ns(evidence.end_ns))
-    return any(
-        each.from_ns > fault.from_ns and crash_effect(each) and _hits(each, node, evidence) for each in meanwhile
-    )
-
-
-def damage_clauses(fault: Fault, node: str) -> Iterator[str]:
-    """Describes what the evidence of a fault says about a node's files."""
-    reports = [mapping(mapping(event.evidence).get(node)) for event in fault.events]
-    for report in reports:
-        files = sorted(mappings(report.get("files")), key=lambda file: not file.get("kept_bytes"))
-        yield from map(_file_loss, files[:MAX_FILES])
-        if len(files) > MAX_FILES:
-            yield f"{len(files) - MAX_FILES} more of its files lost data"
-        # A name that returns is mostly harmless, and so is a temporary file that is gone.
-        names = sorted(map(_path, listing(report.get("names"))), key=lambda name: ("remov" in name, ".tmp" in name))
-        if names:
-            more = [f"{len(names) - MAX_FILES} more changes"] if len(names) > MAX_FILES else []
-            yield f"it undid {join_and([*names[:MAX_FILES], *more])}"
-        if "file" in report:
-            yield f"{_path(report['file'])} was damaged"
-        if report.get("summary"):
-            yield _path(report["summary"]).rstrip(".")
-
-
-def caveats(fault: Fault, node: str) -> Iterator[str]:
-    """Yields a sentence for each way in which a real disk might have lost less in this power failure."""
-    report = mapping(_evidence(fault).get(node))
-    if report.get("caveat"):
-        yield plain(report["caveat"], 400).rstrip(".")
-    if report.get("names_kept_by_ext4"):
-        yield DIRECTORY_CAVEAT
-
-
-def _file_loss(file: Mapping[str, Any]) -> str:
-    path, lost, kept = _path(file.get("path")), whole(file.get("lost_bytes")) or 0, whole(file.get("kept_bytes")) or 0
-    if lost and kept:
-        return f"{path} kept {kept:,} of its {kept + lost:,} unsynced bytes"
-    return f"{path} {'lost' if lost else 'kept'} its {lost or kept:,} unsynced bytes"
-
-
-def _path(text: Any) -> str:
-    return _VOLUME_NUMBER.sub("", plain(text, 400))
-
-
-def _roles(node: str, begin: int, end: int, evidence: Evidence) -> Iterator[Ranked]:
+def _states(node: str, suspects: Suspects, evidence: Evidence) -> Iterator[Relevant]:
+    """Yields the changes of a node's role and data that still held when it went wrong."""
+    begin, end = suspects.periods[node]
+    if (election := recent_election(end, evidence)) and election.node == node:
+        yield Relevant(Tie.IN_EFFECT, election)
     for own in evidence.leaderships:
-        if own.node != node or own.begin > end or own.end < begin:
-            continue
-        text = f"reported being the leader until {format_time(own.end)}"
-        claim = Claim(text=text, fact="leader", node=node, time=own.begin, until=own.end)
-        rivals = _rivals(own, evidence.leaderships)
-        if rivals:
-            spans = [f"{each.node} for {format_duration(_overlap(own, each))}" for each in rivals]
-            claim = replace(claim, text=f"{text}, at the same time as {join_and(spans)}")
-        yield Ranked(DECISIVE if rivals else ROUTINE, claim)
+        if own.node == node and own.begin <= end <= own.end and (rival := _rival(own, end, evidence)):
+            text = f"reported being the leader while {rival.node} did too, for {format_duration(_overlap(own, rival))}"
+            since = max(own.begin, rival.begin)
+            yield Relevant(Tie.CITED, Claim(text=text, fact="leader", node=node, time=since, until=own.end))
+    if replaced := last_line([node], REPLACED_DATA, begin, end, evidence):
+        yield Relevant(Tie.IN_EFFECT, replaced)
+    if not election and (role := last_line(logs_of(node, evidence), ROLE_CHANGE, end - NEAR_NS, end, evidence)):
+        yield Relevant(Tie.NODE, role)
 
 
-def _rivals(own: Leadership, leaderships: Sequence[Leadership]) -> list[Leadership]:
-    """Returns the longest rival leadership of each other node. A short overlap is normal in a failover."""
-    others = (each for each in leaderships if each.node != own.node and _overlap(own, each) > NEAR_NS)
-    return [*{each.node: each for each in sorted(others, key=lambda each: _overlap(own, each))}.values()]
+def _rival(own: Leadership, time: int, evidence: Evidence) -> Leadership | None:
+    """Returns another node's leadership at that time. A short overlap is normal in a failover."""
+    others = (each for each in evidence.leaderships if each.node != own.node and each.begin <= time <= each.end)
+    return next((each for each in others if _overlap(own, each) > NEAR_NS), None)
 
 
 def _overlap(one: Leadership, other: Leadership) -> int:
     return min(one.end, other.end) - max(one.begin, other.begin)
 
 
-def _exits(node: str, begin: int, end: int, evidence: Evidence) -> Iterator[Ranked]:
-    """Yields the first exit that was not a kill, such as a restart that the server chose itself."""
-    for exited in mappings(evidence.run.get("exits")):
-        time, code = whole(exited.get("time")) or 0, whole(exited.get("code"))
-        if exited.get("node") == node and begin <= time < end and code not in (None, 137, 143):
-            yield Ranked(0, Claim(text=f"exited with code {code}", node=node, time=time))
-            return
+def _faults(
+    suspects: Suspects, changes: Sequence[Claim], cited: Sequence[str], evidence: Evidence
+) -> Iterator[Relevant]:
+    earlier = [fault for fault in evidence.during(0, suspects.end_ns) if victims(fault)]
+    origins = [_origin(change, earlier, evidence) for change in changes]
+    first_ns = min((event.span_ns[0] for event in suspects.events), default=suspects.end_ns)
+    for fault in earlier:
+        nodes = victims(fault)
+        hit = [node for node, period in suspects.periods.items() if node in nodes and fault.overlaps(*period)]
+        if fault.id in cited:
+            tie = Tie.CITED
+        elif hit and suspects.distance_ns(fault.from_ns, fault.to_ns(evidence.end_ns)) <= REPLICATION_NS:
+            tie = Tie.IN_EFFECT
+        elif any(fault is origin for origin in origins):
+            tie = Tie.LED_TO_STATE
+        elif hit:
+            tie = Tie.NODE
+        elif fault.overlaps(first_ns, suspects.end_ns) and {*nodes} & {*(evidence.timelines or evidence.nodes)}:
+            tie = Tie.GROUP
+        else:
+            continue
+        yield Relevant(tie, fault_event(fault, (hit or nodes)[0], evidence))
+
+
+def _origin(change: Claim, faults: Sequence[Fault], evidence: Evidence) -> Fault | None:
+    """Returns the last fault on the previous leader before an election, or on a node before it replaced its data."""
+    time, nodes = change.span_ns[0], [change.node]
+    if change.fact == "leader":
+        nodes = [each.node for each in evidence.leaderships if each.begin < time][-1:]
+    recent = reversed(evidence.during(time - NEAR_NS, time, faults))
+    return next((fault for fault in recent if {*nodes} & {*victims(fault)}), None)
+
+
+def victims(fault: Fault) -> list[str]:
+    """Returns the nodes that a fault hit. For a network fault, those are the ones with the most affected links."""
+    ends = Counter(node for link in _links(fault) for node in link)
+    return [node for node in sorted(ends) if ends[node] == max(ends.values())] or fault.names("targets")
+
+
+def _links(fault: Fault) -> list[tuple[str, str]]:
+    return [link.partition("->")[::2] for link in fault.names("cut") or fault.names("links")]
+
+
+def fault_event(fault: Fault, node: str, evidence: Evidence) -> Claim:
+    """Describes what a fault did to one of its victims, in words that follow the node's name."""
+    others = tuple(each for each in victims(fault) if each != node)
+    too = f", like {plain(join_and(others), 200)}" if others and not _links(fault) else ""
+    name = f"{fault.label} {fault.kind}" if fault.id else "the final restart"
+    text = f"{_effect(fault, node, evidence)}{_occasion(fault, node, evidence)}{too} ({name})"
+    return replace(fault_claim(text, fault, evidence), node=node, others=others)
+
+
+def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
+    until = f"until {format_time(fault.to_ns(evidence.end_ns))}" if fault.lifted else "for the rest of the run"
+    offset_s = number(fault.details.get("offset_s"))
+    if (crash := crash_effect(fault)) is not None:
+        return CRASH_VERBS[crash][0]
+    if Effect.PAUSES_PROCESS in fault.effects:
+        return f"was paused {until}"
+    if Effect.CUTS_LINKS in fault.effects and _links(fault):
+        return f"{_describe_cut(fault, node)} {until}"
+    if Effect.CUTS_CLIENTS in fault.effects:
+        lossy = "probability" in fault.details
+        return f"{'had its responses to clients dropped' if lossy else 'was cut off from clients'} {until}"
+    if Effect.SKEWS_CLOCK in fault.effects and offset_s is not None and "period_s" not in fault.details:
+        return f"had its clock {abs(offset_s):.1f} s {'ahead' if offset_s > 0 else 'behind'} {until}"
+    name = (fault.details.get("shape") or fault.kind) if fault.variant in ("", "exact") else fault.variant
+    return f"was under the fault {plain(name, 40)} {until}"
+
+
+def _describe_cut(fault: Fault, node: str) -> str:
+    receivers = {receiver for sender, receiver in _links(fault) if sender == node}
+    senders = {sender for sender, receiver in _links(fault) if receiver == node}
+    peers = plain(join_and(sorted(receivers | senders)), 400)
+    if not senders or not receivers:
+        return f"could not {'send to' if receivers else 'receive from'} {peers}"
+    return f"was cut off from {peers}{'' if senders == receivers else ', partly in one direction,'}"
+
+
+def _occasion(fault: Fault, node: str, evidence: Evidence) -> str:
+    """Names the disk call or the log line at which a trigger injected a fault."""
+    report = mapping(mapping(fault.begun and fault.begun.evidence).get(node))
+    for trigger in evidence.faults if TRIGGERED_BY in fault.details else ():
+        fired = mapping(trigger.begun and trigger.begun.evidence)
+        if (fired.get("fault"), fired.get("node")) == (fault.id, node):
+            report = {**fired, **report}
+    if report.get("call") and report.get("path"):
+        return f" at a {plain(report['call'], 20)} call on {display_path(report['path'])}"
+    return f' on logging "{plain(log_message(str(report["line"])), 80)}"' if report.get("line") else ""

@@ -9,7 +9,8 @@ import msgspec
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.results.analysis.cause.account import with_account
+from raftstorm.checkers.operations.operation import OBSERVING
+from raftstorm.results.analysis.cause.account import Suspects, relevant_events, victims, with_account
 from raftstorm.results.analysis.cause.circumstances import (
     DEPOSED_LEADER,
     DUPLICATES,
@@ -29,7 +30,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     is_about_indexes,
     is_final_check,
 )
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS, fault_claim, served_elsewhere
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, fault_claim
 from raftstorm.results.analysis.cause.elections import Elections
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_duration, format_time
@@ -47,7 +48,7 @@ from raftstorm.results.analysis.cause.incorrect_responses import (
     read_behind_client,
     read_index_ahead_of_state,
 )
-from raftstorm.results.analysis.cause.log_messages import BEFORE_NS, logged
+from raftstorm.results.analysis.cause.log_messages import BEFORE_NS, warning_about
 from raftstorm.results.analysis.cause.lost_entries import Losses
 from raftstorm.results.analysis.cause.misapplied_commands import (
     aborted_but_applied,
@@ -58,7 +59,7 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
 )
 from raftstorm.results.analysis.cause.missed_writes import disappearance, find_miss, lost_additions
 from raftstorm.results.analysis.cause.stale_reads import HOLDS_ALL, deposed_leader, new_leader
-from raftstorm.results.analysis.cause.suspects import crash_cause, servers_of, wrong_result
+from raftstorm.results.analysis.cause.suspects import crash_cause, crash_time, servers_of, wrong_result
 from raftstorm.results.analysis.failure_signature import crash_sites
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
@@ -88,8 +89,6 @@ _ASIDES: Final = ("last-seen", "returned", "missed")
 """These facts come from reads that no counterexample needs."""
 Found = dict[str, list[tuple[int, Cause]]]
 """Maps each invariant id to the positions and causes of the anomalies that it explains."""
-
-MAX_FAULTS: Final = 3
 
 Explained = Sequence[tuple[int, Circumstance]]
 """Positions of anomalies, each with its circumstance."""
@@ -167,10 +166,13 @@ def _with_suspects(found: Cause, records: Sequence[StoredAnomaly], evidence: Evi
     anomaly = records[found.anomalies[0]]
     if operations := evidence.operations_at(anomaly.operations):
         own = evidence.about(operations)
-        return with_account(found, wrong_result(anomaly.kind, operations, own)[1], own)
+        assumed = own.operations_at(claim.operation or 0 for claim in found.claims if claim.fact in VERBS)
+        return with_account(found, wrong_result(anomaly.kind, operations, own, *assumed[:1])[1], own)
     named = anomaly.details.get("node")
-    nodes = [named] if named in evidence.nodes else evidence.nodes
-    return with_account(found, dict.fromkeys(map(str, nodes), (0, evidence.end_ns)), evidence)
+    if named not in evidence.nodes:
+        return found
+    end_ns = crash_time(anomaly, evidence) or evidence.end_ns
+    return with_account(found, Suspects({str(named): (0, end_ns)}), evidence)
 
 
 def _explain_each(
@@ -241,7 +243,7 @@ def unknown(
     """Describes an anomaly that no rule explains: who served it, and the faults during its operations."""
     if not evidence.nodes:
         return cause(UNKNOWN, [Claim(text="not known: the history alone does not show what the nodes did")])
-    claims = wrong_result(kind, operations, evidence)[0] if operations else []
+    claims, suspects = wrong_result(kind, operations, evidence) if operations else ([], Suspects({}))
     if not claims:
         sources = "the nodes' traces" if evidence.traces else "the history, faults and leader changes"
         claims = [Claim(text=f"not known: {sources} do not explain it")]
@@ -249,47 +251,33 @@ def unknown(
         return cause(UNKNOWN, [*claims, Claim(text=". The "), *hypothesis_claims(hypothesis)])
     if not operations:
         return cause(UNKNOWN, claims)
-    last = max(operations, key=lambda operation: operation.invoked)
+    if suspects.events and not evidence.traces and (warning := warning_about(suspects.events, evidence)):
+        claims.append(msgspec.structs.replace(warning, text=f". {warning.as_sentence()}"))
     # An anomaly may consist of reads alone, though what went wrong is the write that they disagree about.
     miss = find_miss(kind, operations, evidence)
     if miss is None:
-        claims += _fault_claims([*operations, *repeated_requests(operations, evidence)], "these operations", evidence)
-    elif (period := disappearance(miss, evidence))[0] is miss.write:
-        claims += _fault_claims([*operations, miss.write], "these operations", evidence)
+        claims += _fault_claims([*operations, *repeated_requests(operations, evidence)], suspects, evidence)
     else:  # the write survived the faults before its last sighting
-        claims += [last_seen(period[0]), *_fault_claims(period, "that read and the first miss", evidence)]
-    claims += disagreement(miss, evidence) if miss else []
-    return cause(UNKNOWN, [*claims, *(() if evidence.traces else logged(last, evidence))])
+        period = disappearance(miss, evidence)
+        claims += _fault_claims(period, suspects, evidence)
+        claims += [] if period[0] is miss.write else [last_seen(period[0])]
+        claims += disagreement(miss, evidence)
+    return cause(UNKNOWN, claims)
 
 
-def _fault_claims(operations: Sequence[Operation], name: str, evidence: Evidence) -> Iterator[Claim]:
-    """Yields claims about the faults from the first of the operations to the last."""
-    for operation in sorted(operations, key=lambda each: -each.invoked):
-        node, end = operation.node, operation.done_ns
-        cut = None if node is None or served_elsewhere(operation, evidence) else evidence.isolation_at(node, end)
-        if cut is not None:
-            text = f". {node} served the {operation.f} while partitioned from {cut.majority}"
-            text += f", since {format_time(cut.since)}"
-            yield Claim(
-                text=text,
-                fact="cut-off",
-                node=node,
-                time=cut.since,
-                until=end,
-                fault=cut.fault or None,
-                operation=operation.invoked,
-            )
-            return
+def _fault_claims(operations: Sequence[Operation], suspects: Suspects, evidence: Evidence) -> Iterator[Claim]:
+    """Names the most relevant fault from the first of the operations to the last, or says that there was none."""
     begin, end = min(each.invoke.time for each in operations), max(each.done_ns for each in operations)
-    if active := evidence.during(begin, end):
-        yield Claim(text=f". Faults during or between {name}: ")
-        for number, fault in enumerate(active[:MAX_FAULTS]):
-            yield fault_claim(f"{', ' if number else ''}{fault.name}", fault, evidence)
-        if len(active) > MAX_FAULTS:
-            yield Claim(text=f" and {len(active) - MAX_FAULTS} more")
-    else:
-        yield Claim(text=". No fault was active", fact="no-fault", time=begin, until=end)
-        yield _last_fault(evidence.during(0, begin), begin, evidence)
+    if not (active := [*filter(victims, evidence.during(begin, end))]):
+        if not evidence.during(begin, end):
+            yield Claim(text=". No fault was active", fact="no-fault", time=begin, until=end)
+            yield _last_fault(evidence.during(0, begin), begin, evidence)
+        return
+    for _, event in relevant_events(suspects, evidence):
+        if event.fact == "fault" and event.span_ns[1] >= begin:
+            among = f", one of {len(active)} faults meanwhile" if len(active) > 1 else ""
+            yield msgspec.structs.replace(event, text=f". {event.as_sentence()}{among}")
+            return
 
 
 def _last_fault(earlier: Sequence[Fault], time: int, evidence: Evidence) -> Claim:
@@ -337,10 +325,12 @@ def _describe(
     found = cause(UNKNOWN, [*clearest.claims, *shared], [position for position, _ in ordered])
     operations = evidence.operations_at(records[ordered[0][0]].operations)
     model = evidence.about(operations)
-    periods = dict.fromkeys(clearest.nodes, _period(clearest, evidence))
-    if name in VERBS and not _is_explained_by_response(clearest):
-        periods = {**periods, **wrong_result(records[ordered[0][0]].kind, operations, model)[1]}
-    return with_account(msgspec.structs.replace(found, circumstance=name), periods, model)
+    write = None if example.f in OBSERVING else example
+    suspects = wrong_result(records[ordered[0][0]].kind, operations, model, write)[1]
+    if name not in VERBS or _is_explained_by_response(clearest):
+        begin, end = _period(clearest, evidence)
+        suspects = suspects._replace(periods=dict.fromkeys(clearest.nodes, (begin, min(end, suspects.end_ns))))
+    return with_account(msgspec.structs.replace(found, circumstance=name), suspects, model)
 
 
 def _is_explained_by_response(found: Circumstance) -> bool:
@@ -358,7 +348,7 @@ def _period(found: Circumstance, evidence: Evidence) -> tuple[int, int]:
     moments = [*found.subject.span_ns]
     for fault in _cited_faults(found, evidence):
         moments += fault.from_ns, fault.to_ns(evidence.end_ns)
-    return min(moments) - BEFORE_NS, max(moments) + (BEFORE_NS if found.id in VERBS else NEAR_NS)
+    return min(moments) - BEFORE_NS, max(moments) + (0 if found.id in VERBS else NEAR_NS)
 
 
 def _outlasted(found: Circumstance, stale: Sequence[Operation], evidence: Evidence) -> list[Claim]:

@@ -12,6 +12,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from raftstorm.checkers.cluster.node_timelines import Leadership
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import EventType
@@ -47,6 +49,7 @@ from raftstorm.results.analysis.cause.formatting import (
     trace_claim,
 )
 from raftstorm.results.analysis.cause.hypotheses import APPLIED_TWICE, describe_response
+from raftstorm.results.analysis.cause.log_messages import election_of, recent_election
 from raftstorm.results.analysis.cause.missed_writes import Miss, disappearance, final_reads, find_miss, shows
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.isolation import Isolation
@@ -61,7 +64,8 @@ RESTARTED_NODE: Final = "restarted-node"
 LAGGING_NODE: Final = "lagging-node"
 TIMED_OUT: Final = "applied-twice-after-timeout"
 REPEATED: Final = "applied-twice-after-crash"
-_LOSSES: Final = {Effect.CHANGES_VERSION: "lost-in-upgrade", Effect.LOSES_UNSYNCED_DATA: "lost-in-power-loss"}
+LOST_IN_POWER_LOSS: Final = "lost-in-power-loss"
+_LOSSES: Final = {Effect.CHANGES_VERSION: "lost-in-upgrade", Effect.LOSES_UNSYNCED_DATA: LOST_IN_POWER_LOSS}
 DUPLICATES: Final = ("duplicated", "duplicate-elements", "took-effect-twice", "seen-twice")
 """The kinds of anomaly in which one request had several effects."""
 
@@ -107,15 +111,21 @@ def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
     seen_by_new = any(read.node == new.node for read in miss.seen_after(new.begin))
     if not miss.is_lost and (seen_by_new or miss.reader.node != new.node):
         return None
-    if (state := _state_of_leader(old, new, write, evidence)) is None:
+    if (state := _state_of_leader(old, new, miss, evidence)) is None:
         return None
     action = f"{old.node} {_outcome(write)} {describe_operation(write)} at {format_time(written)}"
     claims = [operation_claim(action, write, "served-by-leader"), *state]
     if write.node != old.node:
         claims = [_written(write, "through"), leader_claim(f" under the leader {old.node}", old, write), *state]
     if new.begin > written:
-        claims.append(trace_claim(f". {new.node} was leader by {format_time(new.begin)}", new.elected))
+        claims.append(_succeeded_by(new, evidence))
     return Circumstance(DEPOSED_LEADER, write, [*claims, _gone(miss)], [old.node, new.node], miss.is_lost)
+
+
+def _succeeded_by(new: Leadership, evidence: Evidence) -> Claim:
+    if (election := election_of(new, evidence)).log_line:
+        return replace(election, text=f". {new.node} became leader at {format_time(election.span_ns[0])}")
+    return trace_claim(f". {new.node} was leader by {format_time(new.begin)}", new.elected)
 
 
 def _outcome(write: Operation) -> str:
@@ -137,11 +147,11 @@ def _lost_while_isolated(miss: Miss, evidence: Evidence) -> Circumstance | None:
     return Circumstance(ISOLATED_NODE, write, claims, [node], is_loss=True)
 
 
-def _state_of_leader(old: Leadership, new: Leadership, write: Operation, evidence: Evidence) -> list[Claim] | None:
+def _state_of_leader(old: Leadership, new: Leadership, miss: Miss, evidence: Evidence) -> list[Claim] | None:
     """Describes what kept a leader from replicating a write, or returns None if nothing did or it crashed."""
-    sent, written = write.span_ns
+    sent, written = miss.write.span_ns
     replaced = [trace_claim(f", when {new.node} was already leader", new.elected)] if new.begin <= written else []
-    soon = min(written + NEAR_NS, max(written, new.begin))
+    soon = min(written + NEAR_NS, max(written, new.begin), miss.reader.done_ns)
     if (cut := first_isolation(old.node, sent, soon, evidence)) is not None:
         return [_isolation_claim(old.node, cut, written, evidence), *replaced]
     for pause in evidence.during(sent, soon, pauses(old.node, evidence))[:1]:
@@ -276,7 +286,8 @@ def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a read on a follower that soon showed the write, or that reported an older position in the same log."""
     node, (begin, end) = miss.reader.node or "", miss.reader.span_ns
     leader = serving_leader(node, begin, evidence)
-    if leader is not None and leader.node == node:
+    election = recent_election(end, evidence)
+    if any(each is not None and each.node == node for each in (leader, election)):
         return None
     caught_up = [read for read in miss.seen_after(end) if read.node == node and read.invoke.time <= end + NEAR_NS]
     own, written = miss.reader.log_index, miss.write.log_index
@@ -342,7 +353,7 @@ def _served_in_split(operations: Sequence[Operation], evidence: Evidence) -> Cir
                 old = serving_leader(node, begin, evidence)
                 last = max(other.done_ns for other in served)
                 if old is not None and old.node == node and (new := successor(old, begin, last, evidence)) is not None:
-                    claims.append(trace_claim(f". {new.node} was leader by {format_time(new.begin)}", new.elected))
+                    claims.append(_succeeded_by(new, evidence))
                     return Circumstance(DEPOSED_LEADER, operation, claims, [node, new.node])
                 return Circumstance(ISOLATED_NODE, operation, claims, nodes)
     return _during_two_leaders(served, evidence)

@@ -14,6 +14,7 @@ import msgspec
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.servers.server_exits import QUOTED_LINES
+from raftstorm.checkers.servers.stack_traces import logged_error
 from raftstorm.results.analysis.cause.consequences import may_cause
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, ROUNDING_NS, from_simulator
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -87,7 +88,11 @@ def _covered(
 def _message(anomaly: StoredAnomaly) -> str:
     """Returns what `containing` searches. For an exit, that includes the last lines that earlier releases quoted."""
     lines = [*filter(None, (str(line).strip() for line in listing(anomaly.details.get("log"))))][-QUOTED_LINES:]
-    return f"{anomaly.text} Its log ends with: {' / '.join(lines)}" if lines else anomaly.text
+    if not lines:
+        return anomaly.text
+    last = logged_error(lines[-1])
+    quoted = f" {anomaly.text.partition(' It logged: ')[0]} It logged: {last.error}" if last else ""
+    return f"{anomaly.text} Its log ends with: {' / '.join(lines)}{quoted}"
 
 
 def _follows(cause: Failure, cause_ns: int | None, failure: Failure, failure_ns: int | None) -> bool:

@@ -1,22 +1,20 @@
 """Selects the lines of the servers' logs that bear on an anomaly.
 
-A server under faults logs errors all the time, so a line that merely coincides with an anomaly is never given as its
-cause. It is only quoted, and the rarer such lines are in the rest of the run, the sooner. Lines whose time on the run's
-clock is not known to within a second are ignored.
+A server under faults logs errors all the time, so a line that merely coincides with an anomaly is not quoted. It must
+name the key, or tell of a change in the role or the data of a suspect. Lines whose time on the run's clock is not known
+to within a second are ignored.
 """
 
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from math import log2
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
 
-from raftstorm.checkers.history import Operation
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS
+from raftstorm.checkers.cluster.node_timelines import Leadership
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, POLL_NS
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.model.logs.lines import WARNING, find_timestamp
 from raftstorm.results.storage.claims import Claim
@@ -24,44 +22,47 @@ from raftstorm.results.storage.untrusted_values import mapping, plain
 
 BEFORE_NS: Final = 500_000_000
 """Lines logged up to this long before the invocation are included."""
-MAX_CHARACTERS: Final = 240
-MAX_SUPPORTING_LINES: Final = 2
+MAX_CHARACTERS: Final = 120
 MAX_UNCERTAINTY_NS: Final = 1_000_000_000
 _LEVEL: Final = re.compile(
-    r"^(?:(?![-+][a-z])\W|UTC\b|\d+\]|(?:INFO?|LOG|WRN|ERR|FTL|WARN(?:ING)?|ERROR|FATAL)\b(?=[]:]))*"
+    r"^(?:<\d+\.\d+\.\d+>|(?![-+][a-z])\W|UTC\b|\d+\]|INFO\b"
+    r"|(?i:INFO?|LOG|NOTICE|DEBUG|WRN|ERR|FTL|WARN(?:ING)?|ERROR|FATAL)\b(?=[]:]))*"
 )
-_VARIABLE: Final = re.compile(r"\w*\d\w*")
-_TOPICS: Final = (
-    re.compile(
-        r"roll(?:ing|ed)? ?back|truncat|discard|diverg|corrupt|rewinding|_rewind|flushing old|clearing"
-        r"|mismatch|conflict|restor|(?:install|receiv|appl|load)\w* .*snapshot|no such file|checksum|repair",
-        re.I,
-    ),
-    re.compile(
-        r"demot|promot|step(?:ping|ped|s)? ?down|relinquish|became|new .*leader|transition|mode enabled|switch-master"
-        r"|entering \w+ state|(?:lost|acquir\w+) (?:leader|lock)",
-        re.I,
-    ),
-    re.compile(r"leader|primary|master|elect|quorum|majority|recover|snapshot", re.I),
+REPLACED_DATA: Final = re.compile(
+    r"roll(?:ing|ed)? ?back|(?<!to )truncat|diverg|rewinding|_rewind|flushing old|repair"
+    r"|(?:install|restor|appl|load)(?:ed|ied) .*snapshot",
+    re.I,
 )
-"""Words about replaced data, changes of role, and replication in general, from most to least telling."""
+ROLE_CHANGE: Final = re.compile(
+    r"demot|promot|step(?:ping|ped|s)? ?down|relinquish|became (?:leader|follower)|mode enabled|switch-master"
+    r"|(?:lost|acquir\w+) (?:leader|lock)",
+    re.I,
+)
+_ELECTED: Final = re.compile(
+    r"(?:became|becoming|entering|transition\w* to|promoted\b.* to|->) (?:the )?(?:leader|primary|master)"
+    r"|master mode enabled|election won|won (?:the )?election|self is new .*leader|\bLEADING\b",
+    re.I,
+)
+_ERROR: Final = re.compile(r"\b(?:err|error|fatal|ftl)\b", re.I)
 _NETWORK_ERROR: Final = re.compile(
     r"connection (?:refused|reset)|broken pipe|i/o timeout|deadline exceeded|no route|\bEOF\b|dial tcp|closed network",
     re.I,
 )
-_NOISE: Final = len(_TOPICS) + 3
-"""Every fault causes network errors, in so many variants that each of them looks rare."""
-_JSON_METADATA: Final = ("level", "ts", "time", "timestamp", "msg", "stacktrace", "logger", "s", "c", "ctx", "svc")
+_JSON_METADATA: Final = (
+    "level",
+    "ts",
+    "time",
+    "timestamp",
+    "msg",
+    "stacktrace",
+    "caller",
+    "logger",
+    "s",
+    "c",
+    "ctx",
+    "svc",
+)
 _ATTRIBUTE: Final = re.compile(r" (?=[\w.-]+=)|(?<=[.;]) ")
-
-Periods = Mapping[str, tuple[int, int]]
-"""The nodes of interest, each with a period in nanoseconds."""
-
-
-class Ranked(NamedTuple):
-    rank: float
-    """Lower is more telling. Twice as many occurrences in the rest of the run add 1."""
-    claim: Claim
 
 
 class LogLine(NamedTuple):
@@ -71,83 +72,75 @@ class LogLine(NamedTuple):
     text: str
     log: str
 
-
-def logged(operation: Operation, evidence: Evidence) -> Iterator[Claim]:
-    """Yields the last warning or error that the serving node logged about the key before the operation completed."""
-    node, key, (begin, end) = operation.node, operation.key, operation.span_ns
-    if node is None or not key or key not in evidence.logs.get(node, ""):
-        return
-    mention = re.compile(rf"(?<![^\W_]){re.escape(key)}(?![^\W_])")
-    lines = (line for line in _timed_lines(node, evidence) if begin - BEFORE_NS <= line.time <= end)
-    for line in [line for line in lines if mention.search(line.text) and WARNING.search(line.text)][-1:]:
-        text = f". {node} logged at that time: {log_message(line.text)}"
-        yield Claim(text=text, time=line.time, node=node, log_line=line.number)
+    def claim(self) -> Claim:
+        return Claim(text=log_message(self.text), time=self.time, node=self.log, log_line=self.number)
 
 
-def unusual_lines(periods: Periods, evidence: Evidence) -> list[Ranked]:
-    """Returns the messages that the nodes logged in their periods, except those that are routine without faults.
+def warning_about(events: Sequence[Claim], evidence: Evidence) -> Claim | None:
+    """Returns a warning or an error that names the key of an anomaly's events, and precedes the last of them.
 
-    Of messages that differ only in their numbers, the last is quoted. So is a node's last message about replaced data
-    before its period. Sidecars and other tiers are quoted only on data and roles."""
-    if not periods:
-        return []
-    whole = min(begin for begin, _ in periods.values()), max(end for _, end in periods.values())
-    supporting = _supporting_logs([*periods], evidence)
-    watched = dict.fromkeys(supporting, whole) | {**periods}
-    near: dict[tuple[str, str], LogLine] = {}
-    elsewhere: dict[str, dict[tuple[str, int], int]] = defaultdict(dict)
-    replaced: dict[str, LogLine] = {}
-    for log in evidence.logs:
-        begin, end = watched.get(log, whole)
-        for line in _timed_lines(log, evidence):
-            template = _template(line.text)
-            if not begin <= line.time <= end:
-                elsewhere[template][log, line.time // NEAR_NS] = line.time  # a burst counts once
-                if log in periods and 0 <= line.time < begin and _topic(line.text) == 0:
-                    replaced[log] = line
-            elif log in watched and (line.time >= 0 or end < NEAR_NS):
-                near[log, template] = line
-    for log, line in replaced.items():  # a node may seem right for long after its data went wrong
-        near.setdefault((log, _template(line.text)), line)
-    found, from_supporting = [], []
-    for (log, template), line in near.items():
-        topic = _topic(line.text)
-        if not template or (topic and _is_routine(elsewhere[template].values(), evidence)):
-            continue
-        claim = Claim(text=log_message(line.text), time=line.time, node=log, log_line=line.number)
-        frequency = log2(1 + len(elsewhere[template]))
-        # Replaced data may explain a wrong result, even in a run that replaces it all the time.
-        ranked = Ranked(topic + frequency if topic else frequency / 4, claim)
-        if log in periods:
-            found.append(ranked)
-        elif topic < len(_TOPICS):
-            from_supporting.append(ranked)
-    return found + sorted(from_supporting, key=lambda each: each.rank)[:MAX_SUPPORTING_LINES]
+    The failure of a replication group lasts, so if the key has a group of its own, the first warning on any node counts.
+    Otherwise it is the last one that the serving node logged during the operation."""
+    key, node, (begin, end) = events[-1].key, events[-1].node, events[-1].span_ns
+    if not key:
+        return None
+    mention = _mention([key])
+    lines = (line for log, text in evidence.logs.items() if key in text for line in _timed_lines(log, evidence))
+    found = sorted(
+        line for line in lines if line.time <= end and mention.search(line.text) and WARNING.search(line.text)
+    )
+    if mention.search(evidence.group_name):
+        found = [line for line in found if not _NETWORK_ERROR.search(line.text)]
+        found = [line for line in found if _ERROR.search(line.text)][:1] or found
+    else:
+        found = [line for line in found if line.log == node and line.time >= begin - BEFORE_NS]
+    return found[-1].claim() if found else None
 
 
-def _is_routine(times: Iterable[int], evidence: Evidence) -> bool:
-    """Returns True if a message also occurs under load while no fault is or just was active."""
-    during_load = (time for time in times if NEAR_NS <= time <= evidence.end_ns)
-    return any(not evidence.during(time - 2 * NEAR_NS, time) for time in during_load)
+def _mention(names: Iterable[str]) -> re.Pattern[str]:
+    return re.compile(rf"(?<![^\W_])(?:{'|'.join(map(re.escape, names))})(?![^\W_])")
 
 
-def _supporting_logs(nodes: Sequence[str], evidence: Evidence) -> list[str]:
-    """Returns the further logs of the nodes, and the logs of everything that is not one of their peers."""
-    tiers = {evidence.roles.get(node) for node in nodes}
-    peers = {node for node in evidence.nodes if evidence.roles.get(node) in tiers} - {*nodes}
-    return [name for name in evidence.logs if nodes and name not in nodes and name.partition("/")[0] not in peers]
+def lines_between(log: str, topic: re.Pattern[str], begin: int, end: int, evidence: Evidence) -> list[LogLine]:
+    """Returns the lines on a topic in a period, without network errors, which every fault causes."""
+    lines = (line for line in _timed_lines(log, evidence) if begin <= line.time <= end)
+    return [line for line in lines if topic.search(line.text) and not _NETWORK_ERROR.search(line.text)]
 
 
-def _topic(line: str) -> int:
-    message = log_message(line)
-    if _NETWORK_ERROR.search(message):
-        return _NOISE
-    other = len(_TOPICS) + (WARNING.search(line) is None)
-    return next((rank for rank, words in enumerate(_TOPICS) if words.search(message)), other)
+def last_line(logs: Sequence[str], topic: re.Pattern[str], begin: int, end: int, evidence: Evidence) -> Claim | None:
+    """Returns the last message on a topic in a period, unless it is from the start-up or about another group."""
+    begin = max(begin, min([NEAR_NS, *(fault.from_ns for fault in evidence.faults[:1])]))
+    for line in sorted(
+        (line for log in logs for line in lines_between(log, topic, begin, end, evidence)), reverse=True
+    ):
+        # A node of several groups must say which one it means.
+        is_shared = sum(line.log in group.timelines for group in evidence.groups.values()) > 1
+        is_own = not is_shared or (evidence.group_name and _mention([evidence.group_name]).search(line.text))
+        if is_own and topic.search(log_message(line.text)):
+            return line.claim()
+    return None
 
 
-def _template(line: str) -> str:
-    return _VARIABLE.sub("#", log_message(line))
+def logs_of(node: str, evidence: Evidence) -> list[str]:
+    """Returns the logs of a node and its sidecars, and those of everything that is not one of its peers."""
+    peers = {each for each in evidence.nodes if evidence.roles.get(each) == evidence.roles.get(node)} - {node}
+    return [name for name in evidence.logs if name.partition("/")[0] not in peers]
+
+
+def election_of(leadership: Leadership, evidence: Evidence) -> Claim:
+    """Returns when a leadership began. Polls lag, so the time comes from the node's log if that has it."""
+    node, polled = leadership.node, leadership.begin
+    before = evidence.timelines[node].at(polled - 1)
+    if line := last_line([node], _ELECTED, (before.time if before else 0) - POLL_NS, polled, evidence):
+        return msgspec.structs.replace(line, text="became leader", fact="leader")
+    return Claim(text="was first seen as leader", fact="leader", node=node, time=polled)
+
+
+def recent_election(time: int, evidence: Evidence) -> Claim | None:
+    """Returns the last election before a time, unless it was long ago."""
+    near = (each for each in evidence.group.elections if time - NEAR_NS <= each.begin <= time + 2 * NEAR_NS)
+    elections = [election_of(each, evidence) for each in near]
+    return next((each for each in reversed(elections) if time - NEAR_NS <= each.span_ns[0] <= time), None)
 
 
 def _timed_lines(log: str, evidence: Evidence) -> Iterator[LogLine]:
@@ -169,7 +162,7 @@ def log_message(line: str) -> str:
     if len(message) > MAX_CHARACTERS:
         breaks = [found.start() for found in _ATTRIBUTE.finditer(message, 0, MAX_CHARACTERS)]
         message = message[: breaks[-1]] if breaks else message
-    return plain(message, 10 * MAX_CHARACTERS)
+    return plain(message, 2 * MAX_CHARACTERS)
 
 
 def _structured_message(line: str) -> str:
@@ -178,6 +171,6 @@ def _structured_message(line: str) -> str:
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return ""
     fields = mapping(record.get("attr")) or {name: each for name, each in record.items() if name not in _JSON_METADATA}
-    names = sorted(fields, key=lambda name: name not in ("error", "caller"))
+    names = sorted(fields, key=lambda name: name != "error")
     attributes = [f"{name}={fields[name]}" for name in names if isinstance(fields[name], str | int)]
     return " ".join([str(record["msg"]), *attributes]) if "msg" in record else ""

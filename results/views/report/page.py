@@ -48,6 +48,7 @@ from raftstorm.results.storage.untrusted_values import (
     show,
 )
 from raftstorm.results.views import availability_text, formatting
+from raftstorm.results.views.event_lanes import event_lanes
 from raftstorm.results.views.headline import anomaly_title, headline
 from raftstorm.results.views.isolation_text import isolation_lines
 from raftstorm.results.views.report import timeline_tracks
@@ -136,6 +137,7 @@ def _environment() -> Environment:
         "response_time": response_ns,
         "outcome_text": formatting.outcome_text,
         "links": links,
+        "event_lanes": event_lanes,
         "plural": plural,
     }
     return environment
@@ -171,7 +173,7 @@ def _context(data: RunData) -> dict[str, Any]:
         "causes": causes,
         "anomalies": views,
         "groups": groups,
-        "headline": headline(verdict.anomalies, groups[0].clearest.number - 1, causes) if groups else None,
+        "headline": headline(verdict, groups[0].clearest.number - 1, causes) if groups else None,
         "messages": messages,
         "messages_json": None if messages is None else embed_json(_messages(messages, scene, views)),
         "unlisted": max(0, len(verdict.anomalies) - MAX_LISTED),
@@ -195,6 +197,7 @@ def _context(data: RunData) -> dict[str, Any]:
         "logs_json": embed_json(logs),
         "options": documented_options(mapping(data.model.run.get("options"))),
         "nodes": data.nodes,
+        "node_names": data.node_names,
         "simulated": recorded_backend(data.model.run).simulated,
         "history_json": embed_json(_history(data, scene)),
     }
