@@ -23,6 +23,7 @@ from raftstorm.harness.execution.batch.progress import show_progress
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.candidate_runner import candidate_runner
 from raftstorm.harness.exploring.real_shrink.candidate import Schedule
+from raftstorm.harness.exploring.real_shrink.episode_search import EpisodeShrinker
 from raftstorm.harness.exploring.real_shrink.recording import main_failure, read_recording
 from raftstorm.harness.exploring.real_shrink.search import RealShrinker, Shrunk
 from raftstorm.harness.exploring.real_shrink.trials import TRIALS, RealTrials
@@ -41,7 +42,9 @@ from raftstorm.results.analysis.failure_signature import failure_title
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import RunFolder, create, find
+from raftstorm.results.storage.untrusted_values import plain
 
+MAX_LISTED_FAULTS: Final = 8
 _OVERRIDES: Final = OPTIONS.keys() - {
     *BOOKKEEPING_OPTIONS,
     *("nemesis", "nemesis-interval", "schedule", "schedule-shape", "time-limit"),
@@ -217,12 +220,15 @@ def shrink_real(
             trials.save_schedule(experiment, schedule, title)
 
         parallel = trials.parallel_runner(executor)
-        shrinker = RealShrinker(trials.runner(), recording, experiment, progress, save, parallel, jobs)
+        strategy = EpisodeShrinker if recording.episodes else RealShrinker
+        shrinker = strategy(trials.runner(), recording, experiment, progress, save, parallel, jobs)
         shrunk = shrinker.shrink()
         if shrunk is not None:
             progress.begin("storing")
             save(shrunk.schedule, f" It {shrunk.rate}.")
-            verdict = trials.keep(shrunk.example, trials.command(experiment, shrunk.schedule))
+            verdict = trials.keep(
+                shrunk.example, trials.command(experiment, shrunk.schedule), f"{shrunk.schedule.recipe}: {shrunk.rate}"
+            )
     if shrunk is None:
         _exit_not_reproduced_on_nodes(source, folder, shrinker, as_json)
     echo("\n".join(_summary(before, shrunk, shrinker, folder)), err=as_json)
@@ -250,10 +256,14 @@ def _exit_not_reproduced_on_nodes(
 def _summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: RunFolder) -> Iterator[str]:
     yield str(before)
     yield f"  -> {shrunk.schedule}, in {plural(shrinker.runs, 'run')}"
-    for fault in shrunk.schedule.script.faults:
-        yield f"     {fault.at_s:g} s to {fault.until_s:g} s: {fault.kind}, {_describe_details(fault.exact or {})}"
-    if shrunk.schedule.script.has_conditions:
-        yield "     these times are postponed while the schedule waits for writes"
+    script = shrunk.schedule.script
+    if shrunk.schedule.has_episodes or len(script.faults) > MAX_LISTED_FAULTS:
+        yield f"     {plain(shrunk.schedule.recipe, 2000)}: {shrunk.rate}"
+    else:
+        for fault in script.faults:
+            yield f"     {fault.at_s:g} s to {fault.until_s:g} s: {fault.kind}, {_describe_details(fault.exact or {})}"
+        if script.has_conditions:
+            yield "     these times are postponed while the schedule waits for writes"
     if kept := [each.flags for each in shrinker.recording.settings if each not in shrunk.schedule.removed]:
         yield f"     with {', '.join(kept)}"
     if shrunk.schedule.removed:

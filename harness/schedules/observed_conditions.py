@@ -5,6 +5,7 @@ At fixed times, a slower replay reaches a fault before there is a leader to hit,
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_left, bisect_right
 from dataclasses import replace
 from typing import Final
@@ -23,8 +24,15 @@ MARGIN_NS: Final = 1000
 """A fault's own event must not count as the change before it, although its time was converted to seconds."""
 
 
-def with_observed_conditions(script: Script, history: History, begins_ns: int) -> Script:
-    """`script` holds the faults of `history`, whose main phase began at `begins_ns`."""
+def scripted_id(fault: str) -> str:
+    """Returns the id that a schedule gave a fault. Its retries are f1.2, f1.3, ..., and its actions f1-1, f1-2, ..."""
+    return re.split(r"[-. ]", fault)[0]
+
+
+def with_observed_conditions(script: Script, history: History, begins_ns: int, played: Script | None = None) -> Script:
+    """`script` holds the faults of `history`, whose main phase began at `begins_ns`.
+
+    A fault that had conditions in the schedule that was `played` keeps those."""
     if script.operations:  # they were written for particular times
         return script
     changes_ns = [begins_ns, *(event.time for event in history.nemesis if event.effects and event.type is EventType.OK)]
@@ -43,9 +51,14 @@ def with_observed_conditions(script: Script, history: History, begins_ns: int) -
         served = sum(completed_ns <= time_ns for _, completed_ns in sent)
         return Condition(writes=min(served, ENOUGH_WRITES), timeout_s=TIMEOUT_S) if served else None
 
+    ordered = sorted(played.faults if played else (), key=lambda fault: fault.at_s)
+    written = {f"f{number}": fault for number, fault in enumerate(ordered, start=1) if fault.has_conditions}
+
     def with_conditions(fault: ScriptedFault) -> ScriptedFault:
         if STEPS in (fault.exact or {}):  # a trigger has its own
             return fault
+        if own := written.get(scripted_id(fault.note)):
+            return replace(fault, begin_when=own.begin_when, end_when=own.end_when)
         return replace(fault, begin_when=condition_at(fault.at_s), end_when=condition_at(fault.until_s))
 
     return replace(script, faults=tuple(map(with_conditions, script.faults)))

@@ -293,7 +293,9 @@ def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
 def flatten_groups(groups: Iterable[FailureGroup]) -> tuple[ObservedFailure, ...]:
     """Converts the groups of one run to the list of symptoms that journals store."""
     return tuple(
-        msgspec.structs.replace(observed, group=number, cause="" if position else observed.cause)
+        msgspec.structs.replace(
+            observed, group=number, cause="" if position else observed.cause, events=() if position else observed.events
+        )
         for number, group in enumerate(groups, start=1)
         for position, observed in enumerate(group.evidence)
     )

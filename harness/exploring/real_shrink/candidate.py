@@ -7,13 +7,15 @@ only a candidate that has failed is made shorter.
 from __future__ import annotations
 
 from bisect import bisect_right
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate, pairwise
-from math import inf
+from math import ceil, inf
 from typing import Final
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.harness.exploring.real_shrink.episodes import play, shifted, split_episodes
 from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting
 from raftstorm.harness.nemesis.fault_arguments import STEPS
@@ -56,6 +58,8 @@ class Candidate:
     """True if triggers have their `pinned_steps`."""
     repeats: int = 1
     """How often the whole timeline is played."""
+    episodes: tuple[int, ...] = ()
+    """Positions in `Recording.episodes`. If there are any, they are played instead of `faults`."""
 
     def is_within(self, other: Candidate) -> bool:
         """Returns True if this has the same faults as `other`, and is in no respect longer."""
@@ -79,6 +83,15 @@ class Schedule:
     removed: frozenset[Setting] = frozenset()
     """The recorded settings that the trial does without."""
     pinned: bool = False
+    has_episodes: bool = False
+    """True if `time_limit_s` is an estimate that includes the waits."""
+
+    @property
+    def recipe(self) -> str:
+        """Says what the schedule does, as in "isolate the leader, 40 times"."""
+        counts = Counter(episode.kind for episode in split_episodes(self.script))
+        parts = (f"{kind}, {'once' if count == 1 else f'{count} times'}" for kind, count in counts.items())
+        return "; ".join(parts) or "no fault"
 
     def __str__(self) -> str:
         restart = ", final restart" if self.final_restart else ""
@@ -87,6 +100,8 @@ class Schedule:
 
 def schedule_of(candidate: Candidate, recording: Recording) -> Schedule:
     """Lays out a candidate's faults. Their order and overlaps are those of the recording."""
+    if candidate.episodes:
+        return _schedule_of_episodes(candidate, recording)
     if recording.operations:  # they were written for particular times
         candidate = replace(candidate, gap_s=inf, stretch=1.0)
     end_s = min(candidate.end_s, recording.length_s)
@@ -102,20 +117,26 @@ def schedule_of(candidate: Candidate, recording: Recording) -> Schedule:
     )
     if candidate.repeats > 1:
         shifts_s = [number * length_s for number in range(candidate.repeats)]
-        copies = (_shifted(fault, shift_s) for shift_s in shifts_s for fault in script.faults)
+        copies = (shifted(fault, shift_s) for shift_s in shifts_s for fault in script.faults)
         script, length_s = replace(script, faults=tuple(copies)), round(candidate.repeats * length_s, 2)
     pinned = candidate.pinned and _has_pinned_steps(candidate, recording)
     return Schedule(script, length_s, candidate.final_restart, candidate.removed, pinned)
 
 
-def _shifted(fault: ScriptedFault, shift_s: float) -> ScriptedFault:
-    return replace(fault, at_s=round(fault.at_s + shift_s, 2), until_s=round(fault.until_s + shift_s, 2))
+def _schedule_of_episodes(candidate: Candidate, recording: Recording) -> Schedule:
+    chosen = [
+        recording.pinned_episode(each) if candidate.pinned else recording.episodes[each] for each in candidate.episodes
+    ]
+    played = [episode for episode in chosen if not episode.is_background] * candidate.repeats
+    script, clock_s = play(played + [episode for episode in chosen if episode.is_background])
+    length_s = ceil(max(clock_s, sum(episode.took_s for episode in played)))
+    return Schedule(script, length_s, candidate.final_restart, candidate.removed, candidate.pinned, has_episodes=True)
 
 
-def repeated(candidate: Candidate, recording: Recording) -> Candidate:
+def repeated(candidate: Candidate, recording: Recording, times: int = REPEATS) -> Candidate:
     """Gives a failure that depends on chance, such as on the winner of an election, several chances in one run."""
     is_small = 0 < len(candidate.faults) <= REPEATS and not recording.operations
-    return replace(candidate, repeats=REPEATS) if is_small else candidate
+    return replace(candidate, repeats=times) if is_small else candidate
 
 
 def _spelling(fault: RecordedFault, kept: Sequence[RecordedFault], candidate: Candidate) -> ScriptedFault:
@@ -151,7 +172,8 @@ def _time_map(faults: Sequence[ScriptedFault], end_s: float, candidate: Candidat
 
 
 def whole_run(recording: Recording) -> Candidate:
-    return Candidate(frozenset(range(len(recording.faults))), final_restart=recording.final_restart)
+    faults, episodes = frozenset(range(len(recording.faults))), tuple(range(len(recording.episodes)))
+    return Candidate(faults, final_restart=recording.final_restart, episodes=episodes)
 
 
 def guesses(recording: Recording) -> list[Candidate]:

@@ -6,15 +6,18 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from math import ceil, exp
+from statistics import median
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.leadership import polled_groups
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
+from raftstorm.checkers.fault_effects import Effect, effects_of
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.crash_points import read_crash_points
 from raftstorm.harness.execution.replay.recorded_timing import fault_period, roles_in
+from raftstorm.harness.exploring.real_shrink.episodes import Episode, split_episodes
 from raftstorm.harness.exploring.real_shrink.pinning import pinned_steps
 from raftstorm.harness.exploring.real_shrink.settings import Setting, settings_of
 from raftstorm.harness.nemesis.commands import Load
@@ -26,9 +29,9 @@ from raftstorm.harness.plugins.node.trigger_steps import ABSENT
 from raftstorm.harness.run.checking.missing_files import RunMetadata, parse_metadata
 from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.schedules import ScriptedFault, script_from_history
+from raftstorm.harness.schedules import Script, ScriptedFault, script_from_history
 from raftstorm.harness.schedules.from_history import Roles
-from raftstorm.harness.schedules.observed_conditions import with_observed_conditions
+from raftstorm.harness.schedules.observed_conditions import scripted_id, with_observed_conditions
 from raftstorm.harness.schedules.timeline import TimedCommand
 from raftstorm.results.analysis.cause.circumstances import LAGGING_NODE
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
@@ -41,6 +44,8 @@ AFTERMATH_S: Final = 3.0
 """Suspicion falls by a factor of e for every such period between the end of a fault and an anomalous operation."""
 PRELUDE_S: Final = 1.0
 """The same for a fault that begins after the operation, and may lose what it wrote."""
+MIN_EPISODES: Final = 4
+MIN_EPISODE_S: Final = 0.5
 LEADER_WEIGHT: Final = 2.0
 """A fault that hits the leader is this many times as suspect as one that spares it."""
 
@@ -101,6 +106,27 @@ class Recording:
     """The ids of the faults that the failure's causes cite."""
     explained_without_faults: bool = False
     """True if the failure's cause is one that a healthy cluster can show."""
+    episodes: Sequence[Episode] = ()
+    """The episodes that were played, if the run had a dense schedule with conditions."""
+    related: Sequence[str] = ()
+    """The ids of the faults in the cause's account, the most relevant first."""
+
+    def suspect_episodes(self) -> list[int]:
+        """Returns the positions of all episodes, starting with the most likely cause of the failure."""
+        owners = {fault.note: position for position, episode in enumerate(self.episodes) for fault in episode.faults}
+        failed_s = max(self.moments_s[:2], default=self.length_s)
+        suspects = sorted((self.faults[each] for each in self.suspects()), key=lambda fault: fault.at_s > failed_s)
+        ids = map(scripted_id, [*self.related, *(fault.id for fault in suspects), *owners])
+        return [*dict.fromkeys(owners[each] for each in ids if each in owners)]
+
+    def pinned_episode(self, position: int) -> Episode:
+        steps = {fault.id: {STEPS: fault.pinned_steps[:1]} for fault in self.faults if fault.pinned_steps}
+        episode = self.episodes[position]
+        faults = (
+            replace(fault, exact={**(fault.exact or {}), **steps[fault.note]}) if fault.note in steps else fault
+            for fault in episode.faults
+        )
+        return episode._replace(faults=tuple(faults))
 
     def with_outages(self, positions: Iterable[int]) -> frozenset[int]:
         """Adds the faults that made a node absent, for each trigger that waits for such a node."""
@@ -168,7 +194,9 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recordin
     tiers = _tiers(metadata)
     operations = replay.script.operations if replay.script else ()
     if not operations:  # the faults by name keep their fixed times, for a failure that depends on those
-        by_role, as_seen = (with_observed_conditions(each, history, begins_ns) for each in (by_role, as_seen))
+        by_role, as_seen = (
+            with_observed_conditions(each, history, begins_ns, replay.script) for each in (by_role, as_seen)
+        )
     faults = [
         RecordedFault(_with_tiers(first, tiers), _with_tiers(second, tiers), third)
         for first, second, third in zip(by_role.faults, as_seen.faults, by_name.faults, strict=True)
@@ -189,7 +217,32 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recordin
         moments_s=moments_s,
         blamed=blamed,
         explained_without_faults=bool(causes) and causes[0].circumstance == LAGGING_NODE,
+        episodes=_played_episodes(replay.script, history, ends_ns) if replay.script else (),
+        related=[event.fault for cause in causes[:1] for event in cause.account if event.fault],
     )
+
+
+def _played_episodes(script: Script, history: History, ends_ns: int) -> list[Episode]:
+    """Returns nothing unless the schedule is dense, and any of its episodes can be repeated."""
+    episodes = split_episodes(script)
+    is_dense = len(episodes) >= MIN_EPISODES or any(fault.episode for fault in script.faults)
+    has_load = script.operations or any(isinstance(entry.command, Load) for entry in script.timed_commands)
+    upgrades = any(Effect.CHANGES_VERSION in effects_of(event) for event in history.nemesis)
+    if not is_dense or not script.has_conditions or has_load or upgrades:
+        return []
+    requested_ns = {event.fault: event.time for event in reversed(history.nemesis)}
+    starts_ns = [requested_ns.get(episode.faults[0].note, ends_ns) for episode in episodes]
+    took_s = [(min((each for each in starts_ns if each > start), default=ends_ns) - start) / NS for start in starts_ns]
+    # The episode that broke the cluster may have waited for the rest of the run.
+    limit_s = 2 * median(took_s)
+    return [
+        episode._replace(
+            took_s=(ends_ns - start) / NS
+            if episode.is_background
+            else max(episode.length_s, min(seconds, limit_s), MIN_EPISODE_S)
+        )
+        for episode, start, seconds in zip(episodes, starts_ns, took_s, strict=True)
+    ]
 
 
 def _blamed_faults(claims: Sequence[Claim], history: History) -> frozenset[str]:

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import zip_longest
 from math import ceil
 from statistics import fmean
 from typing import Final, NamedTuple
@@ -23,6 +24,7 @@ from raftstorm.harness.execution.batch.machine_load import CpuMeter, affordable_
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.batch.runner import BatchRunner
 from raftstorm.harness.exploring.real_shrink.candidate import (
+    REPEATS,
     WIDE_GAP_S,
     Candidate,
     Schedule,
@@ -46,7 +48,9 @@ CONFIRMATIONS: Final = 2
 SHORTENING_PASSES: Final = 2
 """The second pass retries the shorter candidates that may only have been unlucky."""
 MEASURED_RUNS: Final = 5
-MAX_MEASUREMENTS: Final = 3
+MAX_MISSES: Final = 1
+"""A reliable test passes at most this many of the measured runs."""
+MAX_MEASUREMENTS: Final = 6
 MAX_CONSECUTIVE_ERRORS: Final = 2
 
 INTERRUPTED: Final = "the search was interrupted"
@@ -62,7 +66,7 @@ class Rate(NamedTuple):
 
     @property
     def is_reliable(self) -> bool:
-        return 2 * self.failed > self.runs
+        return self.failed >= MEASURED_RUNS - MAX_MISSES
 
     def __str__(self) -> str:
         if not self.runs:
@@ -119,16 +123,19 @@ class RealShrinker:
     def shrink(self) -> Shrunk | None:
         """Returns the best result that time allows, or None if no candidate showed the failure."""
         try:
-            if self._reproduce():
-                self._guess()
-                self._remove_faults()
-                self._remove_settings()
-                for _ in range(SHORTENING_PASSES):
-                    self._shorten()
-                self._measure()
+            self._search()
         except KeyboardInterrupt:
             self._interrupted = True
         return self._result()
+
+    def _search(self) -> None:
+        if self._reproduce():
+            self._guess()
+            self._remove_faults()
+            self._remove_settings()
+            for _ in range(SHORTENING_PASSES):
+                self._shorten()
+            self._measure()
 
     def _reproduce(self) -> bool:
         self.progress.begin("reproducing")
@@ -216,14 +223,23 @@ class RealShrinker:
                 rejected.append(candidate)
 
     def _measure(self) -> None:
-        self.progress.begin("measuring")
-        for number, candidate in enumerate(list(dict.fromkeys(self._finalists()))[:MAX_MEASUREMENTS]):
-            if number and not self._has_time(self._measurement_s(candidate)):
-                return
-            for _, outcome in self._run([candidate] * MEASURED_RUNS):
-                if outcome is not None:
-                    self._measured[candidate].append(outcome)
+        finalists = list(dict.fromkeys(self._finalists()))[:MAX_MEASUREMENTS]
+        for candidate, fallback in zip_longest(finalists, finalists[1:]):
+            if self._measured and not self._has_time(self._measurement_s(candidate)):
+                break
+            self._measure_one(candidate, fallback)
             if self._rate(candidate).is_reliable:
+                return
+        self._measure_one(self._chosen())
+
+    def _measure_one(self, candidate: Candidate, fallback: Candidate | None = None) -> None:
+        """Completes a measurement, unless the candidate proves unreliable while there is time for the fallback."""
+        self.progress.begin("measuring")
+        for _, outcome in self._run([candidate] * (MEASURED_RUNS - self._rate(candidate).runs)):
+            if outcome is not None:
+                self._measured[candidate].append(outcome)
+            rate = self._rate(candidate)
+            if fallback and rate.runs - rate.failed > MAX_MISSES and self._has_time(self._measurement_s(fallback)):
                 return
 
     def _finalists(self) -> Iterator[Candidate]:
@@ -233,19 +249,20 @@ class RealShrinker:
         yield repeated(self._best, self.recording)
         yield same_faults[0]
         yield with_ample_time(same_faults[0], self.recording)
+        yield from (repeated(self._best, self.recording, REPEATS**power) for power in (2, 3))
         yield from reversed(self._accepted)
 
     def _result(self) -> Shrunk | None:
         if not self._accepted:
             return None
-
-        def score(candidate: Candidate) -> int:
-            return self._rate(candidate).failed
-
-        # Of equally good candidates, the first is the smallest.
-        best = max([self._best, *self._measured], key=score)
+        best = self._chosen()
         example = next(outcome for outcome in reversed(self._outcomes[best]) if outcome.reproduced)
         return Shrunk(schedule_of(best, self.recording), self._rate(best), example)
+
+    def _chosen(self) -> Candidate:
+        """Returns the smallest candidate that is reliable, or else the one that failed most often."""
+        enough = MEASURED_RUNS - MAX_MISSES
+        return max([self._best, *self._measured], key=lambda candidate: min(self._rate(candidate).failed, enough))
 
     def _rate(self, candidate: Candidate) -> Rate:
         outcomes = self._measured.get(candidate, [])
@@ -323,7 +340,10 @@ class RealShrinker:
         return ceil(MEASURED_RUNS / self._jobs) * self._cost_s(candidate)
 
     def _cost_s(self, candidate: Candidate) -> float:
-        return schedule_of(candidate, self.recording).time_limit_s + fmean(self._overheads_s or [0.0])
+        return self._length_s(candidate) + fmean(self._overheads_s or [0.0])
+
+    def _length_s(self, candidate: Candidate) -> float:
+        return schedule_of(candidate, self.recording).time_limit_s
 
     def _has_time(self, seconds: float) -> bool:
         enough = seconds <= self.progress.time_left_s()

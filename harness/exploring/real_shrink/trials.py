@@ -29,7 +29,7 @@ from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import NONE
 from raftstorm.harness.run.interrupts import abort_on_signal
 from raftstorm.harness.schedules import Script, write_script
-from raftstorm.harness.schedules.observed_conditions import time_limit_for
+from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S, time_limit_for
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.storage.store import RunFolder, create, write_atomically
@@ -47,6 +47,8 @@ class Trial(NamedTuple):
 
     def __str__(self) -> str:
         kinds = f": {', '.join(self.schedule.script.kinds)}" if self.schedule.script.faults else ""
+        if self.schedule.has_episodes:
+            kinds = f": {plain(self.schedule.recipe, 120)}"
         removed = ", ".join(sorted(setting.flags for setting in self.schedule.removed))
         return f"trial {self.number} ({self.schedule}{kinds}{removed and f'; without {removed}'})"
 
@@ -123,7 +125,7 @@ class RealTrials:
             nemesis=schedule.script.kinds,
             nemesis_interval=None,
             schedule_shape=Experiment().schedule_shape,
-            time_limit=time_limit_for(schedule.script, schedule.time_limit_s),
+            time_limit=_time_limit_s(schedule),
             final_restart=schedule.final_restart or None,
         )
 
@@ -151,15 +153,22 @@ class RealTrials:
         head = [title, "To keep it as a regression test, copy this file and give its path in:"]
         self.result.save_schedule(write_script(schedule.script, head=[*head, self.command(shared, schedule)]))
 
-    def keep(self, example: Outcome, command: str) -> dict[str, Any]:
+    def keep(self, example: Outcome, command: str, conclusion: str = "") -> dict[str, Any]:
         """Makes a failing trial the shrunk run, and deletes the others. Returns its verdict."""
         assert example.path is not None
         for path in example.path.iterdir():
             if path.name != SCHEDULE:
                 path.replace(self.result.path / path.name)
         shutil.rmtree(self.result.path / TRIALS, ignore_errors=True)
-        self.result.save_run(self.result.run() | {"command": command, "name": self.result.name})
+        self.result.save_run(self.result.run() | {"command": command, "name": self.result.name, "shrunk": conclusion})
         return check_run(self.result)  # the verdict and the report contain the run's path
+
+
+def _time_limit_s(schedule: Schedule) -> float:
+    """A cluster that has failed may wait until the limit, so many episodes do not each get the longest wait."""
+    if schedule.has_episodes:
+        return 2 * schedule.time_limit_s + TIMEOUT_S
+    return time_limit_for(schedule.script, schedule.time_limit_s)
 
 
 def _handle_error(trial: Trial, error: RaftstormError) -> Outcome:

@@ -1,8 +1,8 @@
 """Chooses the few events that led to an anomaly, from a run that may have hundreds of faults.
 
-An event is relevant only if it precedes the anomaly and something ties it to that. `Tie` lists the ties, strongest first.
-Among events with the same tie, the one closest to an operation of the anomaly wins. An account states what happened, and
-never that this was the reason.
+An event is relevant only if it precedes the anomaly and something ties it to that. `Tie` lists the ties, strongest
+first. Among events with the same tie, the one closest to an operation of the anomaly wins. An account states what
+happened, and never that this was the reason.
 """
 
 from __future__ import annotations
@@ -20,7 +20,14 @@ from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.results.analysis.cause.circumstances import LOST_IN_POWER_LOSS
 from raftstorm.results.analysis.cause.damaged_files import damage_of, display_path
-from raftstorm.results.analysis.cause.disruptions import CRASH_VERBS, NEAR_NS, REPLICATION_NS, crash_effect, fault_claim
+from raftstorm.results.analysis.cause.disruptions import (
+    CRASH_VERBS,
+    NEAR_NS,
+    POLL_NS,
+    REPLICATION_NS,
+    crash_effect,
+    fault_claim,
+)
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_duration, format_time
 from raftstorm.results.analysis.cause.log_messages import (
@@ -29,6 +36,7 @@ from raftstorm.results.analysis.cause.log_messages import (
     last_line,
     log_message,
     logs_of,
+    mention_of,
     recent_election,
     warning_about,
 )
@@ -64,6 +72,11 @@ class Suspects(NamedTuple):
     @property
     def end_ns(self) -> int:
         return max((end for _, end in self.periods.values()), default=0)
+
+    @property
+    def right_ns(self) -> int:
+        """When the first of several operations began. What happened to the data before that did no harm to it."""
+        return self.events[0].span_ns[0] if len(self.events) > 1 and self.events[0].operation is not None else 0
 
     def distance_ns(self, begin: int, end: int) -> int:
         """Returns the time between a period and the closest event of the anomaly."""
@@ -106,7 +119,7 @@ def relevant_events(suspects: Suspects, evidence: Evidence, cited: Sequence[str]
     found = [*states, *_faults(suspects, changes, cited, evidence)]
     if suspects.events and (warning := warning_about(suspects.events, evidence)):
         found.append(Relevant(Tie.CITED, warning))
-    found.sort(key=lambda each: (each.tie, suspects.distance_ns(*each.event.span_ns)))
+    found.sort(key=lambda each: (each.tie, suspects.distance_ns(*each.event.span_ns), -each.event.moment_ns))
     distinct: dict[Claim, Relevant] = {}
     for each in found:
         if each.event not in suspects.events:
@@ -122,9 +135,9 @@ def _states(node: str, suspects: Suspects, evidence: Evidence) -> Iterator[Relev
     for own in evidence.leaderships:
         if own.node == node and own.begin <= end <= own.end and (rival := _rival(own, end, evidence)):
             text = f"reported being the leader while {rival.node} did too, for {format_duration(_overlap(own, rival))}"
-            since = max(own.begin, rival.begin)
+            since = min(end, max(own.begin, rival.begin))
             yield Relevant(Tie.CITED, Claim(text=text, fact="leader", node=node, time=since, until=own.end))
-    if replaced := last_line([node], REPLACED_DATA, begin, end, evidence):
+    if replaced := last_line([node], REPLACED_DATA, max(begin, suspects.right_ns), end, evidence):
         yield Relevant(Tie.IN_EFFECT, replaced)
     if not election and (role := last_line(logs_of(node, evidence), ROLE_CHANGE, end - NEAR_NS, end, evidence)):
         yield Relevant(Tie.NODE, role)
@@ -132,7 +145,9 @@ def _states(node: str, suspects: Suspects, evidence: Evidence) -> Iterator[Relev
 
 def _rival(own: Leadership, time: int, evidence: Evidence) -> Leadership | None:
     """Returns another node's leadership at that time. A short overlap is normal in a failover."""
-    others = (each for each in evidence.leaderships if each.node != own.node and each.begin <= time <= each.end)
+    others = (
+        each for each in evidence.leaderships if each.node != own.node and each.begin - POLL_NS <= time <= each.end
+    )
     return next((each for each in others if _overlap(own, each) > NEAR_NS), None)
 
 
@@ -143,13 +158,13 @@ def _overlap(one: Leadership, other: Leadership) -> int:
 def _faults(
     suspects: Suspects, changes: Sequence[Claim], cited: Sequence[str], evidence: Evidence
 ) -> Iterator[Relevant]:
-    earlier = [fault for fault in evidence.during(0, suspects.end_ns) if victims(fault)]
+    earlier = [fault for fault in evidence.during(suspects.right_ns - NEAR_NS, suspects.end_ns) if victims(fault)]
     origins = [_origin(change, earlier, evidence) for change in changes]
     first_ns = min((event.span_ns[0] for event in suspects.events), default=suspects.end_ns)
     for fault in earlier:
         nodes = victims(fault)
         hit = [node for node, period in suspects.periods.items() if node in nodes and fault.overlaps(*period)]
-        if fault.id in cited:
+        if fault.id in cited or _damages_key(fault, suspects):
             tie = Tie.CITED
         elif hit and suspects.distance_ns(fault.from_ns, fault.to_ns(evidence.end_ns)) <= REPLICATION_NS:
             tie = Tie.IN_EFFECT
@@ -162,6 +177,13 @@ def _faults(
         else:
             continue
         yield Relevant(tie, fault_event(fault, (hit or nodes)[0], evidence))
+
+
+def _damages_key(fault: Fault, suspects: Suspects) -> bool:
+    """Returns True if the fault damaged a file that is named after the key, on any node."""
+    keys = [event.key for event in suspects.events if event.key and not event.key.isdigit()]
+    paths = (damage.path for node in victims(fault) for damage in damage_of(fault, node))
+    return bool(keys) and any(map(mention_of(keys).search, paths))
 
 
 def _origin(change: Claim, faults: Sequence[Fault], evidence: Evidence) -> Fault | None:

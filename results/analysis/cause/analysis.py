@@ -10,7 +10,7 @@ import msgspec
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import OBSERVING
-from raftstorm.results.analysis.cause.account import Suspects, relevant_events, victims, with_account
+from raftstorm.results.analysis.cause.account import Suspects, Tie, relevant_events, victims, with_account
 from raftstorm.results.analysis.cause.circumstances import (
     DEPOSED_LEADER,
     DUPLICATES,
@@ -273,8 +273,8 @@ def _fault_claims(operations: Sequence[Operation], suspects: Suspects, evidence:
             yield Claim(text=". No fault was active", fact="no-fault", time=begin, until=end)
             yield _last_fault(evidence.during(0, begin), begin, evidence)
         return
-    for _, event in relevant_events(suspects, evidence):
-        if event.fact == "fault" and event.span_ns[1] >= begin:
+    for tie, event in relevant_events(suspects, evidence):
+        if event.fact == "fault" and event.span_ns[1] >= begin and (tie < Tie.NODE or len(active) == 1):
             among = f", one of {len(active)} faults meanwhile" if len(active) > 1 else ""
             yield msgspec.structs.replace(event, text=f". {event.as_sentence()}{among}")
             return

@@ -79,12 +79,12 @@ class LogLine(NamedTuple):
 def warning_about(events: Sequence[Claim], evidence: Evidence) -> Claim | None:
     """Returns a warning or an error that names the key of an anomaly's events, and precedes the last of them.
 
-    The failure of a replication group lasts, so if the key has a group of its own, the first warning on any node counts.
+    The failure of a group lasts, so if the key has a group of its own, the first error on any node counts.
     Otherwise it is the last one that the serving node logged during the operation."""
     key, node, (begin, end) = events[-1].key, events[-1].node, events[-1].span_ns
     if not key:
         return None
-    mention = _mention([key])
+    mention = mention_of([key])
     lines = (line for log, text in evidence.logs.items() if key in text for line in _timed_lines(log, evidence))
     found = sorted(
         line for line in lines if line.time <= end and mention.search(line.text) and WARNING.search(line.text)
@@ -97,7 +97,7 @@ def warning_about(events: Sequence[Claim], evidence: Evidence) -> Claim | None:
     return found[-1].claim() if found else None
 
 
-def _mention(names: Iterable[str]) -> re.Pattern[str]:
+def mention_of(names: Iterable[str]) -> re.Pattern[str]:
     return re.compile(rf"(?<![^\W_])(?:{'|'.join(map(re.escape, names))})(?![^\W_])")
 
 
@@ -115,7 +115,7 @@ def last_line(logs: Sequence[str], topic: re.Pattern[str], begin: int, end: int,
     ):
         # A node of several groups must say which one it means.
         is_shared = sum(line.log in group.timelines for group in evidence.groups.values()) > 1
-        is_own = not is_shared or (evidence.group_name and _mention([evidence.group_name]).search(line.text))
+        is_own = not is_shared or (evidence.group_name and mention_of([evidence.group_name]).search(line.text))
         if is_own and topic.search(log_message(line.text)):
             return line.claim()
     return None
@@ -162,7 +162,7 @@ def log_message(line: str) -> str:
     if len(message) > MAX_CHARACTERS:
         breaks = [found.start() for found in _ATTRIBUTE.finditer(message, 0, MAX_CHARACTERS)]
         message = message[: breaks[-1]] if breaks else message
-    return plain(message, 2 * MAX_CHARACTERS)
+    return plain(message, MAX_CHARACTERS)
 
 
 def _structured_message(line: str) -> str:

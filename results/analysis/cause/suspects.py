@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.node_timelines import UNAVAILABLE
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import BLIND_WRITES
 from raftstorm.checkers.servers.server_exits import ORDERLY_CODES
@@ -81,7 +80,7 @@ def wrong_result(
     if miss is not None and is_delete(miss.write) and miss.write.outcome is EventType.OK:
         claims.append(operation_claim(f"; the key had been deleted at {format_time(miss.write.done_ns)}", miss.write))
     events = [replace(_operation_event(wrong), fact=FAILURE)]
-    write = write or (miss.write if miss else None)
+    write = write or (disappearance(miss, evidence)[0] if miss else None)
     if write is not None and write is not wrong and write.node and write.invoke.time <= wrong.done_ns:
         events.insert(0, _operation_event(write))
         for node in servers_of(write, evidence):
@@ -112,7 +111,7 @@ def crash_cause(found: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evid
     own_exits.update(_exit_times(node, first.details.get("exit_code"), time if healthy is None else healthy, evidence))
     time = min(own_exits, default=time)
     since = time if healthy is None else healthy
-    again = f", and at least {plural(len(own_exits) - 1, 'more time')}" if len(own_exits) > 1 else ""
+    again = f" for the first of at least {len(own_exits)} times" if len(own_exits) > 1 else ""
     failure = Claim(text=f"{'crashed' if exits else 'logged the failure'}{again}", fact=FAILURE, node=node, time=time)
     frames = [plain(frame, 400) for frame in listing(first.details.get("frames"))]
     notes = [Claim(text=frame, fact=FRAME) for frame in frames]

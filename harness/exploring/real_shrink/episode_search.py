@@ -1,0 +1,103 @@
+"""Shrinks a dense schedule to the kinds of episode that its failure needs, repeated until it fails reliably.
+
+    repeat the suspects -> remove kinds -> reduce the repetitions -> measure or double them -> remove settings
+
+A race may be hit by one failover in twenty, so a single fault is no regression test. A candidate replaces the
+removed episodes with more of those that remain, and therefore fails more often than the recorded run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from math import ceil
+from typing import Final
+
+from raftstorm.checkers.shrinking import minimize
+from raftstorm.harness.exploring.real_shrink.candidate import Candidate, whole_run
+from raftstorm.harness.exploring.real_shrink.search import GUESS_ROUNDS, RealShrinker
+
+TRIAL_S: Final = 25.0
+"""The first trials repeat their episodes for about this long. Each further round doubles that."""
+MIN_REPEATS: Final = 3
+REDUCTION: Final = 4
+MAX_DOUBLINGS: Final = 4
+
+
+class EpisodeShrinker(RealShrinker):
+    def _search(self) -> None:
+        self.progress.begin("reproducing")
+        if (found := self._first_failure([*self._guesses()])) is None:
+            return
+        self._accept(found)
+        self._out_of_time = False
+        self._remove_kinds()
+        self._reduce_repeats()
+        self._measure()
+        # Settings get only the time that is left, and stay unless the test is still reliable without them.
+        reliable = self._chosen()
+        if self._rate(reliable).is_reliable:
+            self._accept(reliable)
+            self._remove_settings()
+            self._measure_one(self._best)
+
+    def _guesses(self) -> Iterator[Candidate]:
+        """Yields the likeliest episodes alone and in pairs, and then all. The one before may have set the scene."""
+        episodes, suspects = self.recording.episodes, self.recording.suspect_episodes()
+        likeliest: dict[str, int] = {}
+        for position in suspects:
+            likeliest.setdefault(episodes[position].kind, position)
+        first, *others = likeliest.values()
+        whole = whole_run(self.recording)
+        for attempt in range(GUESS_ROUNDS):
+            seconds = TRIAL_S * 2**attempt
+            alone = self._filling([first], seconds)
+            yield alone
+            if self.recording.pinned_episode(first) != episodes[first]:
+                yield replace(alone, pinned=True)
+            for positions in dict.fromkeys([(first, *others[:1]), (first, *others[:3])]):
+                yield self._filling(positions, seconds)
+            yield whole
+
+    def _filling(self, positions: Iterable[int], seconds: float) -> Candidate:
+        """Repeats some episodes, in their recorded order, for about this long."""
+        candidate = replace(whole_run(self.recording), episodes=tuple(sorted(positions)))
+        least = ceil(MIN_REPEATS / len(candidate.episodes))
+        return replace(candidate, repeats=max(least, round(seconds / self._length_s(candidate))))
+
+    def _remove_kinds(self) -> None:
+        self.progress.begin("reducing faults")
+        episodes, found = self.recording.episodes, self._best
+        seconds = max(TRIAL_S, self._length_s(found))
+        suspects = [position for position in self.recording.suspect_episodes() if position in found.episodes]
+
+        def first_failing(subsets: Iterable[Sequence[int]]) -> int | None:
+            candidates = [self._filling(positions, seconds) for positions in subsets]
+            due = [each for each in candidates if not self._outcomes[each]]
+            if len(self._best.episodes) > 2:  # a pass proves little, and the result is still far from small
+                due += candidates
+            if (failing := self._first_failure(due, reserve=1)) is None:
+                return None
+            self._accept(failing)
+            return candidates.index(failing)
+
+        def of_kinds(kinds: Sequence[str]) -> list[int]:
+            return [position for position in suspects if episodes[position].kind in kinds]
+
+        # The first half is removed first, so the likeliest kinds go last.
+        kinds = [*dict.fromkeys(episodes[position].kind for position in suspects)][::-1]
+        kinds = minimize(kinds, lambda _, subsets: first_failing(map(of_kinds, subsets)), empty=False)
+        if len(self._best.episodes) > len(kinds):
+            first_failing([[of_kinds([kind])[0] for kind in kinds]])
+
+    def _reduce_repeats(self) -> None:
+        self.progress.begin("reducing time")
+        while self._best.repeats >= REDUCTION:
+            fewer = replace(self._best, repeats=ceil(self._best.repeats / REDUCTION))
+            if not self._always_fails(fewer, reserve=1):
+                return
+            self._accept(fewer)
+
+    def _finalists(self) -> Iterator[Candidate]:
+        for doublings in range(MAX_DOUBLINGS + 1):
+            yield replace(self._best, repeats=self._best.repeats * 2**doublings)
