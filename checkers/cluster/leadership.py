@@ -55,7 +55,7 @@ class ReplicationGroup:
 
     def _lead_together(self, leaders: Sequence[NodeState]) -> bool:
         """One round of polls can show both a leader and its successor, so the round before or after must agree."""
-        before = [self.timelines[state.node].at(state.time - 1) for state in leaders]
+        before = [self.timelines[state.node].at(state.time - 1) or state for state in leaders]
         after = [self.timelines[state.node].after(state.time) for state in leaders]
         return any(sum(state is not None and state.role == LEADER for state in polls) > 1 for polls in (before, after))
 

@@ -185,12 +185,13 @@ def _single_leader_changes(group: ReplicationGroup, run: RunOutline, disturbed: 
         yield Gap("undeclared-groups", f"{len(group.usual_leaders)} nodes led without any fault. {DECLARE_GROUPS}")
     if disturbed and _changed_leader(group, run):
         yield "Faults caused a change of leader."
-    elif disturbed and len(held := {each.node for each in _during_main(group.leaderships, run)}) == 1:
-        node, (begin, end) = held.pop(), run.main
+    elif disturbed and len(held := {(each.node, each.term) for each in _during_main(group.leaderships, run)}) == 1:
+        node, (begin, end) = held.pop()[0], run.main
         deposed = any(begin <= each.time <= end and each.role != LEADER for each in group.timelines[node].states)
-        deposed |= any(begin <= each.begin <= end for each in group.elections)
         led = f"No node but {node} was seen to lead before healing" if deposed else f"{node} stayed leader throughout"
         yield Gap("undisturbed-leader", f"{led}, so no failover was tested. {advice}")
+    elif disturbed and len({node for node, _ in held}) == 1:
+        yield f"{held.pop()[0]} was elected again, and no other node was seen to lead."
 
 
 def _during_main(leaderships: Iterable[Leadership], run: RunOutline) -> list[Leadership]:

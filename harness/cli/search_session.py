@@ -25,17 +25,16 @@ from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
 from raftstorm.harness.exploring.real_search.summary import add_up, warnings
 from raftstorm.harness.exploring.real_search.trials import RealTrials
+from raftstorm.harness.exploring.search_page import as_stored
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.strategy import with_choices
 from raftstorm.harness.exploring.trial import Outcome, Trial, store_simulation, trial_runner
 from raftstorm.harness.plugins.node.trigger_steps import FOCUSES, PROTOCOLS
 from raftstorm.harness.run.config.experiment import Experiment, run_command
 from raftstorm.harness.run.config.plan import create_plan
-from raftstorm.results.analysis.failure_signature import FailureGroup, failure_groups, merge_groups
+from raftstorm.results.analysis.failure_signature import merge_groups
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
-from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 
 
@@ -129,10 +128,12 @@ class Session(ABC):
         for group in groups:
             outcomes = [outcome for outcome in totals.failures if any(map(group.matches, outcome.groups))]
             path = self._first_stored(outcomes)
-            yield f"  {group.title}, in {len(outcomes)} of {conclusive}: {group.text}"
             # The title of a simulated failure is its cause.
-            if path and self.store.settings.real and (cause := _stored_cause(path, group)):
-                yield f"    cause: {cause}"
+            stored = as_stored(group, path if self.store.settings.real else None)
+            yield f"  {group.title}, in {len(outcomes)} of {conclusive}: {stored.brief}"
+            if stored.cause not in ("", stored.text):
+                yield f"    cause: {stored.cause}"
+            yield from (f"      {plain(event.as_event(), 400)}" for event in stored.events)
             yield f"    {replay_command(path) if path else self._run_command(outcomes[0]) or 'its run is gone'}"
         if totals.errors:
             yield f"warning: {totals.inconclusive_reason}"
@@ -328,14 +329,3 @@ class RealSession(Session):
     def to_json(self) -> dict[str, Any]:
         reached = msgspec.to_builtins(add_up(self.explorer.totals.real))
         return super().to_json() | {"tested": self.tested, "reached": reached, "warnings": self._warnings()}
-
-
-def _stored_cause(path: Path, group: FailureGroup) -> str:
-    try:
-        verdict = RunFolder(path).verdict() or {}
-    except StoreError:
-        return ""
-    stored = {each.title: each.cause for each in failure_groups({}, verdict)}
-    main_cause = decode_verdict(verdict).cause
-    is_main = group.title == next(iter(stored), None)
-    return stored.get(group.title) or (plain(main_cause.text, 4000) if main_cause and is_main else "")

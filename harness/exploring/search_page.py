@@ -25,6 +25,7 @@ from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.sanitize import printable
 from raftstorm.results.storage.store import RunFolder, write_atomically
 from raftstorm.results.views import report
+from raftstorm.results.views.event_lanes import event_lanes
 from raftstorm.results.views.template_cache import TemplateCache
 
 PAGE: Final = "report.html"
@@ -37,7 +38,6 @@ MAX_ROWS: Final = 200
 class SearchFailure(NamedTuple):
     group: FailureGroup
     runs: int
-    cause: str
     path: Path | None
     """Its first run that is still stored."""
 
@@ -75,7 +75,7 @@ def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
     return environment.get_template("search_page.html.j2").render(
         store=store,
         totals=totals,
-        failures=[*_failures(store, totals.failures)],
+        failures=[*search_failures(store, totals.failures)],
         expected=Counter(
             title for outcome in totals.expected for title in {each.expected for each in outcome.expected}
         ),
@@ -91,22 +91,27 @@ def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
         rows=rows[:MAX_ROWS],
         run_page=run_page,
         plural=plural,
+        event_lanes=event_lanes,
         replay_command=replay_command,
     )
 
 
-def _failures(store: SearchStore, failed: Sequence[Outcome]) -> Iterator[SearchFailure]:
+def search_failures(store: SearchStore, failed: Sequence[Outcome]) -> Iterator[SearchFailure]:
     for group in merge_groups(group for outcome in failed for group in outcome.groups):
         outcomes = [outcome for outcome in failed if any(map(group.matches, outcome.groups))]
         path = next((path for path in map(store.run_path, outcomes) if (path / "verdict.json").exists()), None)
-        yield SearchFailure(group, len(outcomes), "" if path is None else _cause(path, group), path)
+        yield SearchFailure(as_stored(group, path), len(outcomes), path)
 
 
-def _cause(path: Path, group: FailureGroup) -> str:
+def as_stored(group: FailureGroup, path: Path | None) -> FailureGroup:
+    """Returns a failure as a stored run describes it. The journal has neither its cause nor its events."""
     with suppress(StoreError):
-        stored = failure_groups({}, RunFolder(path).verdict() or {})
-        return next((each.cause for each in stored if each.text == group.text), "")
-    return ""
+        stored = failure_groups({}, RunFolder(path).verdict() or {}) if path else []
+        same = [each for each in stored if each.text == group.text] or [
+            each for each in stored if each.title == group.title
+        ]
+        return same[0] if same else group
+    return group
 
 
 def _stored_warnings(store: SearchStore) -> list[str]:

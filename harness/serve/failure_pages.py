@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Final, NamedTuple
 from urllib.parse import urlencode
 
@@ -11,6 +12,9 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.exploring.search_page import SearchFailure, search_failures, totals_of
+from raftstorm.harness.exploring.search_store import list_searches, open_search
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_list import rows
 from raftstorm.harness.serve.run_store import NotFound, RunStore, read_file
@@ -83,7 +87,22 @@ def failure_list(request: Request) -> Response:
         ]
     )
     groups = _group(_merge(in_runs, failure_histories(nightly)), bugs)
-    return render(request, "failures.html.j2", groups=groups, system_names=_system_names(store, nightly))
+    return render(
+        request,
+        "failures.html.j2",
+        groups=groups,
+        searched=[*_search_failures(store)],
+        system_names=_system_names(store, nightly),
+    )
+
+
+def _search_failures(store: RunStore) -> Iterator[tuple[str, int, SearchFailure]]:
+    """Yields each failure of the latest searches, after the name of its search and the number of runs in that."""
+    for folder in list_searches(store.searches)[:MAX_RESULTS]:
+        with suppress(BadInput):
+            search = open_search(folder)
+            totals = totals_of([*search.journal.read()])
+            yield from ((folder.name, totals.runs, failure) for failure in search_failures(search, totals.failures))
 
 
 def failure_page(request: Request) -> Response:

@@ -106,6 +106,8 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     returned: bool = False
     """True if the value that the anomaly calls lost was read again."""
     events: tuple[Claim, ...] = ()
+    brief: str = ""
+    """What broke and how much, if that differs from `text`."""
 
 
 @dataclass(frozen=True)
@@ -129,6 +131,10 @@ class FailureGroup:
     @property
     def cause(self) -> str:
         return self.evidence[0].cause
+
+    @property
+    def brief(self) -> str:
+        return self.evidence[0].brief or self.text
 
     @property
     def events(self) -> tuple[Claim, ...]:
@@ -348,14 +354,30 @@ def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anom
         observed = ObservedFailure(
             signature, plain(anomaly.text, 1200), cause=explanation, returned=returned, events=events
         )
+        if (brief := brief_text(anomaly) + amount_of(anomaly, verdict, cause)) != observed.text:
+            observed = msgspec.structs.replace(observed, brief=brief)
         yield _Anomaly(observed, anomaly.operations, "" if cause is None else cause.circumstance, index)
+
+
+def brief_text(anomaly: StoredAnomaly) -> str:
+    """Returns what broke, without the latest fault before a crash or the listing of a cycle's transactions."""
+    return plain(anomaly.details.get("brief") or anomaly.text.partition(". T1 (process ")[0], 1200)
+
+
+def amount_of(anomaly: StoredAnomaly, verdict: StoredVerdict, cause: Cause | None) -> str:
+    """A verdict lists only the first few anomalies, so the amount comes from a count by the checker or the cause."""
+    for result in verdict.checkers:
+        if result.checker == anomaly.checker and (count := result.counts.get(anomaly.kind, 0)) > 1:
+            return f" (one of {count:,})"
+    burst = next((claim for claim in cause.claims if claim.count), None) if cause else None
+    return f" (at least {burst.count:,} {plain(burst.fact, 40).replace('-', ' ')})" if burst else ""
 
 
 def _explanation(cause: Cause, position: int) -> str:
     """An unknown cause describes only its clearest anomaly, and is worth repeating only with an account."""
     if not cause.is_known and not (cause.account and position == cause.anomalies[0]):
         return ""
-    return plain("".join(claim.text for claim in cause.brief), 4000)
+    return plain(cause.text if cause.brief == cause.claims else "".join(claim.text for claim in cause.brief), 4000)
 
 
 def causes_by_failure(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[Failure, str]:

@@ -24,6 +24,7 @@ from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression, confirmed_regressions
 from raftstorm.results.nightly.reproductions import expected_groups
 from raftstorm.results.nightly.versions import version_key, version_keys
+from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.recorded_cluster import display_names
 
 
@@ -62,6 +63,7 @@ class CurrentFailure(msgspec.Struct, frozen=True, kw_only=True):
     bisection: Bisection | None = None
     text: str
     cause: str
+    events: tuple[Claim, ...] = ()
     runs: tuple[str, ...]
     """The stored runs that show the failure, relative to the nightly directory."""
     artifact: str | None = None
@@ -172,8 +174,9 @@ def _current_failure(
         since=first.tested,
         before=_previous_revision(first, past),
         bisection=latest_bisection(group, [*earlier, current]),
-        text=example_group.text,
+        text=example_group.brief,
         cause=example_group.cause,
+        events=example_group.events,
         runs=tuple(run.run for run, _ in examples if run.run is not None),
         command=example.command,
         tested=example.tested,

@@ -19,6 +19,7 @@ from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_label
 from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.event_lanes import event_lanes
 from raftstorm.results.views.template_cache import TemplateCache
 
 MAX_REASONS: Final = 200
@@ -53,6 +54,7 @@ def render_html(
     page = environment.get_template("page.html.j2").render(
         result=result,
         comparison=comparison,
+        event_lanes=event_lanes,
         links={run: link for run, copy in copies.items() if (link := main_file(result.folder, copy))},
         recent=recent,
         histories=dict(cell_histories(recent)),

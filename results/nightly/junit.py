@@ -18,6 +18,7 @@ from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, gro
 from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts, is_checked, is_conclusive
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.reproductions import Reproduction
+from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.junit import clean
 
 SUITE: Final = "raftstorm nightly"
@@ -108,6 +109,7 @@ def _describe_failure(case: Element, failure: CurrentFailure, runs: Sequence[Jou
     details = [
         own.text,
         f"Cause: {own.cause}" if own.cause not in ("", own.text) else "",
+        *(plain(event.as_event(), 400) for event in own.events),
         f"Evidence: {text_summary.evidence(failure)}",
         f"Bisection: {text_summary.describe_bisection(failure.bisection)}" if failure.bisection else "",
         *(f"{label}: {link or commit}" for label, (commit, link) in text_summary.commit_links(failure).items()),

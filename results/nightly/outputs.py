@@ -30,6 +30,7 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.sanitize import encodable, for_terminal, to_json
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
+from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views import report
 
 FORMAT: Final = 1
@@ -189,6 +190,7 @@ def _failure_blocks(result: NightlyResult, comparison: Comparison, failure: Curr
     facts = {
         "Anomaly": failure.text if failure.text != failure.cause else None,
         "Cause": failure.cause or "not determined",
+        "Events": "; ".join(plain(event.as_event(), 400) for event in failure.events),
         "Evidence": text_summary.evidence(failure),
         "Bisection": failure.bisection and text_summary.describe_bisection(failure.bisection),
         "Changed files": failure.bisection and text_summary.changed_files(failure.bisection),

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from raftstorm.results.analysis.cause.direct_violations import SIMULATION, is_declared_failure
-from raftstorm.results.analysis.failure_signature import failure, failure_groups, failure_title
+from raftstorm.results.analysis.failure_signature import amount_of, brief_text, failure, failure_groups, failure_title
 from raftstorm.results.storage.claims import CAVEAT, FRAME, Cause, Claim
 from raftstorm.results.storage.stored_verdict import (
     AnyVerdict,
@@ -71,9 +71,9 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
     anomaly = verdict.anomalies[position]
     key = "" if anomaly.key is None else f" on {plain(anomaly.key, 200)}"
     expected = " (expected)" if anomaly.expected else ""
-    text = plain(anomaly.details.get("brief") or anomaly.text, 1200)
+    text = plain(anomaly.text, 1200) if verdict.source else brief_text(anomaly)
     cause = next((cause for cause in causes if position in cause.anomalies), None)
-    bare = Headline(_headline_title(anomaly) + key + expected, text, amount=_amount(anomaly, verdict, cause))
+    bare = Headline(_headline_title(anomaly) + key + expected, text, amount=amount_of(anomaly, verdict, cause))
     if cause is None or cause.text == anomaly.text:
         return replace(bare, events=cause.events if cause else ())
     # An unknown cause gives its reason first, and then the circumstances of its clearest anomaly.
@@ -83,15 +83,6 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
     caveats, frames = ([plain(note.text, 600) for note in cause.notes if note.fact == fact] for fact in (CAVEAT, FRAME))
     details = cause.claims[len(cause.brief) :]
     return replace(bare, cause=cause.brief, events=cause.events, details=details, caveats=caveats, frames=frames)
-
-
-def _amount(anomaly: StoredAnomaly, verdict: StoredVerdict, cause: Cause | None) -> str:
-    """A verdict lists only the first few anomalies, so the amount comes from a count by the checker or the cause."""
-    for result in verdict.checkers:
-        if result.checker == anomaly.checker and (count := result.counts.get(anomaly.kind, 0)) > 1:
-            return f" (one of {count:,})"
-    burst = next((claim for claim in cause.claims if claim.count), None) if cause else None
-    return f" (at least {burst.count:,} {plain(burst.fact, 40).replace('-', ' ')})" if burst else ""
 
 
 def _headline_title(anomaly: StoredAnomaly) -> str:

@@ -164,3 +164,9 @@ def test_a_node_that_fails_every_final_read_is_named(error, role, expected):
     findings = assess(*reads, client_nodes=["n1"], statuses=[poll(33, "n1", role)])
     assert gaps(findings) == expected
     assert ("Clients reached every node." in findings) == (not expected)
+
+
+def test_a_leader_that_is_elected_again_is_no_change_of_leader():
+    findings = [*assess(FAULT, statuses=[poll(1, "n1", "leader"), poll(20, "n1", "leader", term=2)])]
+    assert "n1 was elected again, and no other node was seen to lead." in findings
+    assert "Faults caused a change of leader." not in findings

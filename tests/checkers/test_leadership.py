@@ -62,3 +62,8 @@ def test_each_declared_group_has_its_own_leader():
     found = polled_groups(polls, PAUSE)
     assert {name: each.leader_at(4000 * MS).node for name, each in found.items()} == {"s1": "a", "s2": "b"}
     assert not any(each.elections for each in found.values())
+
+
+def test_one_round_of_polls_with_two_leaders_does_not_show_shards():
+    found = group(poll(4900, "n1", "leader"), poll(4910, "n2", "leader"), poll(5400, "n1"), poll(5400, "n2", "leader"))
+    assert found.usual_leaders == ["n2"]

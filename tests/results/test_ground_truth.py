@@ -21,6 +21,7 @@ from raftstorm.harness.execution.in_memory_check import check_simulated, traces_
 from raftstorm.harness.exploring.trial import DEFAULTS
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.schedules import Script, ScriptedFault, write_script
 from raftstorm.harness.simulation import safety
 from raftstorm.harness.simulation.message_log import MessageLog
 from raftstorm.harness.simulation.simulate import simulate
@@ -168,7 +169,7 @@ def is_hypothesis_true(fact, write, run):
 def is_true(claim, run):
     begin, end = claim.time, claim.until or claim.time
     operation = run.operations.get(claim.operation)
-    if claim.fact in ("operation", "served-by-leader", "last-seen", "returned", "missed"):
+    if claim.fact in ("operation", "served-by-leader", "last-seen", "returned", "missed", "failure"):
         recorded = (operation.completion.node, operation.invoke.time, operation.completion.time)
         led = claim.fact != "served-by-leader" or run.led(claim.node, begin, end)
         return led and recorded == (claim.node, begin, end)
@@ -234,6 +235,8 @@ def checked_facts(scenario, seed, *, indexes):
             facts[claim.fact] += 1
         if alternatives := [claim for claim in cause.claims if claim.fact in HYPOTHESES]:
             assert any(is_hypothesis_true(each.fact, run.operations[each.operation], run) for each in alternatives)
+        failed_ns = max((event.until for event in cause.account if event.fact == "failure"), default=float("inf"))
+        assert all(each.time <= failed_ns for each in (*cause.brief, *cause.account) if each.fault), cause
         for event in cause.account:
             assert not event.fact or is_true(event, run), (scenario, seed, indexes, event)
             facts.update(["account", event.fact])
@@ -263,6 +266,36 @@ def test_an_element_that_a_stale_read_misses_is_not_called_lost():
 
 def test_a_write_between_two_polls_is_not_attributed_to_the_earlier_leader():
     assert checked_facts("small quorum", 9, indexes=True)
+
+
+def dense_schedule(guilty, position):
+    """Returns 60 brief faults on followers, which do no harm, and the guilty fault as number `position`."""
+    faults, now = [], 1.0
+    for number in range(1, 62):
+        follower = f"follower-{number % 4 + 1}"
+        harmless = ("pause", {"nodes": [follower]}) if number % 2 else ("partition", {"groups": [[follower]]})
+        (kind, exact), length, rest = (guilty, 2.0, 1.0) if number == position else (harmless, 0.05, 0.05)
+        faults.append(ScriptedFault(now, now + length, kind, exact=exact))
+        now += length + rest
+    return write_script(Script(tuple(faults)))
+
+
+@pytest.mark.parametrize(
+    ("scenario", "guilty", "position"),
+    [
+        ("refused write", ("partition", {"groups": [["leader"]]}), 31),
+        ("early response", ("partition", {"groups": [["leader"]]}), 12),
+        ("no sync", ("kill", {"nodes": ["n1", "n2", "n3", "n4", "n5"]}), 45),
+    ],
+)
+def test_of_many_faults_the_guilty_one_is_named_and_no_later_one(scenario, guilty, position, tmp_path):
+    (path := tmp_path / "schedule.toml").write_text(dense_schedule(guilty, position))
+    options = {"schedule": str(path), "nemesis": "none", "nemesis-interval": None}
+    run = Run(SCENARIOS[scenario] | options, 1, indexes=False)
+    assert sum(fault.effective for fault in run.model.faults) > 50
+    cause = run.verdict.cause
+    assert {claim.fault for claim in cause.brief if claim.fault} == {f"f{position}"}, cause.text
+    assert max(int(event.fault[1:]) for event in cause.events if event.fault) == position, cause.events
 
 
 @pytest.mark.slow

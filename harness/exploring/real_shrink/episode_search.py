@@ -18,7 +18,10 @@ from raftstorm.harness.exploring.real_shrink.candidate import Candidate, whole_r
 from raftstorm.harness.exploring.real_shrink.search import GUESS_ROUNDS, RealShrinker
 
 TRIAL_S: Final = 25.0
-"""The first trials repeat their episodes for about this long. Each further round doubles that."""
+"""The first trials repeat their episodes for at most this long. Each further round doubles that."""
+ATTEMPTS: Final = 2
+MARGIN: Final = 1.25
+"""A subset gets more time than the trial that failed, which may have been lucky."""
 MIN_REPEATS: Final = 3
 REDUCTION: Final = 4
 MAX_DOUBLINGS: Final = 4
@@ -50,7 +53,7 @@ class EpisodeShrinker(RealShrinker):
         first, *others = likeliest.values()
         whole = whole_run(self.recording)
         for attempt in range(GUESS_ROUNDS):
-            seconds = TRIAL_S * 2**attempt
+            seconds = min(TRIAL_S, self.recording.length_s) * 2**attempt
             alone = self._filling([first], seconds)
             yield alone
             if self.recording.pinned_episode(first) != episodes[first]:
@@ -68,14 +71,12 @@ class EpisodeShrinker(RealShrinker):
     def _remove_kinds(self) -> None:
         self.progress.begin("reducing faults")
         episodes, found = self.recording.episodes, self._best
-        seconds = max(TRIAL_S, self._length_s(found))
+        seconds = self._length_s(found) * MARGIN
         suspects = [position for position in self.recording.suspect_episodes() if position in found.episodes]
 
         def first_failing(subsets: Iterable[Sequence[int]]) -> int | None:
             candidates = [self._filling(positions, seconds) for positions in subsets]
-            due = [each for each in candidates if not self._outcomes[each]]
-            if len(self._best.episodes) > 2:  # a pass proves little, and the result is still far from small
-                due += candidates
+            due = [each for attempt in range(ATTEMPTS) for each in candidates if len(self._outcomes[each]) <= attempt]
             if (failing := self._first_failure(due, reserve=1)) is None:
                 return None
             self._accept(failing)
@@ -92,9 +93,9 @@ class EpisodeShrinker(RealShrinker):
 
     def _reduce_repeats(self) -> None:
         self.progress.begin("reducing time")
-        while self._best.repeats >= REDUCTION:
-            fewer = replace(self._best, repeats=ceil(self._best.repeats / REDUCTION))
-            if not self._always_fails(fewer, reserve=1):
+        while self._best.repeats >= 2 * MIN_REPEATS:
+            fewer = replace(self._best, repeats=max(MIN_REPEATS, ceil(self._best.repeats / REDUCTION)))
+            if not self._always_fails(fewer, reserve=0):  # a success shortens the measurement
                 return
             self._accept(fewer)
 

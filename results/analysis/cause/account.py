@@ -44,6 +44,8 @@ from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import CAVEAT, MAX_EVENTS, Cause, Claim
 from raftstorm.results.storage.untrusted_values import mapping, number, plain
 
+CATCH_UP_NS: Final = 10_000_000_000
+OUTAGES: Final = frozenset({*CRASH_VERBS, Effect.PAUSES_PROCESS, Effect.CUTS_LINKS})
 MIN_CONTEXT: Final = 2
 """Events with a weak tie are added only until this many accompany those of the anomaly itself."""
 
@@ -93,12 +95,23 @@ def with_account(cause: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
     """Adds the most relevant events to a cause, and the caveats on which the cause depends."""
     cited = [claim.fault for claim in cause.claims if claim.fault]
     account = [*reversed(suspects.events)]
-    for tie, event in relevant_events(suspects, evidence, cited):
+    relevant = relevant_events(suspects, evidence, cited)
+    for tie, event in relevant:
         if len(account) < (MAX_EVENTS if tie < Tie.NODE else len(suspects.events) + MIN_CONTEXT):
             account.append(event)
+    if relevant and relevant[0].tie < Tie.NODE and suspects.events and not cited:
+        cause = _with_second_sentence(cause, relevant[0].event)
     log_lines = tuple(event for event in account if event.log_line)
     notes = (*cause.notes, *(Claim(text=text, fact=CAVEAT) for text in _caveats(cause, suspects, evidence)))
     return replace(cause, account=tuple(account), log_lines=log_lines, notes=notes)
+
+
+def _with_second_sentence(cause: Cause, event: Claim) -> Cause:
+    """Adds an event to a cause of one sentence that does not tell of it yet."""
+    if any(claim.text.startswith(". ") or claim.time == event.time for claim in cause.claims):
+        return cause
+    second = replace(event, text=f". {event.as_sentence()}")
+    return replace(cause, text=cause.text + second.text, claims=(*cause.claims, second))
 
 
 def _caveats(cause: Cause, suspects: Suspects, evidence: Evidence) -> list[str]:
@@ -130,7 +143,11 @@ def relevant_events(suspects: Suspects, evidence: Evidence, cited: Sequence[str]
 def _states(node: str, suspects: Suspects, evidence: Evidence) -> Iterator[Relevant]:
     """Yields the changes of a node's role and data that still held when it went wrong."""
     begin, end = suspects.periods[node]
-    if (election := recent_election(end, evidence)) and election.node == node:
+    if (
+        (election := recent_election(end, evidence))
+        and election.node == node
+        and election.moment_ns >= suspects.right_ns
+    ):
         yield Relevant(Tie.IN_EFFECT, election)
     for own in evidence.leaderships:
         if own.node == node and own.begin <= end <= own.end and (rival := _rival(own, end, evidence)):
@@ -187,11 +204,12 @@ def _damages_key(fault: Fault, suspects: Suspects) -> bool:
 
 
 def _origin(change: Claim, faults: Sequence[Fault], evidence: Evidence) -> Fault | None:
-    """Returns the last fault on the previous leader before an election, or on a node before it replaced its data."""
-    time, nodes = change.span_ns[0], [change.node]
+    """Returns the last outage of the previous leader before an election, or of a node before it replaced its data."""
+    time, nodes = change.moment_ns, [change.node or ""]
     if change.fact == "leader":
         nodes = [each.node for each in evidence.leaderships if each.begin < time][-1:]
-    recent = reversed(evidence.during(time - NEAR_NS, time, faults))
+    recent = evidence.during(time - (NEAR_NS if change.fact else CATCH_UP_NS), time, faults)
+    recent.sort(key=lambda fault: (not fault.effects & OUTAGES, -fault.from_ns))
     return next((fault for fault in recent if {*nodes} & {*victims(fault)}), None)
 
 

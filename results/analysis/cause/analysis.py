@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from typing import Final
 
 import msgspec
@@ -66,6 +66,7 @@ from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import (
     StoredAnomaly,
 )
+from raftstorm.results.storage.untrusted_values import mapping
 
 Rule = Callable[[Operation, Evidence], Cause | None]
 
@@ -168,11 +169,17 @@ def _with_suspects(found: Cause, records: Sequence[StoredAnomaly], evidence: Evi
         own = evidence.about(operations)
         assumed = own.operations_at(claim.operation or 0 for claim in found.claims if claim.fact in VERBS)
         return with_account(found, wrong_result(anomaly.kind, operations, own, *assumed[:1])[1], own)
-    named = anomaly.details.get("node")
+    named = anomaly.details.get("node") or _odd_member(mapping(anomaly.details.get("held")))
     if named not in evidence.nodes:
         return found
     end_ns = crash_time(anomaly, evidence) or evidence.end_ns
     return with_account(found, Suspects({str(named): (0, end_ns)}), evidence)
+
+
+def _odd_member(held: Mapping[str, object]) -> str | None:
+    """Returns the only member whose state no other member shares."""
+    odd = [node for node, state in held.items() if [*held.values()].count(state) == 1]
+    return odd[0] if len(odd) == 1 else None
 
 
 def _explain_each(

@@ -24,6 +24,7 @@ from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING, REMOVALS
 from raftstorm.results.analysis.cause.disruptions import (
     CRASH_VERBS,
+    LOCAL_READS,
     NEAR_NS,
     POLL_NS,
     REPLICATION_NS,
@@ -289,6 +290,8 @@ def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     election = recent_election(end, evidence)
     if any(each is not None and each.node == node for each in (leader, election)):
         return None
+    if election and election.moment_ns > miss.write.invoke.time and miss.reader.invoke.read not in LOCAL_READS:
+        return None  # the node may have forwarded the read to a new leader
     caught_up = [read for read in miss.seen_after(end) if read.node == node and read.invoke.time <= end + NEAR_NS]
     own, written = miss.reader.log_index, miss.write.log_index
     if caught_up and (leader is not None or node != miss.write.node):

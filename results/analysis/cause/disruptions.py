@@ -20,6 +20,7 @@ REPLICATION_NS: Final = 200_000_000
 """A write normally reaches every replica within this time, so a later fault does not explain why one lacks it."""
 POLL_NS: Final = 600_000_000
 """A new leader may serve for this long before a poll shows it."""
+LOCAL_READS: Final = ("sequential", "stale", "eventual")
 
 CRASH_VERBS: Final = {
     Effect.CHANGES_VERSION: ("changed its version", "changed their version"),

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 
 from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.node_timelines import UNAVAILABLE
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import BLIND_WRITES
 from raftstorm.checkers.servers.server_exits import ORDERLY_CODES
 from raftstorm.results.analysis.cause.account import Suspects, fault_event, victims, with_account
 from raftstorm.results.analysis.cause.damaged_files import NAMED, Damage, damage_of
 from raftstorm.results.analysis.cause.disruptions import (
+    LOCAL_READS,
     NEAR_NS,
     REPLICATION_NS,
     crash_effect,
@@ -36,14 +37,12 @@ from raftstorm.results.storage.claims import CAVEAT, FAILURE, FRAME, Cause, Clai
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import listing, mappings, plain, show, whole
 
-_LOCAL_READS: Final = ("sequential", "stale", "eventual")
-
 
 def servers_of(operation: Operation, evidence: Evidence) -> list[str]:
     """Returns the client's node, and the leader if that node may have forwarded the request."""
     if (node := operation.node) is None:
         return []
-    leader = None if operation.invoke.read in _LOCAL_READS else serving_leader(node, operation.invoke.time, evidence)
+    leader = None if operation.invoke.read in LOCAL_READS else serving_leader(node, operation.invoke.time, evidence)
     return [node] if leader is None or leader.node == node else [node, leader.node]
 
 
@@ -59,7 +58,7 @@ def wrong_result(
     if not (servers := servers_of(wrong, evidence)):
         return [], Suspects({})
     election = recent_election(wrong.done_ns, evidence)
-    is_forwarded = wrong.invoke.read not in _LOCAL_READS and not evidence.isolation_at(servers[0], wrong.done_ns)
+    is_forwarded = wrong.invoke.read not in LOCAL_READS and not evidence.isolation_at(servers[0], wrong.done_ns)
     if election and election.node and election.log_line and is_forwarded:  # polls may still show its predecessor
         servers = [*dict.fromkeys([servers[0], election.node])]
     on_key = evidence.on_key(wrong.key)
@@ -91,10 +90,10 @@ def wrong_result(
 def _operation_event(operation: Operation) -> Claim:
     verb = {EventType.OK: "acknowledged", EventType.FAIL: "refused"}.get(operation.outcome, "left unanswered")
     if operation.outcome is EventType.OK and operation.invoke.value is None and not is_delete(operation):
-        return operation_claim(
-            f"returned {show(operation.value, 40)} to the {describe_operation(operation)}", operation
-        )
-    return operation_claim(f"{verb} {describe_operation(operation)}", operation)
+        value = operation.value
+        verb = f"returned {plural(len(value), 'element') if isinstance(value, list) else show(value, 40)} to the"
+    what = f"the transaction of process {operation.process}" if operation.f == "txn" else describe_operation(operation)
+    return operation_claim(f"{verb} {what}", operation)
 
 
 def crash_cause(found: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:

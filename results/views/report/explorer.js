@@ -3,7 +3,7 @@
 const Explorer = (() => {
   const { element, seconds, duration } = Raftstorm, $ = (id) => document.getElementById(id);
   const data = Raftstorm.read("history-data"), H = RunHistory(data), axis = TimeAxis(0, Math.max(data.end, 1) * 1.01);
-  const PAGE = 50, NODE_TONES = ["write", "read", "kind-0", "cas", "kind-3", "kind-2", "kind-4", "kind-6"];
+  const PAGE = 50, MANY_FAULTS = 20, NODE_TONES = ["write", "read", "kind-0", "cas", "kind-3", "kind-2", "kind-4", "kind-6"];
   let matches = null, matchIndex = -1, chosen = [];
 
   const faults = data.faults.map((fault) => ({
@@ -18,7 +18,7 @@ const Explorer = (() => {
   const logData = Raftstorm.read("logs-data"), logs = logData && LogPanel(logData, axis, NODE_TONES);
   const tracks = [
     ...(phases.length ? [Tracks.spans("phase", phases, { most: 1 })] : []),
-    Tracks.spans("faults", faults),
+    ...faultTracks(),
     ...(data.curve ? [probabilityTrack(data.curve)] : []),
     ...data.tracks.map(({ nodes, roles, title }) => Tracks.nodes(nodes, roles, title)),
     ...versionTracks(),
@@ -35,6 +35,13 @@ const Explorer = (() => {
   });
 
   logs?.onChange(timeline.redraw);
+
+  // Many faults leave no room for their names, so each kind then gets a track of its own.
+  function faultTracks() {
+    if (faults.length <= MANY_FAULTS) return [Tracks.spans("faults", faults)];
+    const kinds = [...new Set(faults.map((fault) => fault.kind))].sort();
+    return kinds.map((kind) => Tracks.spans(kind, faults.filter((fault) => fault.kind === kind)));
+  }
 
   // One track for each node of a run with upgrades. A version has the same colour in all of them.
   function versionTracks() {

@@ -77,5 +77,7 @@ def test_serve_links_from_the_list_to_the_failing_run():
         assert f'href="runs/{FAILED_RUN}/"' in server.get("/searches/it/").text
         assert server.get(f"/searches/it/runs/{FAILED_RUN}/").status == 200
         assert server.get(f"/compare?run=/it/{FAILED_RUN}&run=/it/{FAILED_RUN}").status == 200
+        assert 'href="../searches/it/"' in server.get("/failures/").text
+        assert "n3 forgot its vote" in server.get("/failures/").text
         assert server.get("/searches/other/").status == 404
         assert "sandbox" in server.get("/nights/one/cell.html").headers["content-security-policy"]

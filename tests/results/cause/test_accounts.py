@@ -110,14 +110,14 @@ def test_a_crash_is_traced_to_the_file_that_a_power_failure_tore():
     events[1] = msgspec.structs.replace(events[1], evidence=torn)
     verdict, _ = crashed(["12:00:01 [ERROR] read state: bad JSON"], events=events)
     assert verdict["failures"][0]["site"] == "read state: bad JSON"
-    assert "In #1 power, data/state.json kept 12 of its 64 unsynced bytes" in verdict["cause"]["text"]
+    assert "In #1 power on n1, data/state.json kept 12 of its 64 unsynced bytes" in verdict["cause"]["text"]
 
 
 def test_a_crash_loop_is_dated_by_its_first_exit():
     verdict, evidence = crashed(["panic: log not found"])
     exits = [{"node": "n1", "code": code, "time": time * MS} for code, time in ((137, 900), (1, 2000), (1, 9000))]
     verdict = with_causes(verdict, replace(evidence, run={**evidence.run, "exits": exits}))
-    assert "failed at 2.0 s and once more" in verdict["cause"]["text"]
+    assert headlines(verdict)[0].events[-1].as_event() == "2.00 s n1 crashed for the first of at least 2 times"
 
 
 def test_a_servers_message_is_masked_and_bounded():
@@ -126,3 +126,49 @@ def test_a_servers_message_is_masked_and_bounded():
     text = error_text(OSError("x" * 190 + "s3cr3t-t0ken-of-accounts" + "y" * 5000))
     assert "s3cr3t" not in text
     assert len(text) < 250
+
+
+def power(number, begin, path):
+    events = fault("power", begin, begin + 500, f"f{number}", targets=["n1"])
+    report = {"files": [{"path": path, "lost_bytes": 5}], "caveat": "It may have called syncfs."}
+    events[1] = msgspec.structs.replace(events[1], evidence={"n1": report})
+    return events
+
+
+@pytest.mark.parametrize(
+    ("error", "blamed", "file"),
+    [
+        ("no usable snapshots", "f1", "state.bin"),
+        ("vote.json is empty", "f2", "vote.json"),
+        ("index out of range in data", "f3", None),
+    ],
+)
+def test_of_several_power_failures_the_one_whose_file_the_error_names_is_blamed(error, blamed, file):
+    paths = {1000: "data/snapshots/state.bin", 3000: "data/vote.json", 8000: "data/log.db", 9500: "data/vote.json"}
+    events = [power(number, *each) for number, each in enumerate(paths.items(), 1)]
+    [found] = headlines(crashed([f"[ERROR] {error}"], events=events)[0])
+    assert [claim.fault for claim in found.cause if claim.fault] == [blamed]
+    assert file in found.cause_text if file else "bytes" not in found.cause_text
+    assert bool(found.caveats) == bool(file)
+    assert "f4" not in [event.fault for event in found.events]
+
+
+def test_the_exception_before_an_exit_identifies_the_crash_and_old_patterns_still_match():
+    def log(level, reason):
+        trace = ["java.lang.RuntimeException: cannot start", f"Caused by: java.io.IOException: {reason}"]
+        return [f"{level} Main - giving up", *trace, "\tat a.Store.load(Store.java:9)", "ERROR Main - Exiting"]
+
+    verdict, evidence = crashed(log("ERROR", "no snapshot"), log("ERROR", "bad epoch"), log("WARN", "handled"))
+    sites = [each["site"].partition(" at ")[0] for each in verdict["failures"]]
+    assert sites == ["java.io.IOException: no snapshot", "java.io.IOException: bad epoch", "Main - Exiting"]
+    expected = with_expected(verdict, ["node failed containing code 1. It logged: Main - Exiting"], "raft", evidence)
+    assert all(each["expected"] for each in expected["anomalies"])
+
+
+def test_an_account_has_the_faults_in_effect_on_the_suspect_and_none_after_the_anomaly():
+    noise = [fault("pause", 1000 * k, 1000 * k + 100, f"f{k}", targets=["n2"]) for k in range(2, 150)]
+    clock = fault("clock", 500, None, "f1", targets=["n1"], offset_s=-9.0)
+    later = fault("kill", 90_600, 91_000, "f200", targets=["n1"])
+    [found] = headlines(explained("counter", [op(90_400, 90_500, "read", 7), clock, later, *noise]))
+    assert "n1 had its clock 9.0 s behind" in found.cause_text
+    assert [event.fault for event in found.events] == ["f1", None]

@@ -77,10 +77,10 @@ CASES = [
     # Faults that merely coincide explain nothing, but they are never denied.
     ("lost", [ADD, MISSED], STEADY, "", "No fault was active, and none had been injected"),
     ("lost", [ADD, MISSED, hit("kill", 100, 200, "n1")], STEADY, "", "the last, #1 kill n1, ended 880 ms earlier"),
-    ("lost", [ADD, MISSED, hit("kill", 1000, 2000, "n4")], STEADY, "", "between these operations: #1 kill n4"),
-    ("lost", [ADD, MISSED, isolated("n1", 1000, 5000)], STEADY, "", "n1 served the add while partitioned"),
-    ("lost-element", [ADD, MISSED, hit("kill", 8000, 8500, "n2")], STEADY, "", "#1 kill n2"),
-    ("stale-read", [WRITE, STALE, hit("kill", 1500, 5000, "n1")], STEADY, "", "#1 kill n1"),
+    ("lost", [ADD, MISSED, hit("kill", 1000, 2000, "n4")], STEADY, "", "n4 was stopped (#1 kill)"),
+    ("lost", [ADD, MISSED, isolated("n1", 1000, 5000)], STEADY, "", "At 1.0 s, n1 was cut off"),
+    ("lost-element", [ADD, MISSED, hit("kill", 8000, 8500, "n2")], STEADY, "", "n2 was stopped (#1 kill)"),
+    ("stale-read", [WRITE, STALE, hit("kill", 1500, 5000, "n1")], STEADY, "", "n1 was stopped (#1 kill)"),
 ]
 
 
@@ -121,10 +121,9 @@ def test_one_circumstance_is_one_failure_that_matches_its_old_signatures():
     assert len(old) == 2
     assert all(map(group.matches, old))
     assert {*group.symptoms} == {each.primary for each in old}
-    assert group.cause.partition(". Most unusual")[0].endswith(
-        "All 3 lost writes were acknowledged on n1 between 1.1 s and 2.5 s"
-    )
-    assert "5.0 s n1 logged: Starting rollback" in summary(after, width=200)
+    assert group.brief.endswith("(at least 3 lost writes)")
+    assert after["cause"]["text"].endswith("All 3 lost writes were acknowledged on n1 between 1.1 s and 2.5 s")
+    assert "5.00 s n1 logged: Starting rollback" in summary(after, width=200)
     assert "pinged" not in summary(after, width=200), "it also logs that without faults"
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from raftstorm.checkers.events import Event
 from raftstorm.results.analysis.cause.analysis import unknown
-from raftstorm.results.analysis.cause.log_messages import unusual_lines
+from raftstorm.results.analysis.cause.log_messages import ROLE_CHANGE, last_line, logs_of
 from tests.results.cause.story import done, fault, story
 
 BASE_NS = 1_700_000_000 * 10**9
@@ -28,13 +28,14 @@ def why(log: str, *others: list[Event], **options: str) -> str:
         '{"level":"warn","ts":"2023-11-14T22:13:21.900Z","msg":"r1 is slow"}',
         "[41] 2023/11/14 22:13:21.900000 [WRN] r1 is slow",
         "2023-11-14 22:13:21,900 n1 ERROR: r1 is slow",
+        "2023-11-14 22:13:21.900000+00:00 [warning] <0.581.0> r1 is slow",
     ],
-    ids=["etcd", "nats", "python"],
+    ids=["etcd", "nats", "python", "erlang"],
 )
 def test_last_warning_before_the_response_is_quoted(line: str) -> None:
     later, fine = line.replace(":21", ":23").replace("slow", "full"), line.replace("warn", "info").replace("WRN", "INF")
     log = "\n".join([line.replace(":21", ":19"), line, fine.replace("ERROR", "INFO").replace("slow", "fine"), later])
-    assert why(log).endswith(". n1 logged at that time: r1 is slow")
+    assert ". At 1.9 s, n1 logged: r1 is slow." in why(log)
     assert "logged" not in why(log.replace("r1", "r12")), "about something else"
     assert "logged" not in why(later), "after the answer"
     assert "logged" not in why(log, fault("clock", 100, 300)), "its time is unknown"
@@ -49,21 +50,38 @@ def test_unrecognized_logs_are_ignored(log: str) -> None:
 def test_a_skewed_node_is_quoted_at_the_true_time() -> None:
     jump = fault("clock", 100, 5000, targets=["n1"], offset_s=-60.0)
     log = "2023-11-14 22:13:19,000 INFO: started\n2023-11-14 22:12:21,900 ERROR: r1 is slow"
-    assert why(log, jump).endswith("logged at that time: r1 is slow")
+    assert "At 1.9 s, n1 logged: r1 is slow" in why(log, jump)
     assert "logged" not in why("2023-11-14 22:13:21,900 ERROR: r1 is slow", jump)
 
 
 def test_sidecars_and_other_tiers_are_quoted_on_roles() -> None:
     evidence = story([done(1900, 2000, "read", 5, index=3)])
     topology = [{"name": name, "role": "store" if name == "n5" else "database"} for name in evidence.nodes]
-    messages = {"n1": "restarting", "n2": "new leader", "n5": "became leader", "watcher": "-sdown master main"}
+    messages = {"n1": "restarting", "n2": "became leader", "n5": "became leader", "watcher": "+switch-master main"}
     messages |= {"n1/agent": "demoting self", "n2/agent": "promoting self", "dashboard": "page served"}
     logs = {name: f"1:X 14 Nov 2023 22:13:22.000 # {text}" for name, text in messages.items()}
     run = {**evidence.run, "wall_base_ns": BASE_NS, "topology": topology}
 
-    def quoted(*names: str) -> set[tuple[str | None, str]]:
-        found = replace(evidence, run=run, logs={name: logs[name] for name in names})
-        return {(line.node, line.text) for _, line in unusual_lines({"n1": (19 * 10**8, 3 * 10**9)}, found)}
+    found = replace(evidence, run=run, logs=logs)
+    quoted = {log for log in logs_of("n1", found) if last_line([log], ROLE_CHANGE, 0, 3 * 10**9, found)}
+    assert quoted == {"n5", "n1/agent", "watcher"}
 
-    assert quoted(*logs) == {("n1", "restarting"), ("n5", "became leader"), ("n1/agent", "demoting self")}
-    assert quoted("watcher", "dashboard", "n2") == {("watcher", "-sdown master main")}
+
+def test_an_election_takes_its_time_from_the_log_where_polls_lag() -> None:
+    evidence = story([done(1900, 2000, "read", 5, index=3), fault("pause", 1000, 3000, targets=["n2"])])
+    seen = [(500, "n2", "leader", 1), (1800, "n1", "follower", 1), (2300, "n1", "leader", 2)]
+    polls = [{"time": time * 10**6, "node": node, "role": role, "term": term} for time, node, role, term in seen]
+    logs = {"n1": "2023-11-14 22:13:21.980 [INFO] entering leader state"}
+    evidence = replace(evidence, run={**evidence.run, "wall_base_ns": BASE_NS}, logs=logs, statuses=polls)
+    assert unknown(evidence.operations, evidence).text == (
+        "n1 served the read of r1 at 2.0 s, 20 ms after it became leader. "
+        "At 1.0 s, n2 was paused until 3.0 s (#1 pause)"
+    )
+
+
+def test_the_only_known_group_need_not_hold_the_key() -> None:
+    evidence = story([done(1900, 2000, "read", 5, index=3)])
+    polls = [{"time": 0, "node": "n2", "role": "follower", "groups": {"metadata": {"role": "leader"}}}]
+    evidence = replace(evidence, statuses=polls)
+    assert evidence.leaderships
+    assert not evidence.about(evidence.operations).leaderships

@@ -15,7 +15,7 @@ const Tracks = (() => {
           if (lanes[k] >= shown || right < pen.left || left > pen.right) return;
           const y = top + lanes[k] * LANE + 1, wide = Math.max(right - left, 1.5), [from, to] = item.sure ?? [item.from, item.to];
           const solid = Math.min(Math.max(pen.x(from), left), right), end = Math.max(Math.min(pen.x(to), right), solid);
-          if (wide < 4) pen.box(item.tone, left, y, wide, LANE - 3, 0.45);
+          if (wide < 16) pen.box(item.tone, left, y, wide, LANE - 3, 0.7);
           else {
             pen.box(item.tone, solid, y, end - solid, LANE - 3, 0.45);
             for (const [begin, stop] of [[left, solid], [end, right]]) if (stop - begin > 1) pen.hatched(item.tone, begin, y, stop - begin, LANE - 3);
@@ -35,8 +35,9 @@ const Tracks = (() => {
   function nodes(names, roles, title = "") {
     const ROW = 14, tones = { leader: "valid", candidate: "info", "pre-candidate": "info" }, heading = title ? ROW + 2 : 0;
     return {
-      name: title, height: heading + names.length * ROW,
+      name: "", height: heading + names.length * ROW,
       draw(pen, top) {
+        pen.text(title, pen.left + 4, top + 11, { tone: "ink", room: pen.right - pen.left });
         top += heading;
         names.forEach((name, k) => pen.text(name, pen.left - 8, top + k * ROW + 11, { align: "right", room: pen.left - 10 }));
         for (const [node, from, to, role, term] of roles) {
