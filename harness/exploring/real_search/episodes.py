@@ -24,8 +24,6 @@ from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, HEALED
 ARMING_S: Final = 0.2
 """A trigger needs about this long until it watches every node."""
 BRIEF_S: Final = 0.05
-ERROR_S: Final = 0.3
-"""A server gets this long to react to a disk error before it is restarted."""
 TIMERS_S: Final = 3.0
 """This outlasts a short lease or session."""
 RECOVERY_STRIKES: Final = 2
@@ -125,6 +123,13 @@ def _late_delivery(scene: Scene) -> Steps:
     return [hold, scene.timing.outage_s, scene.timing.served, Heal(hold), *_failover(scene, scene.any_outage("leader"))]
 
 
+def _stall_and_isolate(scene: Scene) -> Steps:
+    """A leader that is waiting for its disk may not get to step down."""
+    seconds = scene.timing.outage_s
+    stall = strike("disk sync *", "stall", seconds + 0.5, node="leader")
+    return [trigger(stall, strike(APPLIED, "isolate", seconds)), scene.timing.fired]
+
+
 def _second_failover(scene: Scene) -> Steps:
     first: Steps = [ISOLATE_LEADER, scene.timing.elected, Heal(ISOLATE_LEADER)]
     return [*first, *_failover(scene, scene.any_outage("leader"))]
@@ -160,7 +165,7 @@ def _power_off_in_turn(scene: Scene) -> Steps:
 def _failed_sync(scene: Scene) -> Steps:
     """The restarted server reads data that is only in the page cache, and loses it in the power failure."""
     strikes = trigger(
-        strike("disk sync *", "eio", ERROR_S),
+        strike("disk sync *", "eio"),
         strike(HEALED, "kill"),
         strike(HEALED, "power", after=scene.timing.outage_s),
     )
@@ -201,13 +206,13 @@ TABLE: Final = (
     Row(COMPANION, "skew the followers' clocks and isolate the leader",
         lambda s: _failover(s, _skew(s, "followers"), ISOLATE_LEADER)),
     Row(COMPANION, "isolate the leader and set the clocks back",
-        lambda s: _failover(s, ISOLATE_LEADER, Fault("clock", "jump-back-all"))),
+        lambda s: [ISOLATE_LEADER, Fault("clock", "jump-back-all"), s.timing.served]),
     Row(COMPANION, "slow the followers' disks and isolate the leader",
         lambda s: _failover(s, exact("disk", nodes=s.followers, shape="slow", sync_s=0.03), ISOLATE_LEADER)),
     Row(COMPANION, "lose responses and take the leader away",
         lambda s: _failover(s, Fault("client-network", "drop-responses-all"), s.any_outage("leader"))),
 
-    Row(DELAY, "stall the leader's disk and isolate it", lambda s: _failover(s, STALL_LEADER, ISOLATE_LEADER)),
+    Row(DELAY, "stall the leader's disk and isolate it", _stall_and_isolate),
     Row(DELAY, "deliver the leader's messages late", _late_delivery),
     Row(DELAY, "deliver the leader's messages after a failover",
         lambda s: _failover(s, _hold_connection(s), s.any_outage("leader"))),
@@ -247,7 +252,7 @@ def single_fault(kind: str, scene: Scene, role: str | None = None) -> Steps:
 
 
 def _with_failover(kind: str, scene: Scene) -> Steps:
-    return [scene.any_outage("leader"), *single_fault(kind, scene), scene.timing.failed_over]
+    return [scene.any_outage("leader"), *single_fault(kind, scene), scene.timing.served]
 
 
 def _rows_of_kinds(space: SearchSpace) -> Iterator[Row]:

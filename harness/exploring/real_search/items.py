@@ -18,7 +18,6 @@ from raftstorm.harness.execution.crash_points import UNSYNCED, unsynced_things
 from raftstorm.harness.exploring.real_search.episodes import (
     ARMING_S,
     BRIEF_S,
-    ERROR_S,
     Scene,
     single_fault,
     strike,
@@ -197,9 +196,9 @@ def _trigger(target: Target, scene: Scene, **keys: Any) -> Fault:
     elif scene.rng.random() < 0.5:
         keys["after"] = round(log_uniform(scene.rng, *DELAY_S), 4)
     if item.action in DISK_ERRORS:
-        # What a server has made of an error shows when it next reads its files.
+        # What a server has made of an error shows when it next reads its files, unless it has replaced them.
         restart = [strike(HEALED, "kill")] if "kill" in scene.space.actions else []
-        return trigger(strike(event, item.action, ERROR_S, **keys), *restart)
+        return trigger(strike(event, item.action, **keys), *restart)
     return trigger(
         strike(event, item.action, scene.timing.outage_s if item.action in LASTING_ACTIONS else BRIEF_S, **keys)
     )

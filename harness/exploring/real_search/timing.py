@@ -120,8 +120,7 @@ def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timin
     alike = (same or [run.reach for run in runs])[-RECENT_RUNS:]
     failover_s = DEFAULT_FAILOVER_S
     if measured_s := [each for run in alike for each in run.failovers_s]:
-        # A graceful stop hands the leadership over at once, so the typical time is above the median.
-        failover_s = max(MIN_FAILOVER_S, sorted(measured_s)[len(measured_s) * 2 // 3])
+        failover_s = max(MIN_FAILOVER_S, median_high(measured_s))
         failover_s *= 1 if same else UNMEASURED_FACTOR
     timeout_s = round(1.0 + 2.5 * failover_s, 3)
     return Timing(
