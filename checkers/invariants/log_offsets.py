@@ -28,7 +28,7 @@ from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.findings import Findings
-from raftstorm.checkers.operations.canonical_json import canonical, from_canonical
+from raftstorm.checkers.operations.canonical_json import canonical, canonical_list, from_canonical
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
@@ -71,7 +71,7 @@ class LogOffsets:
                 elif op.f == "poll":
                     log.add_poll(op, op.invoke.value, op.value)
                 elif op.f == "read":
-                    log.seen.update(map(canonical, op.value))
+                    log.seen.update(canonical_list(op.value))
                 elif op.f == "fetch-offset":
                     log.fetches.append(op)
             yield log

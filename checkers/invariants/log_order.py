@@ -18,7 +18,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
-from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.canonical_json import canonical, canonical_list
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
@@ -54,7 +54,7 @@ class LogOrder:
             if not reads:
                 continue
             longest = max(reads, key=lambda op: len(op.value))
-            order = [canonical(one) for one in longest.value]
+            order = canonical_list(longest.value)
             for op in reads:
                 budget.spend()
                 if op is not longest:
@@ -75,7 +75,7 @@ class LogOrder:
 
 
 def _compare(key: str | None, op: Operation, longest: Operation, order: list[Hashable], findings: Findings) -> None:
-    own = [canonical(one) for one in op.value]
+    own = canonical_list(op.value)
     if own == order[: len(own)]:
         return
     position = next(position for position, (one, other) in enumerate(zip(own, order, strict=False)) if one != other)

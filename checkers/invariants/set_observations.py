@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.canonical_json import canonical, canonical_list
 
 Numbers = NDArray[np.int64]
 Scope = slice | Numbers
@@ -94,8 +94,8 @@ class SetObservations:
         number = self.numbers[canonical(op.value)]
         since = self._present_since if op.f == "add" else self._absent_since
         since[number] = max(since[number], op.invoked)
-        if op.f == "add":
-            self._mark_known(np.array([number]), op)
+        if op.f == "add" and self.known[number] == PENDING:
+            self.known[number], self.known_ns[number] = op.returned, op.done_ns
 
     def _mark_known(self, numbers: Numbers, op: Operation) -> None:
         assert op.completion is not None
@@ -124,7 +124,7 @@ class SetObservations:
 
     def _seen(self, op: Operation, elements: Sequence[Any]) -> Numbers:
         """Returns the ids of the elements that a read returned, and records unexpected and duplicate elements."""
-        names = elements if set(map(type, elements)) <= {int, str} else list(map(canonical, elements))
+        names = canonical_list(elements)
         numbers = np.fromiter(map(self.numbers.get, names, repeat(NEVER)), np.int64, len(names))
         if len(set(names)) < len(names):
             self.repeated.append(op)

@@ -7,7 +7,7 @@ Python's equality treats `True` as `1` and cannot hash lists or dicts. These for
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 from typing import Any
 
 
@@ -28,6 +28,11 @@ def canonical(value: Any) -> Hashable:
     if kind is dict:
         return ("object", *sorted((name, canonical(member)) for name, member in value.items()))
     raise TypeError(f"{value!r} is not a JSON value")
+
+
+def canonical_list(values: Sequence[Any]) -> list[Hashable]:
+    """Returns the canonical form of each value, without a call for each in the usual case."""
+    return list(values if {*map(type, values)} <= {int, str} else map(canonical, values))
 
 
 def is_integer(value: object) -> bool:
