@@ -9,6 +9,7 @@ from raftstorm.checkers.catalog.custom_check import FunctionChecker
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.consistency.checker import ReadConsistency
 from raftstorm.checkers.consistency.levels import Level
+from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants import Availability
@@ -22,11 +23,13 @@ from raftstorm.results.analysis.failure_signature import Failure, failure_groups
 from raftstorm.results.analysis.read_consistency import stale_reads
 from raftstorm.results.model.run_data import RunData, from_history, load_run
 from raftstorm.results.storage.recorded_cluster import display_names, system_name
-from raftstorm.results.storage.stored_verdict import CheckerResult, decode_verdict
+from raftstorm.results.storage.stored_verdict import Availability as StoredAvailability
+from raftstorm.results.storage.stored_verdict import CheckerResult, Failover, decode_verdict
+from raftstorm.results.views.availability_text import failover_text
 from raftstorm.results.views.formatting import guarantee
 from raftstorm.results.views.report.page import page
 from raftstorm.results.views.summary import summary
-from tests.results.cause.story import MS, NODES, done, isolated, story
+from tests.results.cause.story import MS, NODES, done, fault, isolated, replaced, story
 from tests.results.cause.test_circumstances import ADD, MISSED, STEADY, hit, run_with, verdict_of
 
 CUT_OFF = isolated("n1", 1000, 5000)
@@ -226,3 +229,20 @@ def test_systems_with_the_same_class_name_stay_distinct():
 def test_a_server_that_keeps_crashing_is_no_harness_error(tmp_path, fields, note):
     (tmp_path / "run.json").write_bytes(msgspec.json.encode({"trouble": "It ended.", **fields}))
     assert note in load_run(tmp_path).missing
+
+
+def test_the_median_of_two_failovers_lies_between_them():
+    failovers = [Failover(fault="f1", failover_ms=9200), Failover(fault="f2", failover_ms=20800)]
+    assert failover_text(StoredAvailability(failovers=failovers)).startswith("median 15.0")
+
+
+def test_a_run_that_its_faults_starved_is_not_called_too_short():
+    def reason(*faults):
+        writes = [done(time, time + 900, "write", time, index=None) for time in range(1000, 30_000, 1000)]
+        failed = [(call, msgspec.structs.replace(end, type=EventType.FAIL, error="timeout")) for call, end in writes]
+        events = sorted((event for each in (*failed, *faults) for event in each), key=lambda event: event.time)
+        history = History([replaced(event, index) for index, event in enumerate(events)])
+        return FaultCoverage().check(Recording(history, requested_faults=("pause",)), Budget()).reason
+
+    assert reason() == "no pause was started: the run was too short"
+    assert "after earlier faults, no write succeeded for 28" in reason(fault("kill", 500, 900, targets=["n1"]))

@@ -19,9 +19,8 @@ from raftstorm.harness.exploring.real_shrink.search import GUESS_ROUNDS, RealShr
 
 TRIAL_S: Final = 25.0
 """The first trials repeat their episodes for at most this long. Each further round doubles that."""
-ATTEMPTS: Final = 2
-MARGIN: Final = 1.25
-"""A subset gets more time than the trial that failed, which may have been lucky."""
+LENGTHS: Final = (1, 3)
+"""A subset gets a trial as long as the one that failed, and then a longer one, since that may have been lucky."""
 MIN_REPEATS: Final = 3
 REDUCTION: Final = 4
 MAX_DOUBLINGS: Final = 4
@@ -71,23 +70,23 @@ class EpisodeShrinker(RealShrinker):
     def _remove_kinds(self) -> None:
         self.progress.begin("reducing faults")
         episodes, found = self.recording.episodes, self._best
-        seconds = self._length_s(found) * MARGIN
+        seconds = self._length_s(found)
         suspects = [position for position in self.recording.suspect_episodes() if position in found.episodes]
 
-        def first_failing(subsets: Iterable[Sequence[int]]) -> int | None:
-            candidates = [self._filling(positions, seconds) for positions in subsets]
-            due = [each for attempt in range(ATTEMPTS) for each in candidates if len(self._outcomes[each]) <= attempt]
+        def first_failing(subsets: Sequence[Sequence[int]]) -> int | None:
+            candidates = [self._filling(positions, factor * seconds) for factor in LENGTHS for positions in subsets]
+            due = [each for each in candidates if not self._outcomes[each]]
             if (failing := self._first_failure(due, reserve=1)) is None:
                 return None
             self._accept(failing)
-            return candidates.index(failing)
+            return candidates.index(failing) % len(subsets)
 
         def of_kinds(kinds: Sequence[str]) -> list[int]:
             return [position for position in suspects if episodes[position].kind in kinds]
 
         # The first half is removed first, so the likeliest kinds go last.
         kinds = [*dict.fromkeys(episodes[position].kind for position in suspects)][::-1]
-        kinds = minimize(kinds, lambda _, subsets: first_failing(map(of_kinds, subsets)), empty=False)
+        kinds = minimize(kinds, lambda _, subsets: first_failing([*map(of_kinds, subsets)]), empty=False)
         if len(self._best.episodes) > len(kinds):
             first_failing([[of_kinds([kind])[0] for kind in kinds]])
 
