@@ -32,7 +32,8 @@ PROCESSES_PER_READER: Final = 4
 """Only one in this many processes reads, because a read fetches the whole stream."""
 COMMIT_SHARE: Final = 0.15
 """The fraction of a consumer's operations that commit an offset. As many read it back."""
-FETCH_ATTEMPTS: Final = 5
+FETCH_ATTEMPTS: Final = 100
+"""With the back-off after each failure, the final read of a committed offset outlasts an election of ten seconds."""
 
 
 class StreamSession(Streams, Offsets, CommittedOffsets, Protocol):
@@ -87,12 +88,11 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
 
 
 def final_operations(options: WorkloadOptions, keys: Sequence[str]) -> Source:
-    """Reads the committed offsets, and then each stream through every node, newest first."""
+    """Reads the committed offsets, then each stream, and then each stream through every node, newest first."""
     steps: list[Source] = []
     if "commit_offset" in options.broker_operations:
         steps += [gen.until_ok(gen.phases(*[Invocation(f="fetch-offset", key=key)] * FETCH_ATTEMPTS)) for key in keys]
-    if not options.nodes:
-        return [*steps, read_by_all(options, keys)]
+    steps.append(read_by_all(options, keys))
     for key in reversed(keys):
         for node in options.nodes:
             steps.append(Invocation(f="read", key=key, read=final_mode(options), node=node))

@@ -37,6 +37,10 @@ VOTE = violation("votes-are-durable-first", 1)
 READ = violation("reads-are-confirmed", 1, "promise")
 STALL = violation("leaders-stay", 2, "liveness")
 STALE = {"checker": "register: linearizable", "kind": "stale-read", "text": "an old value"}
+TWICE = {"checker": "stream: exactly-once", "kind": "took-effect-twice", "text": "twice"}
+OFFSETS = [
+    {"checker": "stream: log-offsets", "kind": kind, "text": ""} for kind in ("duplicate-message", "lost-commit")
+]
 PANIC = "Crash freedom containing log.rs:7"
 
 
@@ -49,6 +53,7 @@ PANIC = "Crash freedom containing log.rs:7"
         ("Vote synced before response", [violation("votes-are-kept", 0.5), VOTE], [False, True]),
         ("reads-are-confirmed", [READ, STALE, STALL], [True, True, False]),
         ("register: stale read", [STALE, STALL], [True, False]),
+        ("took effect twice", [TWICE, *OFFSETS], [True, True, False]),
         ("leaders-stay", [STALL, violation("work-is-finished", 3, "quiescence")], [True, True]),
         ("leaders-stay", [STALL, violation("logs-match", 3)], [True, False]),
         ("failures-are-definite", [violation("failures-are-definite", 1, "promise"), STALL], [True, True]),

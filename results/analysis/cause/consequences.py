@@ -38,6 +38,26 @@ _DELAYS: Final = frozenset(
 )
 """Like all liveness violations, these can only delay progress."""
 _LIVENESS_KINDS: Final = ("liveness", "quiescence")
+_IN_OFFSETS: Final = {
+    "lost": (
+        "lost-message",
+        "poll-skipped",
+        "conflicting-offset",
+        "duplicate-message",
+        "send-went-back",
+        "lost-commit",
+    ),
+    "orders-differ": ("conflicting-offset", "duplicate-message", "poll-skipped"),
+    "reordered": ("send-went-back",),
+    "took-effect-twice": ("duplicate-message",),
+    "answered-differently": ("duplicate-message", "conflicting-offset", "poll-skipped"),
+}
+"""How each anomaly in the messages of a stream shows in their offsets."""
+
+
+def restates(known: Failure, other: Failure) -> bool:
+    """Returns True if the other failure is the known one as the offsets show it, which may be sooner."""
+    return other.workload == known.workload and other.kind in _IN_OFFSETS.get(known.kind, ())
 
 
 def may_cause(earlier: Failure, later: Failure) -> bool:

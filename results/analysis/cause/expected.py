@@ -15,7 +15,7 @@ import msgspec
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.servers.server_exits import QUOTED_LINES
 from raftstorm.checkers.servers.stack_traces import logged_error
-from raftstorm.results.analysis.cause.consequences import may_cause
+from raftstorm.results.analysis.cause.consequences import may_cause, restates
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, ROUNDING_NS, from_simulator
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_failures
@@ -100,7 +100,7 @@ def _follows(cause: Failure, cause_ns: int | None, failure: Failure, failure_ns:
     if failure.has_name_of(cause) or (failure_ns is None and (failure.rule == CRASH or failure.kind == NODE_FAILED)):
         return False
     is_later = (inf if failure_ns is None else failure_ns + ROUNDING_NS) >= (cause_ns or 0)
-    return is_later and may_cause(cause, failure)
+    return restates(cause, failure) or (is_later and may_cause(cause, failure))
 
 
 def _time_ns(anomaly: StoredAnomaly, evidence: Evidence) -> int | None:
