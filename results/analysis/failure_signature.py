@@ -368,7 +368,7 @@ def amount_of(anomaly: StoredAnomaly, verdict: StoredVerdict, cause: Cause | Non
     """A verdict lists only the first few anomalies, so the amount comes from a count by the checker or the cause."""
     for result in verdict.checkers:
         if result.checker == anomaly.checker and (count := result.counts.get(anomaly.kind, 0)) > 1:
-            return f" (one of {count:,})"
+            return "" if f"; {count:,} of " in anomaly.text else f" (one of {count:,})"
     burst = next((claim for claim in cause.claims if claim.count), None) if cause else None
     return f" (at least {burst.count:,} {plain(burst.fact, 40).replace('-', ' ')})" if burst else ""
 

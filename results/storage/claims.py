@@ -90,7 +90,12 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def events(self) -> tuple[Claim, ...]:
         """The most relevant events of the account, in order of time."""
-        return tuple(sorted((self.account or self.log_lines)[:MAX_EVENTS], key=lambda event: event.moment_ns))
+        return tuple(
+            sorted(
+                (self.account or self.log_lines)[:MAX_EVENTS],
+                key=lambda event: (event.moment_ns, event.fact == FAILURE),
+            )
+        )
 
 
 def cause(rule: str, claims: Sequence[Claim], anomalies: Sequence[int] = ()) -> Cause:

@@ -51,7 +51,8 @@ class CheckerResult(Struct):
     @property
     def counts(self) -> dict[str, int]:
         """How many anomalies of each kind the checker found, if it counts more than it lists."""
-        return {kind: whole(count) or 0 for kind, count in mapping(self.details.get("findings")).items()}
+        found = mapping(self.details.get("findings"))  # it also has the kinds that are allowed
+        return {anomaly.kind: whole(found.get(anomaly.kind)) or 0 for anomaly in self.anomalies}
 
     @property
     def outcome(self) -> str:

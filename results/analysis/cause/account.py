@@ -53,6 +53,8 @@ MIN_CONTEXT: Final = 2
 class Tie(IntEnum):
     CITED = auto()
     """The cause rests on the event, or the event names the key."""
+    DATA = auto()
+    """Between the operations of the anomaly, a suspect replaced its data, or most replicas lost unsynced data."""
     IN_EFFECT = auto()
     """It was the state of a suspect during an operation of the anomaly: a fault, a new role or replaced data."""
     LED_TO_STATE = auto()
@@ -128,7 +130,7 @@ def _caveats(cause: Cause, suspects: Suspects, evidence: Evidence) -> list[str]:
 def relevant_events(suspects: Suspects, evidence: Evidence, cited: Sequence[str] = ()) -> list[Relevant]:
     """Returns the events that are tied to an anomaly, the most relevant first. `cited` has ids of faults."""
     states = [each for node in suspects.periods for each in _states(node, suspects, evidence)]
-    changes = [event for tie, event in states if tie is Tie.IN_EFFECT]
+    changes = [event for tie, event in states if tie in (Tie.DATA, Tie.IN_EFFECT)]
     found = [*states, *_faults(suspects, changes, cited, evidence)]
     if suspects.events and (warning := warning_about(suspects.events, evidence)):
         found.append(Relevant(Tie.CITED, warning))
@@ -155,7 +157,7 @@ def _states(node: str, suspects: Suspects, evidence: Evidence) -> Iterator[Relev
             since = min(end, max(own.begin, rival.begin))
             yield Relevant(Tie.CITED, Claim(text=text, fact="leader", node=node, time=since, until=own.end))
     if replaced := last_line([node], REPLACED_DATA, max(begin, suspects.right_ns), end, evidence):
-        yield Relevant(Tie.IN_EFFECT, replaced)
+        yield Relevant(Tie.DATA if suspects.right_ns else Tie.IN_EFFECT, replaced)
     if not election and (role := last_line(logs_of(node, evidence), ROLE_CHANGE, end - NEAR_NS, end, evidence)):
         yield Relevant(Tie.NODE, role)
 
@@ -178,22 +180,29 @@ def _faults(
     earlier = [fault for fault in evidence.during(suspects.right_ns - NEAR_NS, suspects.end_ns) if victims(fault)]
     origins = [_origin(change, earlier, evidence) for change in changes]
     first_ns = min((event.span_ns[0] for event in suspects.events), default=suspects.end_ns)
+    replicas = {*(evidence.timelines or evidence.nodes)}
     for fault in earlier:
         nodes = victims(fault)
         hit = [node for node, period in suspects.periods.items() if node in nodes and fault.overlaps(*period)]
         if fault.id in cited or _damages_key(fault, suspects):
             tie = Tie.CITED
+        elif 0 < suspects.right_ns <= fault.from_ns and _loses_most_copies(fault, replicas):
+            tie = Tie.DATA
         elif hit and suspects.distance_ns(fault.from_ns, fault.to_ns(evidence.end_ns)) <= REPLICATION_NS:
             tie = Tie.IN_EFFECT
         elif any(fault is origin for origin in origins):
             tie = Tie.LED_TO_STATE
         elif hit:
             tie = Tie.NODE
-        elif fault.overlaps(first_ns, suspects.end_ns) and {*nodes} & {*(evidence.timelines or evidence.nodes)}:
+        elif fault.overlaps(first_ns, suspects.end_ns) and {*nodes} & replicas:
             tie = Tie.GROUP
         else:
             continue
         yield Relevant(tie, fault_event(fault, (hit or nodes)[0], evidence))
+
+
+def _loses_most_copies(fault: Fault, replicas: set[str]) -> bool:
+    return Effect.LOSES_UNSYNCED_DATA in fault.effects and 2 * len(replicas & {*victims(fault)}) > len(replicas)
 
 
 def _damages_key(fault: Fault, suspects: Suspects) -> bool:

@@ -48,7 +48,7 @@ from raftstorm.results.analysis.cause.incorrect_responses import (
     read_behind_client,
     read_index_ahead_of_state,
 )
-from raftstorm.results.analysis.cause.log_messages import BEFORE_NS, warning_about
+from raftstorm.results.analysis.cause.log_messages import BEFORE_NS
 from raftstorm.results.analysis.cause.lost_entries import Losses
 from raftstorm.results.analysis.cause.misapplied_commands import (
     aborted_but_applied,
@@ -258,8 +258,9 @@ def unknown(
         return cause(UNKNOWN, [*claims, Claim(text=". The "), *hypothesis_claims(hypothesis)])
     if not operations:
         return cause(UNKNOWN, claims)
-    if suspects.events and not evidence.traces and (warning := warning_about(suspects.events, evidence)):
-        claims.append(msgspec.structs.replace(warning, text=f". {warning.as_sentence()}"))
+    strongest = next((event for tie, event in relevant_events(suspects, evidence) if tie <= Tie.DATA), None)
+    if strongest and strongest.log_line and not evidence.traces:
+        claims.append(msgspec.structs.replace(strongest, text=f". {strongest.as_sentence()}"))
     # An anomaly may consist of reads alone, though what went wrong is the write that they disagree about.
     miss = find_miss(kind, operations, evidence)
     if miss is None:
