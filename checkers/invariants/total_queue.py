@@ -87,6 +87,7 @@ class TotalQueue:
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings = Findings()
         tally = dict.fromkeys(_COUNTS, 0)
+        undecided_key = None
         checked = 0
         lost: list[tuple[Queue, Missing]] = []
         nodes = {_node(op) for op in recording.history.operations if op.outcome is EventType.OK}
@@ -99,10 +100,14 @@ class TotalQueue:
                 queue.empty = [op for op in queue.empty if op.f == "drain"]
                 tally["again"] = tally.get("again", 0) + sum(len(takers) - 1 for takers in queue.taken.values())
             lost += [(queue, one) for one in _check(key, queue, findings, tally, allow_duplicates=self.at_least_once)]
+            if tally["unsettled"] and undecided_key is None:
+                undecided_key = key
         for queue, one in lost:
             _report_lost(findings, queue, one, len(lost), tally["enqueued"])
         guarantee = AT_LEAST_ONCE if self.at_least_once else GUARANTEE
         result = findings.result(self.name, guarantee, operations=checked, unknown=_unknown_reason(tally), **tally)
+        if undecided_key is not None:
+            result.details["undecided_key"] = undecided_key
         if warnings := [f"{text}." for text in _excuses(tally) if text != result.reason]:
             result.details["warnings"] = warnings
         return result

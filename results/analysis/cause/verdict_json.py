@@ -12,7 +12,9 @@ import msgspec
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.cause.analysis import causes
 from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.formatting import operation_claim
 from raftstorm.results.analysis.cause.hypotheses import VERBS
+from raftstorm.results.analysis.cause.log_messages import warning_about
 from raftstorm.results.analysis.cause.missed_writes import find_miss
 from raftstorm.results.analysis.failure_signature import failure_groups, signatures
 from raftstorm.results.analysis.read_consistency import stale_reads
@@ -21,6 +23,7 @@ from raftstorm.results.storage.stored_verdict import (
     AnyVerdict,
     decode_verdict,
 )
+from raftstorm.results.storage.untrusted_values import mapping, plain
 
 AROUND_NS: Final = 50_000_000
 """The margin shown before and after the claim."""
@@ -39,7 +42,20 @@ def with_causes(verdict: Mapping[str, Any], evidence: Evidence) -> dict[str, Any
     if found:
         anomalies = [_with_return(anomaly, evidence) for anomaly in verdict["anomalies"]]
         rest["anomalies"] = _with_suspected_writes(anomalies, found, evidence)
+    elif verdict.get("verdict") == Verdict.UNKNOWN and "checkers" in rest:
+        rest["checkers"] = [_with_logged_error(result, evidence) for result in rest["checkers"]]
     return with_failures(first | rest)
+
+
+def _with_logged_error(result: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
+    """Adds to a checker's reason what the servers logged about the key that it could not decide."""
+    key = mapping(result.get("details")).get("undecided_key")
+    if key is None or not (operations := evidence.on_key(key)):
+        return result
+    error = warning_about([operation_claim("", operations[-1])], evidence.about(operations[-1:]))
+    if error is None:
+        return result
+    return result | {"reason": f"{result['reason']}. This concerns {plain(key, 200)}. {error.as_sentence()}"}
 
 
 def _with_return(anomaly: dict[str, Any], evidence: Evidence) -> dict[str, Any]:

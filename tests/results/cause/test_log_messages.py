@@ -9,6 +9,7 @@ import pytest
 from raftstorm.checkers.events import Event
 from raftstorm.results.analysis.cause.analysis import unknown
 from raftstorm.results.analysis.cause.log_messages import ROLE_CHANGE, last_line, logs_of
+from raftstorm.results.analysis.cause.verdict_json import with_causes
 from tests.results.cause.story import done, fault, story
 
 BASE_NS = 1_700_000_000 * 10**9
@@ -85,3 +86,11 @@ def test_the_only_known_group_need_not_hold_the_key() -> None:
     evidence = replace(evidence, statuses=polls)
     assert evidence.leaderships
     assert not evidence.about(evidence.operations).leaderships
+
+
+def test_an_undecided_key_gets_the_error_that_names_it() -> None:
+    evidence = story([done(1900, 2000, "read", 5, index=3)])
+    log = "2023-11-14 22:13:21.800 [error] r1 failed to start\n2023-11-14 22:13:21.900 [error] r12 is slow"
+    evidence = replace(evidence, run={**evidence.run, "wall_base_ns": BASE_NS}, logs={"n1": log})
+    verdict = {"verdict": "unknown", "checkers": [{"reason": "it may remain", "details": {"undecided_key": "r1"}}]}
+    assert with_causes(verdict, evidence)["checkers"][0]["reason"].endswith("n1 logged: r1 failed to start")
