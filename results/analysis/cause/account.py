@@ -186,7 +186,7 @@ def _faults(
         hit = [node for node, period in suspects.periods.items() if node in nodes and fault.overlaps(*period)]
         if fault.id in cited or _damages_key(fault, suspects):
             tie = Tie.CITED
-        elif 0 < suspects.right_ns <= fault.from_ns and _loses_most_copies(fault, replicas):
+        elif 0 < suspects.right_ns <= (fault.confirmed_ns or 0) and _loses_most_copies(fault, replicas):
             tie = Tie.DATA
         elif hit and suspects.distance_ns(fault.from_ns, fault.to_ns(evidence.end_ns)) <= REPLICATION_NS:
             tie = Tie.IN_EFFECT
