@@ -157,7 +157,8 @@ def _states(node: str, suspects: Suspects, evidence: Evidence) -> Iterator[Relev
             since = min(end, max(own.begin, rival.begin))
             yield Relevant(Tie.CITED, Claim(text=text, fact="leader", node=node, time=since, until=own.end))
     if replaced := last_line([node], REPLACED_DATA, max(begin, suspects.right_ns), end, evidence):
-        yield Relevant(Tie.DATA if suspects.right_ns else Tie.IN_EFFECT, replaced)
+        is_between = suspects.right_ns or end - replaced.moment_ns <= REPLICATION_NS
+        yield Relevant(Tie.DATA if is_between else Tie.IN_EFFECT, replaced)
     if not election and (role := last_line(logs_of(node, evidence), ROLE_CHANGE, end - NEAR_NS, end, evidence)):
         yield Relevant(Tie.NODE, role)
 
