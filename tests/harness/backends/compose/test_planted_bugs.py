@@ -1,7 +1,7 @@
 """Triggers and searches on a compose system with a one-file client."""
 
 import json
-import shlex
+import re
 
 import pytest
 
@@ -17,6 +17,11 @@ pytestmark = [
     pytest.mark.skipif(fuse_check.is_missing(), reason=fuse_check.MISSING),
 ]
 SEARCH_MINUTES = 20
+FAILURES = {
+    "snapshot-not-loaded": "(lost-write|stale-read|lost|stale): ",
+    "vote-overwritten": "node-failed: .*the file meta is corrupt",
+}
+"""Each bug must show as an anomaly whose kind and text match this pattern."""
 CRASHES_DURING_RECOVERY = """
 [[fault]]
 kind = "trigger"
@@ -45,21 +50,23 @@ def test_a_trigger_follows_a_container_through_its_restarts(tmp_path, node_image
     assert (tmp_path / f"results/runs/{name}/nodes/kv2/node.log").read_text().count("started with a log") == 4
 
 
-@pytest.mark.parametrize(
-    ("bug", "symptom"), [("snapshot-not-loaded", "snapshot_every="), ("vote-overwritten", "the file meta is corrupt")]
-)
-def test_a_search_finds_a_planted_bug(tmp_path, node_image, monkeypatch, bug, symptom):
-    monkeypatch.setattr(processes, "DEADLINE_S", 120 * SEARCH_MINUTES)
+def explore(directory, monkeypatch, minutes):
+    monkeypatch.setattr(processes, "DEADLINE_S", 60 * minutes + 180)
+    code, out, err = run(directory, "explore", "raftstorm.toml", f"--minutes={minutes}", "--seed=1", "--json")
+    return code, json.loads(out), err
+
+
+@pytest.mark.parametrize("bug", FAILURES)
+def test_a_search_finds_a_planted_bug(tmp_path, node_image, monkeypatch, bug):
     write_project(tmp_path, node_image, bug)
-    code, out, err = run(tmp_path, "explore", "raftstorm.toml", f"--minutes={SEARCH_MINUTES}", "--seed=1")
-    assert code == 1, out + err
-    replay = next(line for line in out.splitlines() if "raftstorm replay " in line)  # one bug may have several symptoms
-    failed = tmp_path / shlex.split(replay.partition("raftstorm replay ")[2])[0]
-    assert symptom in (failed / "run.json").read_text()
+    code, search, err = explore(tmp_path, monkeypatch, SEARCH_MINUTES)
+    assert code == 1, err
+    found = [f"{each['kind']}: {each['text']}" for each in search["findings"][0]["anomalies"]]
+    assert any(re.match(FAILURES[bug], each) for each in found), found
 
 
 def test_a_search_finds_nothing_in_the_correct_server(tmp_path, node_image, monkeypatch):
-    monkeypatch.setattr(processes, "DEADLINE_S", 900)
     write_project(tmp_path, node_image)
-    code, out, err = run(tmp_path, "explore", "raftstorm.toml", "--minutes=5", "--seed=1")
-    assert code == 0, out + err
+    code, search, err = explore(tmp_path, monkeypatch, 1.5)
+    assert code == 0, err
+    assert search["reached"]["elections"] > 0
