@@ -7,6 +7,7 @@ appends their directory. This module is outside the harness so that the pytest p
 
 from __future__ import annotations
 
+import signal
 import subprocess
 import sys
 from collections.abc import Callable, Sequence
@@ -23,7 +24,9 @@ def python_argv(*arguments: str) -> list[str]:
     return [sys.executable, SAFE_PATH, *arguments]
 
 
-def process_pool(workers: int, initializer: Callable[[], object], preload: Sequence[str] = ()) -> ProcessPoolExecutor:
+def process_pool(
+    workers: int, initializer: Callable[[], object], preload: Sequence[str] = (), *, survive_sigterm: bool = False
+) -> ProcessPoolExecutor:
     """Returns a pool whose workers are forked from a server that has imported the modules in `preload`."""
     from concurrent.futures import ProcessPoolExecutor
     from multiprocessing import get_context, util
@@ -34,7 +37,28 @@ def process_pool(workers: int, initializer: Callable[[], object], preload: Seque
     context = get_context("forkserver")
     if preload:
         context.set_forkserver_preload([*preload])
-    return ProcessPoolExecutor(workers, mp_context=context, initializer=initializer)
+    if survive_sigterm:
+        _start_fork_server_with_sigterm_blocked()
+    return ProcessPoolExecutor(workers, mp_context=context, initializer=_initialize_worker, initargs=(initializer,))
+
+
+def _start_fork_server_with_sigterm_blocked() -> None:
+    """Keeps a signal to the whole process group from killing the server, which still exits with its last client.
+
+    Its workers would count as dead, and be abandoned before they had removed their clusters."""
+    from multiprocessing import forkserver, resource_tracker
+
+    resource_tracker.ensure_running()  # this unblocks the signal, so it must come first
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+    try:
+        forkserver.ensure_running()
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
+def _initialize_worker(initializer: Callable[[], object]) -> None:
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+    initializer()
 
 
 def _helper_flags() -> list[str]:

@@ -98,7 +98,7 @@ class ProcessExecutor(ThreadExecutor):
 
 
 def _create_worker() -> ProcessPoolExecutor:
-    return process_pool(1, _initialize_worker, PRELOADED)
+    return process_pool(1, _initialize_worker, PRELOADED, survive_sigterm=True)
 
 
 def _initialize_worker() -> None:

@@ -136,7 +136,9 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
             results = [excuse_slow_recovery(result) for result in results]
         if unrecovered := check_final_recovery(recording, stored.experiment.longest_recovery, overloaded=overloaded):
             results.append(unrecovered)
-    results += incomplete_run_results(metadata.trouble, metadata.interrupted)
+    incomplete = incomplete_run_results(metadata.trouble, metadata.interrupted)
+    # A search prints only the first reason, and the others follow from an accident.
+    results = [*incomplete, *results] if accident else [*results, *incomplete]
     if missing is not None:
         results.append(missing)
     return results

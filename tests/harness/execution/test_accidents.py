@@ -63,7 +63,7 @@ def test_only_violations_before_the_death_of_a_helper_count(tmp_path, name, modu
     wait(lambda: lines(tmp_path / f"results/runs/{name}/history.jsonl") > (500 if corrupts else 20), "events", process)
     kill_helper(name, module)
     code, out, err = finish(process)
-    assert (code, reason in out) == (1 if corrupts else 2, True), err
+    assert (code, reason in json.loads(out)["checkers"][0]["reason"]) == (1 if corrupts else 2, True), err
     assert "node-failed" not in [anomaly["kind"] for anomaly in json.loads(out)["anomalies"]]
     assert processes_of(name) == {}
 

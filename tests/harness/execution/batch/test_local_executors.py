@@ -60,6 +60,17 @@ def test_workers_exit_with_their_parent() -> None:
         time.sleep(0.05)
 
 
+def terminate_fork_server(trial: Trial) -> bool:
+    os.kill(os.getppid(), signal.SIGTERM)
+    time.sleep(0.2)
+    return signal.SIGTERM in signal.pthread_sigmask(signal.SIG_BLOCK, [])
+
+
+def test_sigterm_reaches_workers_but_not_their_fork_server() -> None:
+    program = OWNER.replace("pid_or_crash", "terminate_fork_server").replace("time.sleep(60)", "")
+    assert subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True) == "False\n"
+
+
 def _is_running(pid: int) -> bool:
     try:
         with open(f"/proc/{pid}/stat") as file:
