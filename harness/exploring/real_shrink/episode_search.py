@@ -18,7 +18,7 @@ from raftstorm.harness.exploring.real_shrink.candidate import Candidate, whole_r
 from raftstorm.harness.exploring.real_shrink.search import GUESS_ROUNDS, RealShrinker
 
 TRIAL_S: Final = 25.0
-"""The first trials repeat their episodes for at most this long. Each further round doubles that."""
+"""The first trials repeat their episodes for about this long. Each further round doubles that."""
 LENGTHS: Final = (1, 3)
 """A subset gets a trial as long as the one that failed, and then a longer one, since that may have been lucky."""
 MIN_REPEATS: Final = 3
@@ -51,15 +51,25 @@ class EpisodeShrinker(RealShrinker):
             likeliest.setdefault(episodes[position].kind, position)
         first, *others = likeliest.values()
         whole = whole_run(self.recording)
+        other_workloads = frozenset(each for each in self.recording.settings if each.key == "workload")
         for attempt in range(GUESS_ROUNDS):
-            seconds = min(TRIAL_S, self.recording.length_s) * 2**attempt
+            seconds = TRIAL_S * 2**attempt
             alone = self._filling([first], seconds)
-            yield alone
+            # Other workloads take requests from the one that shows the failure, and long episodes take time.
+            focused = replace(self._filling([self._quickest_like(first)], seconds), removed=other_workloads)
+            yield from dict.fromkeys([focused, alone])
             if self.recording.pinned_episode(first) != episodes[first]:
                 yield replace(alone, pinned=True)
             for positions in dict.fromkeys([(first, *others[:1]), (first, *others[:3])]):
                 yield self._filling(positions, seconds)
             yield whole
+
+    def _quickest_like(self, position: int) -> int:
+        """Returns the episode with the same faults that holds them for the shortest time."""
+        episodes = self.recording.episodes
+        faults = [[(each.kind, each.variant, each.exact) for each in episode.faults] for episode in episodes]
+        alike = [other for other in range(len(episodes)) if faults[other] == faults[position]]
+        return min([position, *alike], key=lambda each: round(episodes[each].length_s))
 
     def _filling(self, positions: Iterable[int], seconds: float) -> Candidate:
         """Repeats some episodes, in their recorded order, for about this long."""

@@ -187,7 +187,8 @@ class RealShrinker:
                     return index
             return None
 
-        minimize(self.recording.settings, lambda _, subsets: first_failing(subsets))
+        remaining = [each for each in self.recording.settings if each not in self._best.removed]
+        minimize(remaining, lambda _, subsets: first_failing(subsets))
 
     def _remove_faults(self) -> None:
         self.progress.begin("reducing faults")
