@@ -50,7 +50,7 @@ class Option(NamedTuple):
     meaning: str
     """A clause that says when it is the right one."""
     lenient: bool = False
-    """True if the history is valid with this option whenever it is with the choice's first."""
+    """True if a pass with the choice's first option stands, so that this one is tried only to explain an anomaly."""
     likeliest: bool = False
 
 

@@ -102,15 +102,22 @@ class _Comparison:
     def _ask(self, differing: Reading) -> str:
         """Asks about one choice in which the reading differs. An answer's verdict is stated if nothing else is open."""
         at = next(at for at, position in enumerate(differing) if position)
-        choice, answers = self._choices[at], []
+        choice, answers, is_last = self._choices[at], [], True
         for position, option in enumerate(choice.options):
             ranges = [[position] if each is choice else [*range(len(each.options))] for each in self._choices]
             verdicts = {*map(self._verdict, islice(_nearest_first(ranges), MAX_READINGS // 2))} - {None}
             is_settled = len(verdicts) == 1 and prod(map(len, ranges)) <= MAX_READINGS // 2
             if verdicts:
+                is_last = is_last and is_settled
                 outcome = f" ({verdicts.pop()})" if is_settled else ""
                 answers.append(f"{self._readings.option(*option.entries)} if {option.meaning}{outcome}")
-        return f"the verdict depends on {choice.subject}: pass {', or '.join(answers)}"
+        if is_last or (first := self._verdicts[self._first]) is Verdict.UNKNOWN:
+            return f"the verdict depends on {choice.subject}: pass {', or '.join(answers)}"
+        complete = self._readings.option(*self._entries(self._first))
+        return (
+            f"the verdict depends on {choice.subject}, among other choices: pass {complete} if all of that is right "
+            f"({first}); to settle only this choice, pass {', or '.join(answers)}"
+        )
 
     def _entries(self, reading: Reading) -> list[str]:
         options = (choice.options[at] for choice, at in zip(self._choices, reading, strict=True))

@@ -37,7 +37,7 @@ def unread_writes(history: History, *, since: int = 0) -> dict[Key, int]:
     """Returns the number of acknowledged writes that were not read back, for each key that has any.
 
     Reads of a whole key count only from the event index `since`, such as that of the final heal."""
-    operations, names = _undecided(history.operations, since)
+    operations = _undecided(history.operations, since)
     last_read: dict[Key, int] = {}
     last_seen: dict[tuple[Key, Hashable], int] = {}
     for op in operations:
@@ -47,17 +47,18 @@ def unread_writes(history: History, *, since: int = 0) -> dict[Key, int]:
             last_seen[op.key, canonical(op.value)] = len(history.events)
         elif op.f == "contains":
             last_seen[op.key, canonical(op.invoke.value)] = op.invoked
-    unreadable = _unreadable_keys(names, {op.f for op in operations if _is_own_full_read(op.invoke)})
-    return dict(
-        Counter(
-            key
-            for op in operations
-            for key in written_keys(op.completion or op.invoke)
-            if op.returned > max(last_read.get(key, -1), last_read.get(None, -1))
-            and key not in unreadable
-            and not (last_seen and op.returned < last_seen.get((key, canonical(op.value)), -1))
-        )
+    unread = Counter(
+        key
+        for op in operations
+        for key in written_keys(op.completion or op.invoke)
+        if op.returned > max(last_read.get(key, -1), last_read.get(None, -1))
+        and not (last_seen and op.returned < last_seen.get((key, canonical(op.value)), -1))
     )
+    if not unread:
+        return {}
+    own_reads = {op.f for op in operations if _is_own_full_read(op.invoke)}
+    unreadable = _unreadable_keys(_names_by_key(history.operations), own_reads)
+    return {key: number for key, number in unread.items() if key not in unreadable}
 
 
 def written_keys(completion: Event) -> Sequence[Key]:
@@ -103,27 +104,43 @@ def _unreadable_keys(names: Mapping[Key, Set[str]], own_reads: Set[str]) -> set[
     return {key for key, used in names.items() if not used <= readable}
 
 
-def _undecided(operations: Sequence[Operation], since: int) -> tuple[Sequence[Operation], Mapping[Key, Set[str]]]:
-    """Returns the successful operations, and the names of all operations on each key.
-
-    In a large history, it leaves out those that precede the last read of their key, which are nearly all."""
+def _names_by_key(operations: Sequence[Operation]) -> Mapping[Key, Set[str]]:
+    """Returns the names of all operations on each key."""
     names: dict[Key, set[str]] = defaultdict(set)
     if not isinstance(operations, Table):
         for op in operations:
             names[op.key].add(op.f)
-        return [op for op in operations if op.outcome is EventType.OK], names
+        return names
+
+    import numpy as np
+
+    from raftstorm.checkers.operations.operation_columns import Operations
+
+    table = Operations.of(operations)
+    keys, fs = table.key_names(), table.fs.all()
+    for pair in np.unique(table.key.astype(np.int64) * len(fs) + table.f).tolist():
+        names[keys[pair // len(fs)]].add(str(fs[pair % len(fs)]))
+    return names
+
+
+def _undecided(operations: Sequence[Operation], since: int) -> Sequence[Operation]:
+    """Returns the successful operations.
+
+    In a large history, it leaves out those that precede the last read of their key, which are nearly all. That read is
+    left out too if nothing else can depend on it."""
+    if not isinstance(operations, Table):
+        return [op for op in operations if op.outcome is EventType.OK]
 
     import numpy as np
 
     from raftstorm.checkers.operations.operation_columns import OK, Operations
 
     table = Operations.of(operations)
-    keys, fs = table.key_names(), table.fs.all()
-    for pair in np.unique(table.key.astype(np.int64) * len(fs) + table.f).tolist():
-        names[keys[pair // len(fs)]].add(str(fs[pair % len(fs)]))
     ok = table.outcome == OK
     reads = ok & table.with_f(*FULL_READS) & (table.invoked >= since)
     last_read = np.full(len(table.keys), -1)
     np.maximum.at(last_read, table.key[reads], table.invoked[reads])
     needed = (table.returned > last_read[table.key]) | table.with_f("txn", *REMOVALS)
-    return list(table.take(np.flatnonzero(ok & needed))), names
+    if not table.with_f("txn").any() and None not in table.keys.all():  # each operation concerns only its own key
+        needed &= ~reads
+    return list(table.take(np.flatnonzero(ok & needed)))

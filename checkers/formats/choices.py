@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
 from itertools import compress, islice
-from operator import eq
+from operator import and_, eq
 from typing import Any, Final
 
 from raftstorm.checkers.formats.field_map import FLAGS, OUTCOMES, VOCABULARY, FieldMap, likely_meaning, spelling
@@ -37,6 +37,11 @@ _NO_ERROR: Final = re.compile(r"\W*(nil|null|none|undefined|0|false|no.?err(or)?
 _AS_FLAG: Final = {"ok": "true", "fail": "false", "info": "unknown", "absent": "absent"}
 
 
+def as_pattern(text: str) -> str:
+    """Replaces what a printed --map cannot hold: commas separate its entries, and control characters are escaped."""
+    return "".join(each if each.isprintable() and each != "," else "*" for each in text)
+
+
 def _template(text: str, key: Any = None) -> str:
     """Returns a pattern for --map that also matches the same message about another key, address or time."""
     words = re.split(r"([\s,]+)", text)
@@ -45,7 +50,7 @@ def _template(text: str, key: Any = None) -> str:
     name = spelling(key)
     general = ("*" if re.search(r"\d|,", word) or word.strip("'\":.") == name else word for word in words)
     pattern = re.sub(r"\*[\s*]*\*", "*", "".join(general))
-    return pattern if re.search("[a-z]", pattern) else text.replace(",", "*")
+    return pattern if re.search("[a-z]", pattern) else text
 
 
 @dataclass(frozen=True)
@@ -77,7 +82,15 @@ class Choices(Columns):
     def __init__(self, table: Table, mapping: FieldMap, given: FieldMap, *, builtin: bool, home_made: bool) -> None:
         super().__init__(table, mapping)
         self._given, self._builtin, self._home_made = given, builtin, home_made
-        self._has_status = "status" in mapping.fields or ("type" in mapping.fields and not marks_completions(mapping))
+        self._has_type = "type" in mapping.fields and not marks_completions(mapping)
+        self._has_status = self._has_type or "status" in mapping.fields
+
+    @cached_property
+    def _states_outcomes(self) -> bool:
+        """True if a field with a role says of each update whether it succeeded."""
+        if self._has_status or "error" in self.mapping.fields:
+            return True
+        return "success" in self.mapping.fields and not self._flag_use().true_on <= {*CONDITIONAL, *RETURNING}
 
     def of_roles(self) -> Iterator[Choice]:
         """Yields the choices about the fields that have a role. Known formats define their errors and responses."""
@@ -96,7 +109,7 @@ class Choices(Columns):
         prefix, spelled = f"{f}:" if f else "", _AS_FLAG if role == "success" else {}
         options = []
         for meaning in meanings:
-            entry = f"{prefix}{role}.{spelled.get(meaning, meaning)}={text}"
+            entry = f"{prefix}{role}.{spelled.get(meaning, meaning)}={as_pattern(text)}"
             is_same = f in RETURNING and {meaning, meanings[0]} <= {"fail", "info"}
             options.append(Option((entry,), _MEANINGS[meaning], meaning == "info" or is_same))
         name = self.mapping.fields[role]
@@ -147,12 +160,17 @@ class Choices(Columns):
         texts, errors = (self.texts(self.mapping.fields.get(role)) for role in ("status", "error"))
         distinct = {*texts} - {""}
         good, on_updates = {*compress(texts, self.informative)}, {*compress(texts, self.is_update)}
-        if self._home_made and self._may_be_absent:
-            for text in sorted(distinct & {"fail", "failed", "error"} - on_updates - good):
+        for text in sorted(distinct & {"fail", "failed", "error"} - on_updates - good):
+            if self._home_made and self._may_be_absent:
                 is_explained = all(compress(errors, (each == text for each in texts)))
                 if self._is_open("status", text) and not is_explained:
                     yield self._choice("status", text, [OUTCOMES[text], "absent"])
         unknown = sorted(text for text in distinct if self._stated("status", text) is None)
+        if self._has_type:  # a status that we do not know matters only if it may contradict the type ok
+            is_ok = (self._stated("type", each) == "ok" for each in self.texts(self.mapping.fields["type"]))
+            doubted = {text for text in {*compress(texts, is_ok)} if not re.fullmatch(r"[23]\d\d", text)}
+            yield from (self._choice("status", text, ["null"]) for text in unknown if text not in doubted)
+            unknown = [text for text in unknown if text in doubted]
         if len(unknown) <= MAX_OUTCOMES:
             for text in unknown:
                 if meanings := self._status_meanings(text, distinct, good, on_updates):
@@ -238,7 +256,7 @@ class Choices(Columns):
         if distinct and not harmless and "" not in texts:  # every operation has a text, so one of them stands for none
             harmless |= {text for text, _ in Counter(compress(texts, self.informative)).most_common(1)} & distinct
         for text in sorted(harmless):
-            yield Choice("", [Option((f"error.null={_template(text)}",), "")])
+            yield Choice("", [Option((f"error.null={as_pattern(_template(text))}",), "")])
         found: dict[str, set[str]] = {}
         for f, text, key in compress(zip(self.kinds, texts, self.keys, strict=True), map(bool, texts)):
             if f and text not in harmless and self._is_open("error", text, f):
@@ -253,7 +271,7 @@ class Choices(Columns):
             yield self._choice("error", pattern, ["fail", "info"])
         elif likely == "absent" and self._builtin:
             yield from (self._choice("error", pattern, ["absent", "info"], f) for f in reads)
-        elif likely is None and kinds.isdisjoint(("write", "put")) and self._may_be_absent:
+        elif likely is None and not self._has_status and kinds.isdisjoint(("write", "put")) and self._may_be_absent:
             yield from (self._choice("error", pattern, ["info", "absent"], f) for f in reads)
 
     def _placeholders(self) -> Iterator[Choice]:
@@ -280,7 +298,7 @@ class Choices(Columns):
                 elif likely == "fail":
                     yield self._choice(role, text, ["fail", "info"])
                 elif likely is None and any(self.informative) and is_odd:
-                    literal = Option((f"{role}.ok={text}",), "the system returned it")
+                    literal = Option((f"{role}.ok={as_pattern(text)}",), "the system returned it")
                     others = self._choice(role, text, ["absent", "info"])
                     yield Choice(others.subject, [literal, *(each._replace(lenient=True) for each in others.options)])
 
@@ -288,7 +306,7 @@ class Choices(Columns):
     def _succeeded_reads(self) -> Iterator[bool]:
         reads = (not each for each in self.is_update)
         has_outcomes = self.mapping.fields.keys() & {"type", "status", "success", "error"}
-        return map(min, reads, self._succeeded) if has_outcomes else reads
+        return map(and_, reads, self._succeeded) if has_outcomes else reads
 
     def _rounding(self) -> Iterator[Choice]:
         """A duration in whole units may have been rounded down. It certainly was if the times are finer."""

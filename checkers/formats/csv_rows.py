@@ -27,7 +27,7 @@ from raftstorm.checkers.formats.timestamps import are_digits
 from raftstorm.checkers.history import HistoryError
 
 MAX_TITLE_LINES: Final = 20
-CHUNK_ROWS: Final = 1 << 12
+CHUNK_ROWS: Final = 1 << 10
 DELIMITERS: Final = ",;\t|"
 _LITERALS: Final = {"nil": None, "null": None, "none": None, "true": True, "false": False}
 _NUMBER: Final = re.compile(r"[\s\"]*[0-9][0-9.,:TZ+ -]*[\s\"]*")
@@ -116,7 +116,11 @@ def _move_to_columns(rows: list[list[str]], columns: dict[str, list[Any]]) -> No
     """Empties `rows` into the columns. Equal cells share one string, which saves most of the memory."""
     for at, column in enumerate(columns.values()):
         cells = [*map(itemgetter(at), rows)]
-        shared = {cell: cell if cell.strip() else UNSET for cell in {*cells}}
+        distinct = {*cells}
+        if len(distinct) == len(cells) and all(map(str.strip, cells)):
+            column += cells
+            continue
+        shared = {cell: cell if cell.strip() else UNSET for cell in distinct}
         column += map(shared.__getitem__, cells)
     rows.clear()
 
@@ -162,7 +166,9 @@ def parse_cells(table: Table, mapping: FieldMap, *, strings: bool | None) -> Non
         elif role == "error":
             cells = zip(table.lines, table.values(name), strict=True)
             table.columns[name] = [cell and _parse_cell(line, cell.strip()) for line, cell in cells]
-        elif role not in (*_VALUE_ROLES, "f") and not are_digits(column):  # times stay text: a float would lose digits
+        elif role in ("time", "start", "end") and are_digits(column):
+            table.columns[name] = [*map(int, column)]
+        elif role not in (*_VALUE_ROLES, "f"):  # other times stay text, because a float would lose digits
             cleaned = {cell: _clean(cell) for cell in {*column}}
             table.columns[name] = [*map(cleaned.__getitem__, column)]
 

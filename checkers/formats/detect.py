@@ -10,7 +10,7 @@ from typing import Any, Final
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.csv_rows import find_columns, find_header
 from raftstorm.checkers.formats.edn import read_elements
-from raftstorm.checkers.formats.field_map import FieldMap
+from raftstorm.checkers.formats.field_map import FieldMap, normal_name
 from raftstorm.checkers.formats.file_decoding import decode_utf8, reject_long_lines
 from raftstorm.checkers.formats.history_builder import NO_OPERATIONS
 from raftstorm.checkers.formats.jepsen_log import is_jepsen_log
@@ -66,7 +66,8 @@ def _json_format(data: bytes, given: FieldMap) -> str:
     roles = given.completed(first).fields
     if "logger_name" in first:
         return "jepsen-log"
-    if "start" in roles and first.get("type") not in ("invoke", ":invoke") and first.get("process") != NEMESIS:
+    type_, process = (first.get(roles.get(role, role)) for role in ("type", "process"))
+    if "start" in roles and type_ not in ("invoke", ":invoke") and process != NEMESIS:
         argument = FieldMap().completed(first).fields.get("input")
         if argument is None or roles.get("f", roles.get("type")) in first:
             return "json-rows"
@@ -91,8 +92,9 @@ def _edn_format(text: str) -> str:
     for line, element in read_elements(text):
         if not isinstance(element, dict):
             raise HistoryError(line, f"{short_repr(element)} is not an event: expected a map")
-        if element.get("process") != NEMESIS:
-            return _edn_dialect(element)
+        event = {normal_name(str(name)): value for name, value in element.items()}
+        if event.get("process") != NEMESIS:
+            return _edn_dialect(event)
     raise HistoryError(1, NO_OPERATIONS)
 
 

@@ -85,7 +85,7 @@ _LIKELY_MEANINGS: Final = {
     ),
     "info": re.compile(r".*(time.?.?out|deadline).*|indeterminate|unknown|unavailable|info|err(or)?|50[0-4]|408"),
     "fail": re.compile(r"fail(ed|ure)?|.*(refused|rejected|conflict).*|abort(ed)?|409|412"),
-    "absent": re.compile(r".*(not.?found|no.?such.?key).*|[<(]?(nil|null|none)[>)]?|miss(ing)?|404"),
+    "absent": re.compile(r".*(not.?found|no.?(such.?)?key|not.?exist).*|[<(]?(nil|null|none)[>)]?|miss(ing)?|404"),
 }
 
 
@@ -250,7 +250,7 @@ class FieldMap:
             if text in given:
                 return given[text]
             for pattern, meaning in given.items():
-                if "*" in pattern and (meaning == "ok" or re.search("[a-z]", pattern)) and _matches(pattern, text):
+                if "*" in pattern and (meaning == "ok" or re.search(r"\w", pattern)) and _matches(pattern, text):
                     return meaning
         return None
 
@@ -306,9 +306,8 @@ class FieldMap:
 
     def unit_ns(self, role: str) -> int | None:
         """Returns the unit that the name of a time field ends with, or else the one that the user gave."""
-        name = self.fields.get(role, "")
-        match = re.search(r"([num]s|[\W_]s|(?<=[a-z])S)\W*$", name.replace("µ", "u").replace("Ms", "ms"))
-        return UNITS_NS[_letters(match[1])] if match else UNITS_NS.get(self.settings.get("unit", ""))
+        match = re.search(r"([num]s|(?<=_)s)$", normal_name(self.fields.get(role, "")))
+        return UNITS_NS.get(match[1] if match else self.settings.get("unit", ""))
 
 
 def _append_once(items: list[Any], item: Any) -> None:
@@ -323,7 +322,7 @@ def _no_such_entry(name: str, role: str) -> BadOption:
 def spelling(value: Any) -> str:
     """Returns the form in which values are compared with a mapping: True, "TRUE" and :true are all the same."""
     value = int(value) if isinstance(value, float) and value.is_integer() else value
-    return "" if value is None else re.sub(r"^:|(?<=^\d)\.0$", "", str(value).strip().lower())
+    return "" if value is None else re.sub(r"^:|(?<=^\d)\.0$", "", " ".join(str(value).lower().split()))
 
 
 def _matches(pattern: str, text: str) -> bool:
@@ -356,8 +355,14 @@ def _own_role(name: str) -> str | None:
     return next((role for role, pattern in ROLES.items() if re.fullmatch(pattern, letters)), None)
 
 
+def normal_name(name: str) -> str:
+    """Returns a field's name in snake case: startNs, START_NS and "Start (ns)" are all start_ns."""
+    words = re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z])(?=[A-Z])(?<![\W_][num])", "_", name))
+    return "_".join(words).casefold().replace("\N{GREEK SMALL LETTER MU}", "u")
+
+
 def _letters(name: str) -> str:
-    return re.sub(r"[\W_]", "", name.lower().replace("µ", "u"))
+    return normal_name(name).replace("_", "")
 
 
 def infer_map(table: Table, given: FieldMap) -> FieldMap:
@@ -397,6 +402,10 @@ def _settle_ambiguous_names(table: Table, given: FieldMap, fields: dict[str, str
     for name in given.unused(table.columns):
         if _letters(name) == "kind" and not spellings(table, name).isdisjoint(("read", "get", "write", "put", "set")):
             fields.setdefault("f", name)
+        if role_of(name) == "status" and name != fields.get("status") and "status" not in given.fields | given.values:
+            codes, words = (spellings(table, each) - {""} for each in (fields.get("status"), name))
+            if words and words <= OUTCOMES.keys() and all(map(str.isdecimal, codes)):
+                fields["status"] = name
         if _letters(name) == "result" and rows and fields.keys().isdisjoint(("type", "status")):
             others = {role: each for role, each in fields.items() if each != name}
             if others.keys() & {"value", "output"} and spellings(table, name) <= OUTCOMES.keys():

@@ -97,7 +97,8 @@ class _EventBuilder:
             error=None if record.error is None else name_of(line, record.error),
         )
         if record.extra:
-            event = msgspec.structs.replace(event, **{name: convert(line, each) for name, each in record.extra.items()})
+            for name, each in record.extra.items():
+                msgspec.structs.force_setattr(event, name, each if type(each) in _PLAIN else convert(line, each))
         if process == NEMESIS:
             return event
         if type_ is _INVOKE:

@@ -18,7 +18,7 @@ from msgspec import UNSET
 
 from raftstorm.checkers.errors import BadOption, HistoryError
 from raftstorm.checkers.events import NEMESIS
-from raftstorm.checkers.formats.field_map import FieldMap, role_of, spellings
+from raftstorm.checkers.formats.field_map import FieldMap, likely_meaning, role_of, spelling, spellings
 from raftstorm.checkers.formats.file_decoding import to_utf8
 from raftstorm.checkers.formats.json_objects import reject_deep
 from raftstorm.checkers.formats.records import RETURNING
@@ -150,7 +150,7 @@ def split_objects(table: Table, given: FieldMap, *, automatic: bool, values: boo
     also requests and responses, unless they are the values of a register themselves."""
     for _ in range(MAX_NESTING):
         fields, before = given.completed(table.columns).fields, [*table.columns]
-        objects = [name for name in before if not table.untyped and dict in map(type, table.columns[name])]
+        objects = [name for name in before if not table.untyped and dict in table.types(name)]
         inputs, outputs = (_objects_of(table, fields.get(role), objects) for role in ("input", "output"))
         is_document = any(isinstance(each, dict) and len(each) > 1 and each in inputs[:100] for each in outputs[:100])
         is_envelope = partial(
@@ -198,6 +198,24 @@ def _has_only_scalars(table: Table, fields: Mapping[str, str]) -> bool:
     return dict not in map(type, arguments) and not spellings(table, fields.get("f")).isdisjoint(
         ("put", "write", "set")
     )
+
+
+def without_markers(table: Table, given: FieldMap) -> tuple[Table, str]:
+    """Drops the records that have neither a client nor an operation, such as notes on faults. Returns a remark."""
+    mapping = given.completed(table.columns)
+    keep = [each is not None for each in table.values(mapping.fields.get("f" if mapping.has_rows else "process"))]
+    if all(keep) or not any(keep):
+        return table, ""
+    for role in ("process", "f", "key", *(("value", "input", "output") if mapping.has_rows else ())):
+        keep = [
+            kept or each is not None for kept, each in zip(keep, table.values(mapping.fields.get(role)), strict=True)
+        ]
+    for row, type_ in enumerate(table.values(mapping.fields.get("type"))):
+        keep[row] = keep[row] or likely_meaning(spelling(type_)) in ("invoke", "ok", "fail")
+    if all(keep):
+        return table, ""
+    first = table.lines[keep.index(False)]
+    return table.select(keep), f"Lines without an operation were skipped: {keep.count(False):,}, from line {first}."
 
 
 def name_completions(table: Table, mapping: FieldMap) -> None:

@@ -26,7 +26,7 @@ def row_records(
     for row, end in zip(rows, times[len(rows) :], strict=True):
         row.time = end
     apply_outcomes(rows, table, mapping)
-    records, pairs, intervals = [], [], []
+    records, invocations, completions, intervals = [], [], [], []
     for row, argument, start in zip(rows, arguments, times, strict=False):
         if start is None or row.f is None:
             raise HistoryError(row.line, f"the row has no {'start time' if start is None else 'operation'}")
@@ -39,15 +39,15 @@ def row_records(
             invocation.type = "info"
             records.append(invocation)
         else:
-            pairs.append((invocation, row))
+            invocations.append(invocation)
+            completions.append(row)
             intervals.append(Interval(row.process, start, row.time))
     if mapping.settings.get("ties") == "reversed":
-        pairs.reverse()
-        intervals.reverse()
+        invocations, completions, intervals = invocations[::-1], completions[::-1], intervals[::-1]
     timeline = interleave(intervals, own_order=not doubt_order)
-    for endpoint in timeline.endpoints:
-        records.append(pairs[endpoint.interval][endpoint.is_end])
-        records[-1].process = endpoint.process
+    for at, is_end, process in timeline.endpoints:
+        records.append(completions[at] if is_end else invocations[at])
+        records[-1].process = process
     return sorted(records, key=attrgetter("time")), timeline._replace(endpoints=[]), remark
 
 

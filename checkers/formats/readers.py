@@ -20,7 +20,7 @@ from raftstorm.checkers.formats.csv_rows import decode_csv, parse_cells
 from raftstorm.checkers.formats.detect import reject_long_edn
 from raftstorm.checkers.formats.edn import read_elements
 from raftstorm.checkers.formats.edn_records import transcode_large
-from raftstorm.checkers.formats.field_map import FieldMap, absent_values, infer_map, spellings
+from raftstorm.checkers.formats.field_map import FieldMap, absent_values, infer_map, normal_name, spellings
 from raftstorm.checkers.formats.file_decoding import decode_utf8, reject_large
 from raftstorm.checkers.formats.history_builder import (
     EVENT_NS,
@@ -31,7 +31,7 @@ from raftstorm.checkers.formats.history_builder import (
 )
 from raftstorm.checkers.formats.jepsen_log import log_events
 from raftstorm.checkers.formats.json_objects import decode_json
-from raftstorm.checkers.formats.layouts import drop_zero_values, name_completions, split_objects
+from raftstorm.checkers.formats.layouts import drop_zero_values, name_completions, split_objects, without_markers
 from raftstorm.checkers.formats.map_hints import (
     describe_fields,
     likely_entries,
@@ -110,7 +110,8 @@ def read_table(format: str, table: Table, **options: Unpack[ReadOptions]) -> His
     given.exact_operations = options["verbatim"] or format == "raftstorm"
     if format == CONVERTED and options.get("ignore_nil_reads") is None:
         options["ignore_nil_reads"] = False
-    return _Interpretation(format, table, given, options).history()
+    table, remark = (table, "") if format == CONVERTED else without_markers(table, given)
+    return _Interpretation(format, table, given, options).history().with_remark(remark)
 
 
 class _Interpretation:
@@ -120,7 +121,7 @@ class _Interpretation:
         self._format, self._decoded, self._given, self._options, self._trial = format, table, given, options, trial
         self._builtin, self._table = not options["verbatim"], table.copy()
         fields = given.completed(table.columns).fields
-        self._has_jepsen_names = all(fields.get(role) == role for role in _JEPSEN_ROLES)
+        self._has_jepsen_names = all(normal_name(fields.get(role, "")) == role for role in _JEPSEN_ROLES)
         self._home_made = format in ("csv", "json-rows", "porcupine-json") or (
             format == "jepsen-json" and not (self._has_jepsen_names and "index" in fields)
         )
@@ -178,7 +179,8 @@ class _Interpretation:
         if absent:
             history = history.with_remark(f"These --map entries match no value: {', '.join(absent)}.")
         used = FieldMap.parse({**history.mapping, "ignore": []}).names
-        return history.with_remark(unused_fields_remark(name for name in unused if name not in used))
+        listed = present if self._home_made else unused
+        return history.with_remark(unused_fields_remark(name for name in listed if name not in used))
 
     def _find_choices(
         self, clients: Table, mapping: FieldMap, declared: FieldMap, unused: Sequence[str]
@@ -245,7 +247,7 @@ class _Interpretation:
         if options.get("ignore_nil_reads") is None and any("absent" in each.values() for each in given.values.values()):
             options["ignore_nil_reads"] = False
         table = self._table.copy()
-        if mapping.more_keys and not mapping.has_rows:
+        if mapping.key_fields and not mapping.has_rows:
             name_completions(table, mapping)
         history = _build(self._format, table, mapping, given, options)
         return apply_order(history.annotated(mapping=mapping.entries()), options.get("order"))

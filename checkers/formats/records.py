@@ -62,15 +62,17 @@ def to_records(table: Table, mapping: FieldMap) -> list[Record]:
     times, pair_keys = convert_times(table, mapping, "time"), table.values("independent/key")
     columns = (processes, types, names, values, keys, errors, indexes, times, column("output"), pair_keys)
     records = [*map(Record, table.lines, *columns)]
-    extras = {
-        name: table.columns[name] for name in table.columns.keys() & NATIVE_FIELDS.keys() - {*mapping.fields.values()}
-    }
+    unmapped = table.columns.keys() & NATIVE_FIELDS.keys() - {*mapping.fields.values()}
+    extras = {name: table.columns[name] for name in unmapped}
     extras |= {role: [each or UNSET for each in column(role)] for role in mapping.fields.keys() & {"read", "final"}}
     extras["actual"] = table.columns.get(mapping.fields.get("actual", ""), [])  # here null is a value
     for name, found in extras.items():
+        shared: dict[str, dict[str, Any]] = {}  # a dictionary for each record would double its size
         for record, value in zip(records, found, strict=False):
             if value is not UNSET and isinstance(value, NATIVE_FIELDS.get(name, object)):
-                record.extra = (record.extra or {}) | {name: value == "true" if name == "final" else value}
+                extra = {name: value == "true" if name == "final" else value}
+                extra = shared.setdefault(value, extra) if type(value) is str else extra
+                record.extra = record.extra | extra if record.extra else extra
     return records
 
 
@@ -99,7 +101,8 @@ def convert_times(table: Table, mapping: FieldMap, *roles: str) -> list[int | No
         names = " and ".join(repr(mapping.fields[role]) for role in roles)
         raise HistoryError(table.lines[0], f"{names} must have the same unit")
     column = [*chain.from_iterable(mapping.column(table, role) for role in roles)]
-    if not any(never in column for never in _NO_TIME):
+    are_integers = {*map(type, column)} == {int}
+    if not any(never in column for never in _NO_TIME if type(never) is int or not are_integers):
         return [*to_nanoseconds(column, table.lines * len(roles), mapping.unit_ns(roles[0]))]
     column = [None if each in _NO_TIME else each for each in column]
     lines = [line for line, each in zip(table.lines * len(roles), column, strict=True) if each is not None]

@@ -8,7 +8,7 @@ from itertools import chain, compress, islice, repeat
 from typing import Any, Final
 from urllib.parse import quote
 
-from msgspec import UNSET
+from msgspec import UNSET, UnsetType
 
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.history import HistoryError
@@ -25,6 +25,8 @@ class Table:
     """Each field's values, one per record. UNSET marks a record without that field."""
     untyped: bool = False
     """True if all values are text, as in CSV."""
+    _types: dict[str, tuple[list[Any], set[type]]] = field(default_factory=dict, repr=False, compare=False)
+    """A cache for `types`. It relies on columns being replaced, and never changed in place."""
 
     @classmethod
     def of(cls, objects: Iterable[tuple[int, Any]]) -> Table:
@@ -52,12 +54,21 @@ class Table:
         if name not in self.columns:
             return [None] * len(self.lines)
         column = self.columns[name]
-        return [None if value is UNSET else value for value in column]
+        return [None if value is UNSET else value for value in column] if UnsetType in self.types(name) else column[:]
+
+    def types(self, name: str | None) -> set[type]:
+        """Returns the types of a field's values."""
+        if name not in self.columns:
+            return set()
+        column = self.columns[name]
+        if name not in self._types or self._types[name][0] is not column:
+            self._types[name] = column, {*map(type, column)}
+        return self._types[name][1]
 
     def hashable(self, name: str | None) -> list[Any]:
         """Returns a field's values, with collections as text."""
         values = self.values(name)
-        if not any(issubclass(kind, list | dict | tuple) for kind in {*map(type, values)}):
+        if not any(issubclass(kind, list | dict | tuple) for kind in self.types(name)):
             return values
         return [repr(each) if isinstance(each, list | dict | tuple) else each for each in values]
 
@@ -70,7 +81,7 @@ class Table:
         return [*map((texts | {(None,) * len(names): None}).__getitem__, rows)]
 
     def copy(self) -> Table:
-        return Table(self.lines, dict(self.columns), self.untyped)
+        return Table(self.lines, dict(self.columns), self.untyped, self._types)
 
     def split(self, name: str, *, keep: bool = False) -> None:
         """Turns the members of a field's objects into fields of their own, such as Input.Key."""
@@ -83,9 +94,12 @@ class Table:
     def clients(self, process: str | None) -> Table:
         """Returns the table without the nemesis, whose fields never affect a verdict."""
         processes, names = self.columns.get(process or "", ()), (NEMESIS, f":{NEMESIS}")
-        if not any(name in processes for name in names):
+        if self.types(process) == {int} or not any(name in processes for name in names):
             return self
-        keep = [value not in names for value in processes]
+        return self.select([value not in names for value in processes])
+
+    def select(self, keep: Sequence[bool]) -> Table:
+        """Returns the chosen records, without the fields that only the others have."""
         columns = {name: [*compress(column, keep)] for name, column in self.columns.items()}
         present = {name: column for name, column in columns.items() if any(each is not UNSET for each in column)}
         return Table([*compress(self.lines, keep)], columns if self.untyped else present, self.untyped)

@@ -1,20 +1,22 @@
 """Finds what a field without a role may be: an outcome, a part of the key, the client or the clock.
 
-The default is doubt. A field's name plays no part, and a possibility is left out only if the data contradicts it.
+A field's name plays no part. If the file states no outcomes, a possibility is left out only if the data contradicts it.
+If it does, a possibility needs evidence: a word for a failure, or anomalies that all disappear under that reading.
 """
 
 from __future__ import annotations
 
 import re
-from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import compress, pairwise
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import compress, pairwise, repeat
+from operator import gt
 from typing import Any, Final, NamedTuple
 
-from raftstorm.checkers.formats.choices import MAX_OUTCOMES, SAMPLE_SIZE, Choices
+from raftstorm.checkers.formats.choices import MAX_OUTCOMES, SAMPLE_SIZE, Choices, as_pattern
 from raftstorm.checkers.formats.field_map import FLAGS, likely_meaning, spelling
 from raftstorm.checkers.formats.map_hints import REGISTER, alternates, as_times
-from raftstorm.checkers.formats.records import RETURNING, row_times
+from raftstorm.checkers.formats.records import CONDITIONAL, RETURNING, row_times
 from raftstorm.checkers.formats.table import short_repr
 from raftstorm.checkers.history import Choice, Option
 from raftstorm.checkers.readings import MIN_EVIDENCE
@@ -42,6 +44,12 @@ def _holds_outcomes(texts: set[str]) -> bool:
     return any(likely_meaning(text) in ("fail", "info") for text in texts) or (bool(texts) and texts <= {"", *FLAGS})
 
 
+def _is_response(groups: Collection[Group]) -> bool:
+    """Returns True if only updates that can be refused depart from a field's usual value."""
+    usual = {group.text for group in groups if group.f not in (*CONDITIONAL, "acquire")}
+    return len(usual) == 1 and any(group.text not in usual for group in groups)
+
+
 class UnusedFields(Choices):
     def of_unused(self, names: Sequence[str], *, keys: bool) -> Iterator[Choice]:
         """Yields a choice for each field that may matter. Without `keys`, none may be part of the key."""
@@ -67,8 +75,8 @@ class UnusedFields(Choices):
             return []
         if {likely[text] for text in compress(texts, self.informative)} != {"ok"}:
             return []
-        stated = (f"status.{meaning}={_pattern(text)}" for text, meaning in likely.items())
-        cautious = (f"status.{'ok' if each == 'ok' else 'info'}={_pattern(text)}" for text, each in likely.items())
+        stated = (f"status.{meaning}={as_pattern(text)}" for text, meaning in likely.items())
+        cautious = (f"status.{'ok' if each == 'ok' else 'info'}={as_pattern(text)}" for text, each in likely.items())
         options = [Option((f"status={name}", *stated), "it is the outcome")]
         if {"fail", "absent"} & {*likely.values()}:
             options.append(Option((f"status={name}", *cautious), "those values mark unknown outcomes", lenient=True))
@@ -91,23 +99,42 @@ class UnusedFields(Choices):
 
     def _as_outcome(self, name: str) -> Iterator[Option]:
         """Any value may mark operations without effect, and any value may be the only one that marks success."""
-        groups = [*map(Group, self.kinds, self.texts(name))]
-        sizes = Counter(group for group in compress(groups, self._succeeded) if group.f)
+        sizes = self._group_sizes(name, self._succeeded)
         texts = sorted({group.text for group in sizes})
-        is_identifier = len(texts) == len(groups) and all(re.search("[0-9]", text) for text in texts)
+        is_identifier = len(texts) == len(self.kinds) and all(re.search("[0-9]", text) for text in texts)
         if len(texts) > MAX_OUTCOMES or (is_identifier and not _holds_outcomes({*texts})):
             return
+        is_doubted = not self._states_outcomes or self._contradicts_outcomes(name, sizes)
+        if not (is_doubted or self._is_flag_of_updates(name) or _is_response(sizes)):
+            return
         returned = {*compress(self.results, self.informative)}
-        seen = Counter(compress(groups, (each in returned for each in self.arguments)))
+        seen = self._group_sizes(name, map(returned.__contains__, self.arguments))
         suspects = self._suspects(name, sizes, seen)
         for text in texts:
             failed = [each for each in suspects if each.text == text and each.f not in RETURNING]
             failed = [each for each in failed if seen[each] < MIN_EVIDENCE or likely_meaning(text) == "fail"]
             if failed and likely_meaning(text) != "info":
-                yield Option(_marks(name, "fail", failed), f"{text or 'its absence'} marks operations without effect")
-        for unknown in self._unknown_outcomes(suspects, sizes):
+                meaning = f"{text or 'its absence'} marks operations without effect"
+                yield Option(_marks(name, "fail", failed), meaning, lenient=not is_doubted)
+        for unknown in self._unknown_outcomes(suspects, sizes) if is_doubted else ():
             values = " or ".join(dict.fromkeys(group.text or "its absence" for group in unknown))
             yield Option(_marks(name, "info", unknown), f"{values} marks unknown outcomes", lenient=True)
+
+    def _group_sizes(self, name: str, chosen: Iterable[bool]) -> Counter[Group]:
+        sizes = Counter(compress(zip(self.kinds, self.texts(name), strict=True), chosen))
+        return Counter({Group(f, text): size for (f, text), size in sizes.items() if f})
+
+    def _contradicts_outcomes(self, name: str, groups: Collection[Group]) -> bool:
+        """Returns True if a field suggests that some operations did not succeed, although the file says so."""
+        if any(likely_meaning(group.text) in _NOT_OK for group in groups):
+            return True
+        if any(re.search("[0-9]", group.text) for group in groups):  # it is a count, or the name of a node
+            return False
+        return _is_response(groups) or (self.is_register and all(self._succeeded) and self._is_flag_of_updates(name))
+
+    def _is_flag_of_updates(self, name: str) -> bool:
+        texts = self.texts(name)
+        return len({*texts}) > 1 and {*texts} <= {"", *FLAGS} and len({*compress(texts, self.informative)}) < 2
 
     def _suspects(self, name: str, sizes: Counter[Group], seen: Counter[Group]) -> list[Group]:
         """Returns the groups that may not have succeeded."""
@@ -130,6 +157,8 @@ class UnusedFields(Choices):
             # All operations of the kind have this value. It describes the kind, unless they may all have failed.
             if group.f in RETURNING:
                 return len(on_updates) > 1 and group.text in on_updates
+            if group.f in CONDITIONAL and group.text in FLAGS and _is_response(sizes):
+                return True
             may_be_answer = len(on_updates) > 1 or group.text in FLAGS or (group.f == "cas" and bool(group.text))
             return may_be_answer and not seen[group] and not self._names_kind(group)
 
@@ -158,7 +187,7 @@ class UnusedFields(Choices):
 
     def _describes_kind(self, name: str) -> bool:
         """Returns True if a field follows from the operation. In a short file, its values must also name operations."""
-        groups = {*map(Group, self.kinds, self.texts(name))}
+        groups = self._group_sizes(name, repeat(True))
         return len(groups) == len(self.counts) and (all(map(self._names_kind, groups)) or not self._has_few_results)
 
     def _as_key(self, name: str) -> list[Option]:
@@ -172,10 +201,30 @@ class UnusedFields(Choices):
         if {*texts} <= {"", "true", "false"}:  # a flag names no object
             return []
         starts = as_times(self.role("start")[:SAMPLE_SIZE]) or range(min(len(groups), SAMPLE_SIZE))
+        order = sorted(range(len(starts)), key=starts.__getitem__)
+        mixed, crossed, stayed = self._crossings(groups, order)
+        numbers = as_times([texts[row] for row in order])
+        is_short = self._has_few_results if self.is_register else len(groups) <= MIN_EVIDENCE
+        is_counter = bool(numbers) and numbers == sorted(numbers) and not is_short
+        if crossed >= (2 if is_counter else MIN_EVIDENCE) and crossed > 2 * stayed:
+            return []
+        needs_evidence = self._states_outcomes and not is_short  # a short file has no room for any
+        if needs_evidence and self._rarely_collides(texts, order):
+            return []
+        parts = (*self.mapping.key_fields, name)
+        # Well-mixed groups that pass as one object are one object. Of a register, reads must show the mixing.
+        lenient = needs_evidence or (crossed if self.is_register else mixed) >= MIN_EVIDENCE
+        meaning = "it is part of the key" if len(parts) > 1 else "it is the key"
+        likeliest = stayed > max(4 * crossed, 1 if needs_evidence else 0)
+        return [Option(tuple(f"key={each}" for each in parts), meaning, lenient, likeliest)]
+
+    def _crossings(self, groups: Sequence[tuple[Any, str]], order: Iterable[int]) -> tuple[int, int, int]:
+        """Counts the reads that follow another group's update, those that saw it, and those that saw their own."""
         latest: dict[Any, Any] = {}  # key or group -> the row of its latest update
         mixed = crossed = stayed = 0
         has_reads = not all(self.is_update)
-        for row in sorted(range(len(starts)), key=starts.__getitem__):
+        added = {*zip(groups, self.arguments, strict=True)} if "add" in self.counts else set()
+        for row in order:
             group, key = groups[row], (self.keys[row],)
             own, last = latest.get(group), latest.get(key)
             if self.is_update[row]:
@@ -185,13 +234,35 @@ class UnusedFields(Choices):
                 sees_own = own is not None and self.results[row] == self.arguments[own]
                 sees_other = self.results[row] == self.arguments[latest[key]]
                 crossed, stayed = crossed + (sees_other > sees_own), stayed + (sees_own > sees_other)
-        if crossed >= MIN_EVIDENCE and crossed > 2 * stayed:
-            return []
-        parts = (*self.mapping.key_fields, name)
-        # Well-mixed groups that pass as one object are one object. Of a register, reads must show the mixing.
-        lenient = (crossed if self.is_register else mixed) >= MIN_EVIDENCE
-        meaning = "it is part of the key" if len(parts) > 1 else "it is the key"
-        return [Option(tuple(f"key={each}" for each in parts), meaning, lenient, likeliest=stayed > 4 * crossed)]
+            elif own != last and added and (group, self.arguments[latest[key]]) not in added:
+                elements = str(self.results[row]) if isinstance(self.results[row], str) else ""
+                crossed += repr(self.arguments[latest[key]]) in elements[1:-1].split(", ")
+        return mixed, crossed, stayed
+
+    def _rarely_collides(self, texts: Sequence[str], order: Sequence[int]) -> bool:
+        """Returns True if groups share a lock, a source of ids or a rising number. Separate ones would often collide.
+
+        Splitting such an object can hide any anomaly, so a pass after the split is no evidence."""
+        rows = [row for row in order if self._succeeded[row]]
+        results = [self.results[row] for row in rows if self.informative[row]]
+        clients = self.role("process")
+        if self.counts.keys() == {"generate"}:
+            total, collisions = len(results), len(results) - len({*results})
+        elif self.counts.keys() == {"inc", "read"} and {*map(type, results)} == {int}:
+            total, collisions = len(results), sum(map(gt, results, results[1:]))
+        elif "acquire" in self.counts and len({*zip(clients, texts, strict=True)}) == len({*clients}):
+            holders: defaultdict[Any, set[str]] = defaultdict(set)
+            total = collisions = 0
+            for row in rows:
+                holders[self.keys[row]].discard(texts[row])
+                if self.kinds[row] == "acquire":
+                    total, collisions = total + 1, collisions + bool(holders[self.keys[row]])
+                    holders[self.keys[row]].add(texts[row])
+        else:
+            return False
+        # Separate objects that are used in turn collide once each, so the groups must change more often.
+        changes = sum(texts[a] != texts[b] for a, b in pairwise(rows))
+        return total >= MIN_EVIDENCE * max(1, collisions) and changes >= 2 * collisions
 
     def _as_process(self, name: str) -> Iterator[Option]:
         """A row's client matters only if it ends one operation at the instant at which it starts the next."""
@@ -216,9 +287,4 @@ class UnusedFields(Choices):
 
 
 def _marks(name: str, outcome: str, groups: Iterable[Group]) -> tuple[str, ...]:
-    return tuple(f"{group.f}:{outcome}={name}={_pattern(group.text)}" for group in groups)
-
-
-def _pattern(text: str) -> str:
-    """Commas separate the entries of --map."""
-    return text.replace(",", "*")
+    return tuple(f"{group.f}:{outcome}={name}={as_pattern(group.text)}" for group in groups)

@@ -98,6 +98,7 @@ class _BankCheck:
         self._tally["transfers"] += sum(op.outcome is EventType.OK for op in begun)
         self._tally["reads"] += len(reads)
         self._tally["alone"] += len(reads) == 1 and self._total is None
+        _reject_unlisted_accounts(reads, begun)
         endpoints = [op.invoked for op in begun]
         for number, read in enumerate(reads):
             if number % 256 == 0:
@@ -174,12 +175,31 @@ def _is_transfer(op: Operation) -> bool:
     raise ModelMismatch(op.invoked, 'a transfer is {"from": account, "to": account, "amount": integer}')
 
 
+def _reject_unlisted_accounts(reads: Sequence[Operation], transfers: Sequence[Operation]) -> None:
+    """Raises ModelMismatch if reads list balances by position, and a transfer's account is not a position."""
+    size = max((len(op.value) for op in reads if not isinstance(op.value, dict)), default=0)
+    positions = {*map(str, range(size))}
+    for op in transfers:
+        if positions and not {str(op.invoke.value[side]) for side in ("from", "to")} <= positions:
+            raise ModelMismatch(
+                op.invoked, f"reads list the balances, so accounts must be numbers from 0 to {size - 1}"
+            )
+
+
 def _is_read(op: Operation) -> bool:
-    if isinstance(op.value, dict) and not any(type(balance) is float for balance in op.value.values()):
+    accounts = _by_account(op.value)
+    if isinstance(accounts, dict) and not any(type(balance) is float for balance in accounts.values()):
         return True
     raise ModelMismatch(op.invoked, "a read of a bank must return an integer balance for each account")
 
 
+def _by_account(shown: Any) -> Any:
+    """Converts a list of balances to a map. Its accounts are numbered from 0."""
+    is_list = isinstance(shown, list | tuple) and any(map(is_integer, shown))
+    return {str(account): balance for account, balance in enumerate(shown)} if is_list else shown
+
+
 def _balances(shown: Any) -> Balances | None:
     """Returns the value if it maps accounts to integers, otherwise None."""
+    shown = _by_account(shown)
     return dict(shown) if isinstance(shown, dict) and all(map(is_integer, shown.values())) else None

@@ -95,6 +95,7 @@ class _Case(Case[Action]):
             self._pair,
             self._missed,
             self._lock_conflict,
+            self._too_few_releases,
         )
         return next((described for pattern in patterns if (described := pattern())), None) or self._generic()
 
@@ -261,6 +262,21 @@ class _Case(Case[Action]):
             return "token-did-not-grow", f"{fmt.past_tense(second)}, after {fmt.past_tense(first)}", ()
         text = f"{fmt.with_interval(first)} and {fmt.with_interval(second)}, with no possible release in between"
         return "held-twice", text, ()
+
+    def _too_few_releases(self) -> Description | None:
+        """Describes a chain of acquires together with the releases that may separate them."""
+        if len(self.core) < 3 or any(action.call.f != "acquire" for action in self.core):
+            return None
+        acquires = [*map(self.op, self.core)]
+        start, end = min(op.invoked for op in acquires), max(op.returned for op in acquires)
+        possible = (op for op in self.operations if op.f == "release" and op.outcome is not EventType.FAIL)
+        releases = [op for op in possible if op.invoked < end and op.returned > start]
+        chain = sorted([*acquires, *releases], key=lambda op: op.invoked)
+        shown = "; ".join(map(fmt.with_interval, chain[-MAX_DESCRIBED:]))
+        ending = ", ending with" if len(chain) > MAX_DESCRIBED else ""
+        between = f"{len(releases)} possible {'release' if len(releases) == 1 else 'releases'}"
+        text = f"{len(acquires)} acquires with {between} between them have no valid order{ending}: {shown}"
+        return "not-linearizable", text, releases
 
     def _generic(self) -> Description:
         described = [fmt.with_interval(self.op(action)) for action in self.core]

@@ -13,7 +13,7 @@ sequence with all handovers, although that orders some operations that may have 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from itertools import count
 from math import inf
@@ -32,19 +32,15 @@ MAX_SUSPECTS: Final = 4
 Check = Callable[[History], list[Result]]
 
 
-class Interval(NamedTuple):
+class Interval(msgspec.Struct, gc=False):
     process: int | None
     start: int
     end: int | None
     """None if the operation never completed."""
 
 
-class Endpoint(NamedTuple):
-    """An invocation or completion."""
-
-    interval: int
-    is_end: bool
-    process: int
+Endpoint = tuple[int, bool, int]
+"""An invocation or completion: the position of its interval, whether it is the end, and its process number."""
 
 
 class Handover(NamedTuple):
@@ -63,7 +59,8 @@ TIEBREAKS: Final[Sequence[Callable[[Handover], int]]] = (
 
 
 class Timeline(NamedTuple):
-    endpoints: list[Endpoint]
+    endpoints: Iterable[Endpoint]
+    """They can be iterated only once."""
     clients: dict[int, int]
     """Spare process number -> the process that it continues."""
     complete: bool
@@ -84,8 +81,7 @@ def interleave(
     """Returns the endpoints of closed intervals in history order. Concurrent ones get different process numbers.
 
     With a `tiebreak`, all handovers are kept in that order. Otherwise one per instant is, preferably `favored`'s."""
-    order = _by_start_and_end(intervals)
-    handovers = _handovers(intervals, order)
+    handovers = _handovers(intervals, _by_start_and_end(intervals))
     if tiebreak is not None:
         latest: dict[tuple[int, int], int] = {}
         rank_of = {}
@@ -96,16 +92,20 @@ def interleave(
         owners = {each.time: each.process for each in reversed(handovers)}
         owners |= {each.time: each.process for each in handovers if each.process == favored}
         kept = [each for each in handovers if own_order and owners[each.time] == each.process]
-    start_ranks, end_ranks = [0] * len(intervals), [2 * len(kept) + 1] * len(intervals)
+    # Point 2i is the start of interval i, and point 2i + 1 is its end.
+    ranks = [0, 2 * len(kept) + 1] * len(intervals)
     for rank, each in enumerate(kept):
-        end_ranks[each.ended], start_ranks[each.started] = 2 * rank + 1, 2 * rank + 2
-    points = [(intervals[at].start, start_ranks[at], at, False) for at in order]
-    points += [(end, end_ranks[at], at, True) for at in order if (end := intervals[at].end) is not None]
-    return Timeline(*_number_processes(intervals, sorted(points)), len(kept) == len(handovers))
+        ranks[2 * each.ended + 1], ranks[2 * each.started] = 2 * rank + 1, 2 * rank + 2
+    times: list[Any] = [time for interval in intervals for time in (interval.start, interval.end)]
+    points = sorted((point for point, time in enumerate(times) if time is not None), key=ranks.__getitem__)
+    points.sort(key=times.__getitem__)
+    numbers, clients = _number_processes(intervals, points)
+    endpoints = ((point // 2, point % 2 == 1, numbers[point // 2]) for point in points)
+    return Timeline(endpoints, clients, len(kept) == len(handovers))
 
 
 def _by_start_and_end(intervals: Sequence[Interval]) -> list[int]:
-    keys = [(start, inf if end is None else end) for _, start, end in intervals]
+    keys = [(each.start, inf if each.end is None else each.end) for each in intervals]
     return sorted(range(len(intervals)), key=keys.__getitem__)
 
 
@@ -114,7 +114,7 @@ def _handovers(intervals: Sequence[Interval], order: Sequence[int]) -> list[Hand
     handovers, overlapping = [], set()
     previous: dict[int, int] = {}
     for at in order:
-        process, start, _ = intervals[at]
+        process, start = intervals[at].process, intervals[at].start
         if process is not None:
             if process in previous and (ended := intervals[previous[process]].end) is not None:
                 if ended == start:
@@ -125,13 +125,12 @@ def _handovers(intervals: Sequence[Interval], order: Sequence[int]) -> list[Hand
     return [each for each in handovers if each.process not in overlapping]
 
 
-def _number_processes(
-    intervals: Sequence[Interval], points: Sequence[tuple[int, int, int, bool]]
-) -> tuple[list[Endpoint], dict[int, int]]:
-    idle = {each.process: [] if each.process is None else [each.process] for each in intervals}
+def _number_processes(intervals: Sequence[Interval], points: Sequence[int]) -> tuple[list[int], dict[int, int]]:
+    idle = {process: [] if process is None else [process] for process in {each.process for each in intervals}}
     spare = count(1 + max((process for process in idle if process is not None), default=-1))
-    numbers, endpoints, clients = [0] * len(intervals), [], {}
-    for _, _, at, is_end in points:
+    numbers, clients = [0] * len(intervals), {}
+    for point in points:
+        at, is_end = point // 2, point % 2
         process = intervals[at].process
         if is_end:
             idle[process].insert(len(idle[process]) if numbers[at] == process else 0, numbers[at])
@@ -141,8 +140,7 @@ def _number_processes(
             numbers[at] = next(spare)
             if process is not None:
                 clients[numbers[at]] = process
-        endpoints.append(Endpoint(at, is_end, numbers[at]))
-    return endpoints, clients
+    return numbers, clients
 
 
 def note_backward_times(history: History, times: Sequence[int] | None = None) -> History:

@@ -52,7 +52,8 @@ def _unexpected_elements(kind: str, lists: Lists, reads: Integers, positions: In
         for read, at in zip(reads.tolist(), positions.tolist(), strict=True):
             element = fmt.value(lists.shown(read)[lists.element_position[at]])
             problem = what.replace("{element}", element)
-            text = f"T1 read {_key(lists, read)} as {fmt.read_result(lists.shown(read))}, which {problem}"
+            shown = fmt.read_around(lists.shown(read), int(lists.element_position[at]))
+            text = f"T1 read {_key(lists, read)} as {shown}, which {problem}"
             yield build_anomaly(lists.table, kind, [lists.txn[read]], text, _raw_key(lists, read))
 
     return finding(kind, len(reads), examples())
@@ -65,9 +66,10 @@ def _incompatible(lists: Lists) -> list[Finding]:
         for read in divergent.tolist():
             other = int(lists.longest[lists.key[read]])
             txns = list(dict.fromkeys([int(lists.txn[read]), int(lists.txn[other])]))
+            first, second = (fmt.read_around(lists.shown(each), int(lists.common[read])) for each in (read, other))
             text = (
-                f"T1 read {_key(lists, read)} as {fmt.read_result(lists.shown(read))}, and T{len(txns)} as "
-                f"{fmt.read_result(lists.shown(other))}: neither is a prefix of the other"
+                f"T1 read {_key(lists, read)} as {first}, and T{len(txns)} as {second}: "
+                "neither is a prefix of the other"
             )
             yield build_anomaly(lists.table, "incompatible-order", txns, text, _raw_key(lists, read))
 
@@ -96,7 +98,8 @@ def _describe_reordering(lists: Lists, first: int, second: int) -> Anomaly:
     earlier, later = (fmt.value(table.steps[step][2]) for step in (first, second))
     text = (
         f"T1 appended {earlier} and then {later} to {_key(lists, read)}, but T{len(txns)} read "
-        f"{fmt.read_result(lists.shown(read))}, in which {earlier} does not precede {later}"
+        f"{fmt.read_around(lists.shown(read), int(lists.position[second]))}, "
+        f"in which {earlier} does not precede {later}"
     )
     return build_anomaly(table, "incompatible-order", txns, text, _raw_key(lists, read))
 

@@ -37,6 +37,16 @@ def read_result(state: Any) -> str:
     return "[" + " ".join([*omitted, *map(value, kept)]) + "]"
 
 
+def read_around(state: Sequence[Any], position: int) -> str:
+    """Formats a list so that the element at a position is visible, as in '[... 3 4 5 ...]'."""
+    if len(state) <= MAX_ELEMENTS:
+        return read_result(state)
+    start = max(0, position - 2)
+    end = start + MAX_ELEMENTS - 2
+    before, after = "... " if start else "", " ..." if end < len(state) else ""
+    return f"[{before}{' '.join(map(value, state[start:end]))}{after}]"
+
+
 def step(each: Sequence[Any], known: bool = True) -> str:
     """Formats a step, such as 'append x 3' or 'r x [1 2]'."""
     f, key, argument = each

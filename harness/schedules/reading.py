@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.formatting.durations import to_seconds
-from raftstorm.checkers.operations.operation import OBSERVING
+from raftstorm.checkers.operations.operation import BLIND_WRITES, OBSERVING
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.by_role import by_role
@@ -101,6 +101,7 @@ def read_script(path: str, bounds: Bounds) -> Script:
         tuple(faults),
         tuple(sorted(operations, key=lambda operation: operation.time)),
         tuple(sorted(timed, key=lambda timed: timed.at_s)),
+        warning=_missing_value(tables["operation"], headings["operation"]),
     )
 
 
@@ -287,6 +288,15 @@ def _operation(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> I
         if not bounds.owned(invocation):
             raise BadInput(f"no workload of this run has operations on {_describe_target(invocation)}")
     return invocation
+
+
+def _missing_value(tables: Sequence[Mapping[str, Any]], headings: Sequence[_Heading]) -> str:
+    """Describes the first write without a value. It is not an error, because raftstorm writes a delete that way."""
+    for table, heading in zip(tables, headings, strict=True):
+        if table["f"] in BLIND_WRITES and table.keys().isdisjoint(("value", "value_json")):
+            reason = f"the {table['f']} has no 'value', so it sends null; if you mean that, add value_json = 'null'"
+            return "" if _FORMAT_COMMENT.match(heading.file.text) else f"{heading.file}, at {heading}: {reason}."
+    return ""
 
 
 def _process(table: Mapping[str, Any]) -> int:

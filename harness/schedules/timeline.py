@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from raftstorm.harness.nemesis.commands import Begin, End, Load, Note
@@ -58,6 +58,8 @@ class Script:
     faults: tuple[ScriptedFault, ...] = ()
     operations: tuple[Invocation, ...] = ()
     timed_commands: tuple[TimedCommand, ...] = ()
+    warning: str = field(default="", compare=False)
+    """A likely mistake in the file that does not prevent a run."""
 
     @property
     def kinds(self) -> tuple[str, ...]:

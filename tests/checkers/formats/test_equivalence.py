@@ -77,13 +77,13 @@ def test_interleaving_keeps_every_precedence_and_invents_none() -> None:
     for _ in range(1000):
         starts = [rng.randrange(5) for _ in range(6)]
         intervals = [Interval(rng.randrange(3), start, start + rng.randrange(3)) for start in starts]
-        endpoints = interleave(intervals).endpoints
-        position = {(each.interval, each.is_end): at for at, each in enumerate(endpoints)}
+        endpoints = [*interleave(intervals).endpoints]
+        position = {(interval, is_end): at for at, (interval, is_end, _) in enumerate(endpoints)}
         for (a, first), (b, second) in permutations(enumerate(intervals), 2):
             if first.process != second.process or first.end != second.start:
                 assert (position[a, True] < position[b, False]) == (first.end < second.start), intervals
-        for process in {each.process for each in endpoints}:
-            own = [each.is_end for each in endpoints if each.process == process]
+        for process in {number for _, _, number in endpoints}:
+            own = [is_end for _, is_end, number in endpoints if number == process]
             assert own == [False, True] * (len(own) // 2)
 
 
