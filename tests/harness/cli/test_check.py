@@ -292,5 +292,5 @@ def test_backward_timestamps_get_a_remark(capsys: pytest.CaptureFixture[str], tm
         for index, event in enumerate(events):
             event |= {"index": index, "time": 10 * index if index != 2 else 0}
         path.write_text("".join(json.dumps(event) + "\n" for event in events))
-        assert command("check", str(path), "--model", "cas-register") in (0, 1, 2)
+        assert command("check", str(path), "--model", "cas-register") == 1
         assert "Timestamps go backwards, first on line 3: " in capsys.readouterr().out

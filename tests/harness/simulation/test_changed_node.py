@@ -83,7 +83,7 @@ def test_explore_finding_is_reproducible(capsys: pytest.CaptureFixture[str]) -> 
 
 def test_source_is_reloaded_for_each_run() -> None:
     folder = copied("mine")
-    assert command("run", *QUICK, "--node-source", "mine", "--name", "one") in (0, 2)
+    assert command("run", *QUICK, "--node-source", "mine", "--name", "one") == 0
     path = folder / "driver" / "node.py"
     path.write_text(path.read_text() + "\nraise RuntimeError('half a thought')\n")
     assert command("run", *QUICK, "--node-source", "mine") == 3
@@ -130,12 +130,12 @@ def _last_json(capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
 def test_copy_may_take_two_election_timeouts_to_abandon_a_transfer() -> None:
     copied("mine", ("raft/leadership_transfer.py", r"\.election_timeout_s", ".election_timeout_s * 2"))
     faults = ("--nemesis", "membership,pause", "--nemesis-interval", "1", "--time-limit", "20", "--rate", "10")
-    assert command("run", *QUICK, *faults, "--node-source", "mine") in (0, 2)
+    assert command("run", *QUICK, *faults, "--node-source", "mine") == 0
 
 
 def test_copy_can_opt_out_of_conventions() -> None:
     copied("mine", ("__init__.py", r"\Z", "FOLLOWS_CONVENTIONS = False\n"))
-    assert command("run", *QUICK, "--node-source", "mine", "--name", "r") in (0, 2)
+    assert command("run", *QUICK, "--node-source", "mine", "--name", "r") == 0
     run = json.loads(Path("results/runs/r/run.json").read_text())
     assert "commits-follow-the-match" in run["simulation"]["invariants"]["not_applicable"]
 

@@ -156,14 +156,14 @@ def test_a_running_simulation_is_listed_and_a_killed_one_is_checked(
     assert "raftstorm replay results/runs/killed --node-source theirs" in capsys.readouterr().err
 
     killed.save_run(run)
-    assert command("check", "killed") in (0, 2)
+    assert command("check", "killed") == 2
     assert 0.9 < killed.verdict()["interrupted"]["seconds"] < 1.6
     assert killed.history().operations[:30] == running.history().operations[:30]
 
     session = create(Path("results/runs"), "session")
     kill = {"event": 0, "at_ns": 10**9, "do": ["kill", "n2"]}
     session.save_run(run | {"simulation": run["simulation"] | {"by_hand": [kill]}})
-    assert command("check", "session") in (0, 2)
+    assert command("check", "session") == 2
     assert "kill" in {event.f for event in session.history().nemesis}
 
 

@@ -45,7 +45,7 @@ def stored(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, str]:
     """The results of a session named `first`, and what it printed."""
     results = tmp_path_factory.mktemp("results")
     done = live(results, SCRIPT, *SMALL, "--seed", "3", "--name", "first", "--rate", "20")
-    assert done.returncode in (0, 2), done.stderr
+    assert done.returncode == 0, done.stderr
     return results, done.stdout
 
 
@@ -82,7 +82,7 @@ def test_the_exported_schedule_repeats_the_faults(stored: tuple[Path, str], monk
     recorded = re.search(r"^# raftstorm (run .*)$", schedule.read_text(), re.MULTILINE)
     assert recorded is not None
     monkeypatch.chdir(results)
-    assert command(*recorded[1].split(), "--name", "again", "--results", str(results)) in (0, 2)
+    assert command(*recorded[1].split(), "--name", "again", "--results", str(results)) == 0
     assert faults(results / "again") == faults(results / "first")
 
 

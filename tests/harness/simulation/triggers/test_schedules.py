@@ -76,10 +76,10 @@ def fired(run: str) -> list[Any]:
 
 @pytest.mark.heavy
 def test_exported_triggers_fire_at_the_same_events() -> None:
-    assert command("run", *SHORT, "--time-limit", "10", "--nemesis", "trigger", "--swarm", "--name", "first") in (0, 2)
+    assert command("run", *SHORT, "--time-limit", "10", "--nemesis", "trigger", "--swarm", "--name", "first") == 0
     assert command("schedule", "first", "--operations", "--out", "s.toml") == 0
     arguments = shlex.split(Path("s.toml").read_text().splitlines()[1].removeprefix("# raftstorm "))
-    assert command(*arguments, "--name", "second") in (0, 2)
+    assert command(*arguments, "--name", "second") == 0
     assert fired("first")
     assert fired("second") == fired("first")
 
@@ -101,7 +101,7 @@ def test_shrinking_removes_needless_steps_and_settings(monkeypatch: pytest.Monke
     Path("s.toml").write_text(write_script(Script((trigger(*steps, at_s=1.0, until_s=2.5),))))
     options = ("--time-limit", "2.5", "--node-settings", "max_pending=500")
     assert command("run", *SHORT, *options, "--schedule", "s.toml", "--name", "r") == 1
-    assert command("shrink", "r", "--jobs", "1") in (0, 1)
+    assert command("shrink", "r", "--jobs", "1") == 0
     text = Path("results/runs/r-small/schedule.toml").read_text()
     [fault] = tomllib.loads(text)["fault"]
     assert fault["steps"] == [step("commit", "replay", 1.0, target="all", age=0.5)]
