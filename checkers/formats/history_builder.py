@@ -52,9 +52,9 @@ class ReadOptions(TypedDict, total=False):
     """For custom models: do not rename operations, or look for keys or transactions inside values."""
 
 
-def build_history(records: Sequence[Record], **options: Unpack[ReadOptions]) -> History:
-    """Converts a file's records to a history. Raises HistoryError if an event is invalid or unpaired."""
-    records = with_processes(records)
+def build_history(source: list[Record], **options: Unpack[ReadOptions]) -> History:
+    """Moves a file's records into a history. Raises HistoryError if an event is invalid or unpaired."""
+    records = with_processes(source)
     remark = number_processes(records)
     if options.get("verbatim"):
         records = extract_keys(records, bool(options.get("keyed")))
@@ -64,7 +64,8 @@ def build_history(records: Sequence[Record], **options: Unpack[ReadOptions]) -> 
     timed = all(record.time is not None or record.process == NEMESIS for record in records)
     times = accumulate(recorded, max) if timed else range(0, len(records) * EVENT_NS, EVENT_NS)
     builder = _EventBuilder()
-    events = [*map(builder.event, range(len(records)), records, times)]
+    source[:] = records[::-1]  # popping frees each record as soon as its event exists
+    events = [builder.event(index, source.pop(), time) for index, time in enumerate(times)]
     reject_null_padding(events, lines)
     history = History(events, lines=lines, timed=timed, remark=remark, unordered_line=builder.unordered_line)
     if recorded != sorted(recorded):

@@ -44,6 +44,8 @@ def run(experiment: str | None, verbose: bool, as_json: bool, debug: bool, **fla
 
 def execute_runs(plan: Plan, as_json: bool, verbose: bool = False) -> tuple[list[dict[str, Any]], dict[str, Any], int]:
     """Executes and prints the plan's runs. Returns their verdicts, the combined JSON object and the exit code."""
+    if plan.script and plan.script.warning:
+        echo(f"warning: {plan.script.warning}", err=True)
     verdicts, aborted = _execute_series(plan, as_json, verbose)
     requested = plan.experiment.runs
     combined = _combine(verdicts, requested)

@@ -74,7 +74,9 @@ def test_malformed_operations_are_rejected(steps: Any) -> None:
         check(BankFromFile(), history(*steps))
 
 
-@pytest.mark.parametrize(("initial", "right"), [(None, True), (10, True), (INITIAL, True), ("x", False), ([1], False)])
+@pytest.mark.parametrize(
+    ("initial", "right"), [(None, True), (10, True), (INITIAL, True), ("x", False), ([1], True), (["x"], False)]
+)
 def test_initial_value_validation(initial: Any, right: bool) -> None:
     if right:
         accept_initial(initial)

@@ -420,7 +420,7 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         ],
         "not-linearizable",
         [0, 2, 6],
-        "these operations have no valid order: process 0 acquired the lock",
+        "3 acquires with 1 possible release between them have no valid order: process 0 acquired the lock",
     ),
     "a token that did not grow": (
         "fenced-mutex",

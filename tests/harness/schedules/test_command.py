@@ -74,6 +74,21 @@ def test_an_invalid_schedule_is_rejected(
     assert not Path("results").exists()
 
 
+@pytest.mark.parametrize(
+    ("head", "value", "warns"),
+    [
+        ("", "", True),
+        ("", "value_json = 'null'", False),
+        ("# A schedule of format 1, written by raftstorm 0.2.0", "", False),
+    ],
+)
+def test_a_write_without_a_value_runs(head: str, value: str, warns: bool, capsys: pytest.CaptureFixture[str]) -> None:
+    Path("s.toml").write_text(f'{head}\n[[operation]]\nat = 0.5\nprocess = 0\nf = "write"\nkey = "r0"\n{value}\n')
+    options = "--cluster sim --nodes 3 --seed 1 --time-limit 1 --workload register --schedule s.toml"
+    assert command("run", *options.split()) == 2  # one operation is too few for a verdict
+    assert ("(line 2): the write has no 'value'" in capsys.readouterr().err) == warns
+
+
 def test_the_schedule_determines_the_fault_kinds() -> None:
     Path("s.toml").write_text('[[fault]]\nat = 1\nfor = 2\nkind = "kill"\nvariant = "all"\n')
     assert build_experiment({"schedule": "s.toml", "nemesis": "clock,pause"}).nemesis == ("kill",)

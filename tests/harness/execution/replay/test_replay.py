@@ -163,7 +163,7 @@ def test_a_running_simulation_is_listed_and_a_killed_one_is_checked(
     session = create(Path("results/runs"), "session")
     kill = {"event": 0, "at_ns": 10**9, "do": ["kill", "n2"]}
     session.save_run(run | {"simulation": run["simulation"] | {"by_hand": [kill]}})
-    assert command("check", "session") == 2
+    assert command("check", "session") == 0
     assert "kill" in {event.f for event in session.history().nemesis}
 
 
