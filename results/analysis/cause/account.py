@@ -55,10 +55,12 @@ class Tie(IntEnum):
     """The cause rests on the event, or the event names the key."""
     DATA = auto()
     """Between the operations of the anomaly, a suspect replaced its data, or most replicas lost unsynced data."""
+    LED_TO_DATA = auto()
+    """It is the outage after which that suspect replaced its data."""
     IN_EFFECT = auto()
     """It was the state of a suspect during an operation of the anomaly: a fault, a new role or replaced data."""
     LED_TO_STATE = auto()
-    """It is the fault after which a suspect was elected, or replaced its data."""
+    """It is the outage that preceded such a state."""
     NODE = auto()
     """It happened to a suspect since that was last right. This tie and the next are weak."""
     GROUP = auto()
@@ -130,7 +132,7 @@ def _caveats(cause: Cause, suspects: Suspects, evidence: Evidence) -> list[str]:
 def relevant_events(suspects: Suspects, evidence: Evidence, cited: Sequence[str] = ()) -> list[Relevant]:
     """Returns the events that are tied to an anomaly, the most relevant first. `cited` has ids of faults."""
     states = [each for node in suspects.periods for each in _states(node, suspects, evidence)]
-    changes = [event for tie, event in states if tie in (Tie.DATA, Tie.IN_EFFECT)]
+    changes = [each for each in states if each.tie in (Tie.DATA, Tie.IN_EFFECT)]
     found = [*states, *_faults(suspects, changes, cited, evidence)]
     if suspects.events and (warning := warning_about(suspects.events, evidence)):
         found.append(Relevant(Tie.CITED, warning))
@@ -157,7 +159,7 @@ def _states(node: str, suspects: Suspects, evidence: Evidence) -> Iterator[Relev
             since = min(end, max(own.begin, rival.begin))
             yield Relevant(Tie.CITED, Claim(text=text, fact="leader", node=node, time=since, until=own.end))
     if replaced := last_line([node], REPLACED_DATA, max(begin, suspects.right_ns), end, evidence):
-        is_between = suspects.right_ns or end - replaced.moment_ns <= REPLICATION_NS
+        is_between = suspects.right_ns or any(each.node == node and each.operation for each in suspects.events)
         yield Relevant(Tie.DATA if is_between else Tie.IN_EFFECT, replaced)
     if not election and (role := last_line(logs_of(node, evidence), ROLE_CHANGE, end - NEAR_NS, end, evidence)):
         yield Relevant(Tie.NODE, role)
@@ -176,10 +178,10 @@ def _overlap(one: Leadership, other: Leadership) -> int:
 
 
 def _faults(
-    suspects: Suspects, changes: Sequence[Claim], cited: Sequence[str], evidence: Evidence
+    suspects: Suspects, changes: Sequence[Relevant], cited: Sequence[str], evidence: Evidence
 ) -> Iterator[Relevant]:
     earlier = [fault for fault in evidence.during(suspects.right_ns - NEAR_NS, suspects.end_ns) if victims(fault)]
-    origins = [_origin(change, earlier, evidence) for change in changes]
+    origins = {(fault.id, tie) for tie, change in changes if (fault := _origin(change, earlier, evidence))}
     first_ns = min((event.span_ns[0] for event in suspects.events), default=suspects.end_ns)
     replicas = {*(evidence.timelines or evidence.nodes)}
     for fault in earlier:
@@ -189,9 +191,11 @@ def _faults(
             tie = Tie.CITED
         elif 0 < suspects.right_ns <= (fault.confirmed_ns or 0) and _loses_most_copies(fault, replicas):
             tie = Tie.DATA
+        elif (fault.id, Tie.DATA) in origins:
+            tie = Tie.LED_TO_DATA
         elif hit and suspects.distance_ns(fault.from_ns, fault.to_ns(evidence.end_ns)) <= REPLICATION_NS:
             tie = Tie.IN_EFFECT
-        elif any(fault is origin for origin in origins):
+        elif (fault.id, Tie.IN_EFFECT) in origins:
             tie = Tie.LED_TO_STATE
         elif hit:
             tie = Tie.NODE
