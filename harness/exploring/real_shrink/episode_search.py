@@ -75,7 +75,9 @@ class EpisodeShrinker(RealShrinker):
         """Repeats some episodes, in their recorded order, for about this long."""
         candidate = replace(whole_run(self.recording), episodes=tuple(sorted(positions)))
         least = ceil(MIN_REPEATS / len(candidate.episodes))
-        return replace(candidate, repeats=max(least, round(seconds / self._length_s(candidate))))
+        chosen = [self.recording.episodes[position] for position in candidate.episodes]
+        once_s = sum(episode.took_s for episode in chosen if not episode.is_background) or seconds
+        return replace(candidate, repeats=max(least, round(seconds / once_s)))
 
     def _remove_kinds(self) -> None:
         self.progress.begin("reducing faults")
