@@ -218,13 +218,17 @@ class _Search:
         self._evidence = evidence
         self._node_violations = (Losses(evidence), Elections(evidence))
         """Node-level violations, to which all later client-visible anomalies are attributed."""
+        may_repeat = mapping(evidence.run.get("system")).get("at_least_once")
+        self._rules = [
+            rule for rule in RULES if not (may_repeat and rule in (executed_twice, conflicting_retry_responses))
+        ]
 
     def why(self, anomaly: StoredAnomaly) -> Cause | None:
         involved = self._evidence.operations_at(anomaly.operations)
         for detector in self._node_violations:
             if (cause := detector.explain(involved)) is not None:
                 return cause
-        candidates = (rule(op, self._evidence.about([op])) for rule in RULES for op in reversed(involved))
+        candidates = (rule(op, self._evidence.about([op])) for rule in self._rules for op in reversed(involved))
         return next(filter(None, candidates), None) or aborted_but_applied(anomaly.kind, involved)
 
 

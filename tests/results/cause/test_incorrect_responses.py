@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from raftstorm.results.analysis.cause.analysis import causes
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.incorrect_responses import (
     acknowledged_before_commit,
@@ -18,6 +20,7 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
     executed_twice,
     response_of_another_command,
 )
+from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from tests.results.cause.story import done, story, was
 
 RULES = (
@@ -111,3 +114,11 @@ def test_comparison_evaluated_out_of_log_order(term: int) -> None:
     trace = {"n1": [was(0, "leader", 1, 9), was(190, "leader", term, 12), was(230, "leader", term, 13)]}
     text = "n1 let compare-and-set 3→8 of r1 match at entry 13, though write 7 of r1 had replaced that at entry 12"
     assert reported(story([WRITE, cas], trace)) == ({("the-log-decides", text)} if term == 1 else set())
+
+
+@pytest.mark.parametrize("at_least_once", [False, True])
+def test_a_duplicate_is_no_cause_where_it_is_allowed(at_least_once: bool) -> None:
+    evidence = story([done(10, 19, "send", 4), done(30, 39, "send", 4), done(50, 59, "read", [4, 4])])
+    evidence = replace(evidence, run={**evidence.run, "system": {"at_least_once": at_least_once}})
+    found = causes([StoredAnomaly("lost", "5 is missing", operations=[4])], evidence)
+    assert any("took effect twice" in each.text for each in found) != at_least_once
