@@ -35,10 +35,9 @@ class Planner:
         self._items = ItemList(runs, [LOG + pattern for pattern in traits(space.plan.system).log_events.values()])
         self._families: defaultdict[str, list[Row | Target]] = defaultdict(list)
         entries: list[Row | Target] = [*applicable_rows(scene), *self._items.targets(space.actions, changed)]
+        scene.rng.shuffle(entries)  # this order decides between families and entries that are tied
         for entry in entries:
             self._families[entry.family].append(entry)
-        for family in self._families.values():
-            scene.rng.shuffle(family)
         self._row_tries = Counter(played.name for run in runs for played in run.reach.episodes)
         self._used_kinds = {kind for run in runs for kind in run.kinds}
         self._spent_s: defaultdict[str, float] = defaultdict(float)

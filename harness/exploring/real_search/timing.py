@@ -69,7 +69,7 @@ class Timing:
 
     @property
     def ready(self) -> Condition:
-        return Condition(self.served.writes, all_nodes=True, timeout_s=2 * self.timeout_s)
+        return Condition(self.served.writes, all_nodes=True, timeout_s=self.timeout_s + MAX_WRITING_S)
 
     @property
     def served(self) -> Condition:

@@ -118,7 +118,9 @@ def test_comparison_evaluated_out_of_log_order(term: int) -> None:
 
 @pytest.mark.parametrize("at_least_once", [False, True])
 def test_a_duplicate_is_no_cause_where_it_is_allowed(at_least_once: bool) -> None:
-    evidence = story([done(10, 19, "send", 4), done(30, 39, "send", 4), done(50, 59, "read", [4, 4])])
+    evidence = story(
+        [*(done(at, at + 9, "send", 4, index=at) for at in (10, 30)), done(50, 59, "read", [4, 4], index=30)]
+    )
     evidence = replace(evidence, run={**evidence.run, "system": {"at_least_once": at_least_once}})
     found = causes([StoredAnomaly("lost", "5 is missing", operations=[4])], evidence)
     assert any("took effect twice" in each.text for each in found) != at_least_once
