@@ -73,6 +73,8 @@ class Target(NamedTuple):
     """This share of the event's occurrences were in that situation."""
     calls: int
     """An unsynced thing was at risk during this many different calls. For other events, it is 1."""
+    is_rare: bool
+    """A trigger has waited for this event in vain, or most episodes pass without it."""
 
     @property
     def family(self) -> str:
@@ -127,6 +129,7 @@ class ItemList:
                 del self.situations[event]
         for event in declared_events:
             self.situations[event].update([STEADY, *PHRASES])
+        self._episodes = sum(len(run.reach.episodes) for run in runs)
         self.armed = Counter(Item(*pair) for run in runs for pair in run.reach.armed)
         struck = (pair for run in runs for pair in run.reach.interrupted)
         self.fired = Counter(Item(event, action) for seen, action in struck for event in listed_events(seen))
@@ -141,9 +144,12 @@ class ItemList:
                 continue
             items = [Item(event, action) for action in actions if applies(action, event)]
             calls = len(self._calls[event]) or 1
+            is_rare = counts.total() < calls * self._episodes or any(
+                self.armed[each] > self.fired[each] for each in items
+            )
             for situation, count in counts.items():
                 if count >= MIN_SHARE * max(counts.values()):
-                    yield from (Target(item, situation, count / counts.total(), calls) for item in items)
+                    yield from (Target(item, situation, count / counts.total(), calls, is_rare) for item in items)
 
     def rank(self, target: Target) -> tuple[float, ...]:
         """Returns a sort key: untried items, then new subjects, then those most likely to fire and to lose data."""
@@ -175,15 +181,27 @@ def _provoke(target: Target, scene: Scene) -> Steps:
         return [_trigger(target, scene), ARMING_S, away, timing.failed_over, Heal(away)]
     if situation == START_UP:
         away = scene.any_outage(scene.any_follower(), ("kill", "power", "terminate"))
-        return [away, timing.fell_behind, _trigger(target, scene, node=ABSENT), ARMING_S, Heal(away)]
+        return [away, *_fall_behind(target, scene), _trigger(target, scene, node=ABSENT), ARMING_S, Heal(away)]
     if situation == CATCH_UP:
         away = scene.any_outage(scene.any_follower(), ("partition", "kill", "power", "pause"))
-        return [away, timing.fell_behind, _trigger(target, scene), ARMING_S, Heal(away)]
+        return [away, *_fall_behind(target, scene), _trigger(target, scene), ARMING_S, Heal(away)]
     if situation in scene.space.kinds and situation not in scene.space.staged_kinds:
         fault, duration_s = single_fault(situation, scene)
         assert isinstance(fault, Fault)
         return [_trigger(target, scene), ARMING_S, fault, duration_s, Heal(fault)]
     return [_trigger(target, scene)]
+
+
+def _fall_behind(target: Target, scene: Scene) -> Steps:
+    """Lets an absent node miss writes, and for a rare event also a restart of the others.
+
+    Servers keep entries in memory for a follower that lags, and some compact their log only when they stop."""
+    if not target.is_rare:
+        return [scene.timing.fell_behind]
+    restart = Fault(scene.rng.choice(("kill", "kill", "terminate")), "all")
+    if restart.kind not in scene.space.kinds:
+        return [scene.timing.fell_behind]
+    return [scene.timing.fell_behind, restart, Heal(restart), scene.timing.served]
 
 
 def _trigger(target: Target, scene: Scene, **keys: Any) -> Fault:

@@ -135,7 +135,7 @@ class ConditionalSchedule:
         self._put(command)
 
     async def _begin(self, command: Begin, condition: Condition) -> None:
-        if not await self._wait_for(condition) and condition.writes and not self._active:
+        if not await self._wait_for(condition) and condition.writes and self._ending.issuperset(self._active):
             await self._wait_for(SERVING)  # one more fault would only prolong the outage
         self._send(command)
         if command.fault in self._unfired:  # a trigger takes effect later, if at all

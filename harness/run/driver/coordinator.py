@@ -420,17 +420,19 @@ async def wait_leader(world: World, monitor: Monitor, seconds: float) -> None:
         monitor.raise_error()
         if world.now() > deadline:
             failing = any(status is not None and status.detail for status in monitor.view().values())
-            problem = "No leader was elected"
+            problem, group = "No leader was elected", None
             if failing or not (monitor.has_one_leader or monitor.leadership.reports_roles):
                 problem = "The cluster did not become ready"
             elif missing := [name for name, group in monitor.leadership.groups().items() if not group.leaders]:
                 problem += f" in group {missing[0]}"
-            raise StartFailed(f"{problem} within {seconds:g} s: {describe_nodes(monitor)}.", "ready")
+                group = missing[0]
+            raise StartFailed(f"{problem} within {seconds:g} s: {describe_nodes(monitor, group)}.", "ready")
         await world.sleep(POLL_INTERVAL_S)
 
 
-def describe_nodes(monitor: Monitor) -> str:
-    return ", ".join(f"{name} {describe_status(status)}" for name, status in monitor.view().items())
+def describe_nodes(monitor: Monitor, group: str | None = None) -> str:
+    statuses = monitor.view() if group is None else monitor.leadership.group_statuses()[group]
+    return ", ".join(f"{name} {describe_status(status)}" for name, status in statuses.items())
 
 
 def describe_status(status: Status | None) -> str:

@@ -135,7 +135,8 @@ def relevant_events(suspects: Suspects, evidence: Evidence, cited: Sequence[str]
     changes = [each for each in states if each.tie in (Tie.DATA, Tie.IN_EFFECT)]
     found = [*states, *_faults(suspects, changes, cited, evidence)]
     if suspects.events and (warning := warning_about(suspects.events, evidence)):
-        found.append(Relevant(Tie.CITED, warning))
+        # If the key was still right after the warning, a later loss of data explains more.
+        found.append(Relevant(Tie.CITED if warning.moment_ns >= suspects.right_ns else Tie.IN_EFFECT, warning))
     found.sort(key=lambda each: (each.tie, suspects.distance_ns(*each.event.span_ns), -each.event.moment_ns))
     distinct: dict[Claim, Relevant] = {}
     for each in found:
@@ -260,7 +261,8 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
         return f"{'had its responses to clients dropped' if lossy else 'was cut off from clients'} {until}"
     if Effect.SKEWS_CLOCK in fault.effects and offset_s is not None and "period_s" not in fault.details:
         return f"had its clock {abs(offset_s):.1f} s {'ahead' if offset_s > 0 else 'behind'} {until}"
-    name = (fault.details.get("shape") or fault.kind) if fault.variant in ("", "exact") else fault.variant
+    # A variant of one word, such as "leader", names only the target.
+    name = fault.variant if "-" in fault.variant else fault.details.get("shape") or fault.kind
     return f"was under the fault {plain(name, 40)} {until}"
 
 
