@@ -4,7 +4,8 @@ Operations with the same value are attempts at one request. Reads list the reque
 
 - took-effect-twice: a read contains a request more than once.
 - answered-differently: two attempts were acknowledged with different responses or log indexes.
-- lost: an acknowledged request is missing from a later read and from every read after that.
+- lost: an acknowledged request is missing from a later read and from every read after that. Once faults have begun,
+  reads that may be stale show this only after the final healing.
 - never-sent: a read contains a request that had not been sent, or whose attempts all failed.
 
 A request that a read misses but a later read contains is only counted as stale. Other checkers cover staleness.
@@ -13,7 +14,7 @@ A request that a read misses but a later read contains is only counted as stale.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Hashable, Iterable
+from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -21,7 +22,8 @@ import msgspec
 import numpy as np
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.events import EventType
+from raftstorm.checkers.cluster.fault_intervals import HEAL
+from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.invariants.findings import MAX_LISTED, Description, Findings, completed_ns, times
@@ -32,6 +34,7 @@ from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "A request that is sent several times takes effect once, and its responses agree."
+WEAK: Final = ("sequential", "stale", "eventual")
 AT_LEAST_ONCE: Final = "Every acknowledged request takes effect at least once, and no failed one does."
 
 
@@ -51,9 +54,10 @@ class ExactlyOnce:
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings = Findings()
         tally = Counter[str]()
+        settled = _settled_index(recording.history.nemesis)
         for key, operations in by_key(recording.history.operations).items():
             own = [renamed for op in operations if (renamed := self._renamed(op)) is not None]
-            _Requests(key, own, findings, tally).check(budget, allow_duplicates=self.at_least_once)
+            _Requests(key, own, findings, tally).check(budget, settled, allow_duplicates=self.at_least_once)
         return findings.result(
             self.name,
             AT_LEAST_ONCE if self.at_least_once else GUARANTEE,
@@ -67,6 +71,13 @@ class ExactlyOnce:
         if op.f == self.read:
             return op if op.f == "read" else msgspec.structs.replace(op, f="read")
         return msgspec.structs.replace(op, f="add", value=op.invoke.value) if op.f == self.request else None
+
+
+def _settled_index(nemesis: Sequence[Event]) -> int:
+    """Returns the index of the event after which no fault keeps a replica behind."""
+    if not any(event.fault for event in nemesis):
+        return -1
+    return next((event.index for event in nemesis if event.f == HEAL and event.type is EventType.OK), PENDING)
 
 
 def _unknown_reason(tally: Counter[str]) -> str | None:
@@ -88,7 +99,7 @@ class _Requests:
             if op.f == "add":
                 self._attempts.setdefault(canonical(op.value), []).append(op)
 
-    def check(self, budget: Budget, *, allow_duplicates: bool) -> None:
+    def check(self, budget: Budget, settled: int, *, allow_duplicates: bool) -> None:
         observations = SetObservations(self._operations, budget)
         outcomes = Outcomes(observations)
         self._count(observations, int(outcomes.stale.sum()))
@@ -100,7 +111,10 @@ class _Requests:
         for element, read in observations.unexpected.values():
             self._report_never_sent(element, read)
         names = list(observations.numbers)
-        for number in np.flatnonzero(outcomes.lost).tolist():
+        reads = (op for op in self._operations if op.f == "read" and op.outcome is EventType.OK)
+        decisive = max((op.invoked for op in reads if op.invoke.read not in WEAK or op.invoked > settled), default=-1)
+        is_lost = outcomes.lost & (observations.known < decisive) & (observations.last_seen < decisive)
+        for number in np.flatnonzero(is_lost).tolist():
             self._report_lost(self._attempts[names[number]], int(observations.last_missing[number]))
 
     def _count(self, observations: SetObservations, stale: int) -> None:

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from hypothesis import given, settings
 
-from raftstorm.checkers.events import EventType
+from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants import ExactlyOnce
 from raftstorm.checkers.verdict import Verdict
@@ -111,3 +111,16 @@ def against_counting(rng: Random) -> None:
 @given(randoms)
 def test_against_counting(rng: Random) -> None:
     against_counting(rng)
+
+
+@pytest.mark.parametrize(
+    ("mode", "healed", "found"), [("stale", False, []), ("stale", True, ["lost"]), ("linearizable", False, ["lost"])]
+)
+def test_a_stale_read_shows_a_loss_only_after_healing(mode: str, healed: bool, found: list[str]) -> None:
+    both = (EventType.INVOKE, EventType.OK)
+    rows = [{"process": 0, "type": type, "f": "send", "value": 1} for type in both]
+    rows += [{"process": "nemesis", "type": type, "f": "pause", "fault": "f1"} for type in both]
+    rows += [{"process": "nemesis", "type": type, "f": "heal"} for type in both if healed]
+    rows += [{"process": 1, "type": type, "f": "read", "read": mode, "value": []} for type in both]
+    events = [Event(index=index, time=index, **{"value": None, **row}) for index, row in enumerate(rows)]
+    assert kinds(check(ExactlyOnce(), History(events))) == found
