@@ -30,6 +30,7 @@ from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload
 
 KEYS_PER_GROUP: Final = 4
 """The number of keys in a group."""
+RECENT_KEYS: Final = 20
 DELETE_SHARE: Final = 0.4
 WATCH_S: Final = 0.5
 """How long a watcher waits for an event."""
@@ -106,7 +107,9 @@ def _keyed_event(prefix: str, index: int, key: str | None, value: Any) -> list[A
 
 
 def catch_up(options: WorkloadOptions, keys: Sequence[str]) -> Source:
-    return gen.each_process([Invocation(f="catch-up", key=key) for key in keys])
+    """Replays the events of the most recent keys in every process, and those of older keys in one."""
+    replays = [Invocation(f="catch-up", key=key) for key in keys]
+    return [*replays[:-RECENT_KEYS], gen.each_process(replays[-RECENT_KEYS:])]
 
 
 def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
