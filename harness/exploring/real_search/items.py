@@ -154,9 +154,9 @@ class ItemList:
     def rank(self, target: Target) -> tuple[float, ...]:
         """Returns a sort key: untried items, then new subjects, then those most likely to fire and to lose data."""
         item = target.item
-        if UNSYNCED in item.event:  # a file's content is worth losing at several calls, and a name at one
-            moments = target.calls if " of " in item.event else 1
-            return ((1 + 2 * self._subject_tries[item.subject]) / min(moments, MAX_MOMENTS),)
+        if UNSYNCED in item.event:  # content that is seldom at risk is worth losing at several calls
+            moments = target.calls if " of " in item.event and target.is_rare else 1
+            return (1 + 2 * self._subject_tries[item.subject]) / min(moments, MAX_MOMENTS), -target.share
         keeps_data = item.is_crash_point and item.action != "power"
         return self._tries[item], self._subject_tries[item.subject], keeps_data, target.share < 1 / 3
 
@@ -179,12 +179,13 @@ def _provoke(target: Target, scene: Scene) -> Steps:
     if situation == ELECTION:
         away = scene.any_outage("leader")
         return [_trigger(target, scene), ARMING_S, away, timing.failed_over, Heal(away)]
-    if situation == START_UP:
+    if situation == START_UP or (situation == CATCH_UP and target.is_rare):
         away = scene.any_outage(scene.any_follower(), ("kill", "power", "terminate"))
-        return [away, *_fall_behind(target, scene), _trigger(target, scene, node=ABSENT), ARMING_S, Heal(away)]
+        strikes = _trigger(target, scene, node=ABSENT if situation == START_UP else "any")
+        return [away, *_fall_behind(target, scene), strikes, ARMING_S, Heal(away)]
     if situation == CATCH_UP:
         away = scene.any_outage(scene.any_follower(), ("partition", "kill", "power", "pause"))
-        return [away, *_fall_behind(target, scene), _trigger(target, scene), ARMING_S, Heal(away)]
+        return [away, timing.fell_behind, _trigger(target, scene), ARMING_S, Heal(away)]
     if situation in scene.space.kinds and situation not in scene.space.staged_kinds:
         fault, duration_s = single_fault(situation, scene)
         assert isinstance(fault, Fault)

@@ -21,6 +21,8 @@ from raftstorm.harness.schedules import Script, ScriptedFault
 TICK_S: Final = 0.01
 """The time between two entries that only have to keep their order."""
 START_S: Final = 0.5
+BRIEFLY: Final = Condition(timeout_s=0.5)
+"""One healing hardly waits for another, because a server that is cut off may be unable to complete its restart."""
 
 
 @dataclass(frozen=True)
@@ -84,7 +86,7 @@ def _compile(steps: Steps, clock_s: float) -> tuple[list[ScriptedFault], float]:
         elif isinstance(step, Heal):
             position = next(position for fault, position in active if fault == step.fault)
             active.remove((step.fault, position))
-            entries[position] = replace(entries[position], until_s=now_s, end_when=awaited or Condition())
+            entries[position] = replace(entries[position], until_s=now_s, end_when=awaited or BRIEFLY)
             clock_s, awaited = clock_s + TICK_S, None
         else:
             clock_s += step
