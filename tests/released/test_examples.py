@@ -33,7 +33,8 @@ def run_with_plug_ins(options: str) -> dict[str, Any]:
     metadata = Path("examples-1.dist-info")
     metadata.mkdir()
     (metadata / "METADATA").write_text("Metadata-Version: 2.1\nName: examples\nVersion: 1\n")
-    (metadata / "entry_points.txt").write_text(ENTRY_POINTS)
+    if Path("fault_plug_in.py").exists():  # not every release stored the example plug-ins
+        (metadata / "entry_points.txt").write_text(ENTRY_POINTS)
     arguments = f"-m raftstorm run --json --nodes 3 --seed 1 --rate 40 --time-limit 4 --name {RUN_NAME} {options}"
     process = subprocess.run([sys.executable, *arguments.split()], capture_output=True, text=True, check=False)
     assert process.returncode in (0, 2), process.stderr  # a busy machine may complete too few operations
