@@ -19,7 +19,6 @@ from raftstorm.checkers.cluster.fault_intervals import HEAL, injected_faults
 from raftstorm.checkers.cluster.version_changes import NOT_LAUNCHED, not_launched
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.checkers.invariants.outages import is_write, longest_gap
 from raftstorm.checkers.verdict import Result, Verdict
 
 BYPASS: Final = "bypass"
@@ -88,6 +87,8 @@ def _missing(row: Mapping[str, Any], history: History) -> str | None:
 
 def _why_not_started(history: History) -> str:
     """A schedule that waits for writes makes no progress while its earlier faults keep the cluster down."""
+    from raftstorm.checkers.invariants.outages import is_write, longest_gap  # numpy is slow to import
+
     faults = injected_faults(history.nemesis)
     if not faults:
         return "the run was too short"
