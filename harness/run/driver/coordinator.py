@@ -277,13 +277,14 @@ class Coordinator:
             if isinstance(self._system, PreparesFinalReads):
                 clients = self._plan.topology.client_nodes
                 await self._system.before_final_reads([node for node in self._nodes if node.name in clients])
+            if not self._plan.backend.simulated:
+                await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
             if self._queue_drain is not None:
                 await self._queue_drain.run(self._plan.topology.client_nodes, traits(self._system))
             reads = self._workload_mix.final(FINAL_READS_S, self.interpreter.keys)
             if self._read_back is None:
                 await self.interpreter.run(reads)
             else:
-                await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
                 await self._read_back.run(reads, FINAL_READS_S, self._convergence)
         self.steps[phase].done = True
         diverged = self.states is not None and compare_states(self.states).anomalies  # a restart could hide this
