@@ -4,14 +4,16 @@ An episode provokes the situation in which an item's event was seen, and strikes
 journal, so it is cumulative.
 
 Tasks of a server that overlap by chance make hundreds of crash points from a few calls and a few unsynced things. So a
-point is listed as its call and file alone. Each thing that was unsynced while another file was synced is listed too,
-because that is what a missing sync looks like.
+point is listed as its call and file alone. It is listed once more for each thing that is regularly unsynced when a
+server renames a file or syncs another one, because that is what a missing sync looks like.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import product
+from pathlib import PurePosixPath
 from typing import Any, Final, NamedTuple
 
 from raftstorm.harness.execution.crash_points import UNSYNCED, unsynced_things
@@ -38,13 +40,18 @@ CALLS: Final = {
     "stall": ("sync",),
 }
 """Each action at a crash point applies to these calls."""
-SYNC: Final = f"{POINT}sync "
+CALL_ORDER: Final = ("rename", "sync", "truncate", "remove", "create", "write")
+"""Calls that commit a change are tried first. A crash at the next sync can lose all that a crash at a write can."""
 LASTING_ACTIONS: Final = ("pause", "isolate", "stall", "hold")
 """These need an election behind the node's back. The others have done their harm at once."""
 DISK_ERRORS: Final = ("eio", "enospc")
 DELAY_S: Final = (0.0003, 0.02)
 """A line is often logged just before the step that it describes, so half of the strikes wait about this long."""
-MAX_MOMENTS: Final = 4
+MAX_SKIPPED: Final = 2
+RENAME_TRIES: Final = 3
+"""A rename with unsynced content is tried this many times as often as a sync, because what it loses is random."""
+REGULAR_SHARE: Final = 0.25
+"""A thing is regularly unsynced at each call that finds it at least this often, relative to its most common call."""
 MIN_SHARE: Final = 0.5
 """An event belongs to each situation that has at least this share of the occurrences in its most common one."""
 PHRASES: Final = {ELECTION: "during an election", START_UP: "during start-up", CATCH_UP: "during catch-up"}
@@ -59,9 +66,14 @@ class Item(NamedTuple):
         return self.event.startswith(POINT)
 
     @property
+    def call(self) -> str:
+        """The name of a crash point's call, such as "sync"."""
+        return self.event.split()[1]
+
+    @property
     def subject(self) -> tuple[str, bool]:
-        """Items with the same subject test much the same: a crash or an error, at one event."""
-        return self.event, self.action in CALL_ACTIONS
+        """Items with the same subject test much the same: a crash or an error, at one event or unsynced thing."""
+        return self.event.rpartition(UNSYNCED)[2], self.action in DISK_ERRORS
 
 
 class Target(NamedTuple):
@@ -71,8 +83,8 @@ class Target(NamedTuple):
     situation: str
     share: float
     """This share of the event's occurrences were in that situation."""
-    calls: int
-    """An unsynced thing was at risk during this many different calls. For other events, it is 1."""
+    strikes: int
+    """Earlier runs have struck at the item this many times."""
     is_rare: bool
     """A trigger has waited for this event in vain, or most episodes pass without it."""
 
@@ -92,12 +104,33 @@ def listed_events(event: str) -> list[str]:
     if not event.startswith(POINT):
         return [event]
     call = event.partition("; ")[0]
-    return [call, *(POINT + UNSYNCED + thing for thing in unsynced_things(event))]
+    return [call, *(f"{call}; {UNSYNCED}{thing}" for thing in unsynced_things(event))]
 
 
-def _outlasts_a_sync(thing: str, calls: Iterable[str]) -> bool:
-    synced = [call.removeprefix(SYNC) for call in calls if call.startswith(SYNC)]
-    return any(not thing.endswith(f" of {file}") for file in synced)
+def _may_depend_on(point: str, thing: str) -> bool:
+    """Returns whether the call of a point commits a change, other than by making the unsynced thing durable."""
+    call, _, file = point.removeprefix(POINT).partition("; ")[0].partition(" ")
+    if _is_content(thing):
+        return call == "rename" or (call == "sync" and not thing.endswith(f" of {file}"))
+    return call == "sync" and file != str(PurePosixPath(thing.split()[-1]).parent)
+
+
+def _is_content(thing: str) -> bool:
+    """Tells "new data of FILE" and "truncation of FILE" from changes to names."""
+    return " of " in thing
+
+
+def _unlisted(situations: Mapping[str, Counter[str]]) -> list[str]:
+    """Returns the points at which a thing was unsynced only by chance, or was about to be synced."""
+    things = {event: thing for event in situations if event.startswith(POINT) for thing in unsynced_things(event)}
+    most: Counter[str] = Counter()
+    for event, thing in things.items():
+        most[thing] = max(most[thing], situations[event].total())
+    return [
+        event
+        for event, thing in things.items()
+        if situations[event].total() < REGULAR_SHARE * most[thing] or not _may_depend_on(event, thing)
+    ]
 
 
 def applies(action: str, event: str) -> bool:
@@ -116,23 +149,21 @@ class ItemList:
         """For each event, this counts its occurrences in each situation."""
         self._needed: dict[str, frozenset[str]] = {}
         """For each event, these parameters were changed in every run that saw it."""
-        self._calls: defaultdict[str, set[str]] = defaultdict(set)
         for run in runs:
             for seen, situations in run.reach.events.items():
-                listed = listed_events(seen)
-                for event in listed:
-                    self._calls[event].add(listed[0])
+                for event in listed_events(seen):
                     self.situations[event].update(situations)
                     self._needed[event] = self._needed.get(event, run.changed) & run.changed
-        for event, calls in self._calls.items():
-            if UNSYNCED in event and not _outlasts_a_sync(event, calls):
-                del self.situations[event]
+        for event in _unlisted(self.situations):
+            del self.situations[event]
         for event in declared_events:
             self.situations[event].update([STEADY, *PHRASES])
         self._episodes = sum(len(run.reach.episodes) for run in runs)
         self.armed = Counter(Item(*pair) for run in runs for pair in run.reach.armed)
         struck = (pair for run in runs for pair in run.reach.interrupted)
-        self.fired = Counter(Item(event, action) for seen, action in struck for event in listed_events(seen))
+        hit = (Item(event, action) for seen, action in struck for event in listed_events(seen))
+        listed = {*self.situations, *(item.event for item in self.armed)}
+        self.fired = Counter(item for item in hit if item.event in listed or UNSYNCED not in item.event)
         # Two waits in vain count as one try, so an item gets a second chance before others are repeated.
         self._tries = self.fired + Counter({item: misses // 2 for item, misses in (self.armed - self.fired).items()})
         self._subject_tries = Counter(item.subject for item in (self.armed | self.fired).elements())
@@ -143,22 +174,25 @@ class ItemList:
             if not self._needed.get(event, changed) <= changed:
                 continue
             items = [Item(event, action) for action in actions if applies(action, event)]
-            calls = len(self._calls[event]) or 1
-            is_rare = counts.total() < calls * self._episodes or any(
-                self.armed[each] > self.fired[each] for each in items
-            )
-            for situation, count in counts.items():
-                if count >= MIN_SHARE * max(counts.values()):
-                    yield from (Target(item, situation, count / counts.total(), calls, is_rare) for item in items)
+            is_rare = counts.total() < self._episodes or any(self.armed[each] > self.fired[each] for each in items)
+            usual = [situation for situation, count in counts.items() if count >= MIN_SHARE * max(counts.values())]
+            if STEADY in usual and not is_rare:  # the trigger would fire before any situation had been provoked
+                usual = [STEADY]
+            for situation, item in product(usual, items):
+                yield Target(item, situation, counts[situation] / counts.total(), self.fired[item], is_rare)
 
     def rank(self, target: Target) -> tuple[float, ...]:
-        """Returns a sort key: untried items, then new subjects, then those most likely to fire and to lose data."""
+        """Returns a sort key: untried items, then new subjects, then those most likely to lose data and to fire."""
         item = target.item
-        if UNSYNCED in item.event:  # content that is seldom at risk is worth losing at several calls
-            moments = target.calls if " of " in item.event and target.is_rare else 1
-            return (1 + 2 * self._subject_tries[item.subject]) / min(moments, MAX_MOMENTS), -target.share
-        keeps_data = item.is_crash_point and item.action != "power"
-        return self._tries[item], self._subject_tries[item.subject], keeps_data, target.share < 1 / 3
+        tries, subject_tries = self._tries[item], self._subject_tries[item.subject]
+        if not item.is_crash_point:
+            return tries, subject_tries, target.share < 1 / 3
+        if UNSYNCED in item.event:
+            rounds = tries // RENAME_TRIES if item.call == "rename" else tries
+            return rounds, item.call != "rename", subject_tries, not _is_content(item.event), -target.share
+        is_harmful = item.action in ("power", *DISK_ERRORS)
+        was_seen_once = self.situations[item.event].total() == 1
+        return tries, subject_tries, not is_harmful, was_seen_once, CALL_ORDER.index(item.call), -target.share
 
     def plan(self, item: Item) -> None:
         """Counts a try whose outcome is not known yet."""
@@ -207,9 +241,9 @@ def _fall_behind(target: Target, scene: Scene) -> Steps:
 
 def _trigger(target: Target, scene: Scene, **keys: Any) -> Fault:
     item, event = target.item, target.item.event
-    # The later the call, the more may depend on the unsynced thing.
-    if skip := max(scene.rng.choices(range(target.calls), k=2)):
-        keys["skip"] = skip
+    is_repeated_sync = UNSYNCED in event and item.call == "sync" and target.strikes
+    if is_repeated_sync:  # the later the sync, the more may depend on the unsynced thing
+        keys["skip"] = scene.rng.randint(0, MAX_SKIPPED)
     if item.is_crash_point:
         event, keys["points"] = POINT.strip(), [item.event.removeprefix(POINT)]
     elif scene.rng.random() < 0.5:

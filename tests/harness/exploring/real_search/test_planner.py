@@ -15,11 +15,12 @@ from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.exploring.real_search.episodes import CRASH, LAG, TABLE, Scene
 from raftstorm.harness.exploring.real_search.items import Item, ItemList, applies, listed_events
+from raftstorm.harness.exploring.real_search.reach import CATCH_UP, STEADY, Reach
 from raftstorm.harness.exploring.real_search.schedule import compile_episodes
 from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
 from raftstorm.harness.exploring.real_search.summary import add_up, item_rows
-from raftstorm.harness.exploring.real_search.timing import estimate_timing, observed
+from raftstorm.harness.exploring.real_search.timing import Observed, estimate_timing, observed
 from raftstorm.harness.exploring.real_search.worker import plan_trial
 from raftstorm.harness.exploring.search_page import render_search_page, totals_of
 from raftstorm.harness.exploring.search_store import SearchSettings, create_search
@@ -33,7 +34,7 @@ from tests.harness.exploring.real_search.fake_cluster import EVENTS, FakeRun, se
 
 pytestmark = pytest.mark.skipif("power" in LocalBackend.unavailable(), reason="this machine has no faulty disks")
 ALL_EVENTS = {listed for events in EVENTS.values() for event in events for listed in listed_events(event)}
-ALL_EVENTS.remove("disk unsynced: truncation of vote")  # its own sync follows
+ALL_EVENTS.remove("disk sync vote; unsynced: truncation of vote")  # its own sync follows
 
 
 def space_of(**options):
@@ -64,7 +65,7 @@ def test_every_row_is_played_and_every_item_fires():
     wanted = {
         Item(event, action) for event, action in product(ALL_EVENTS, space_of().actions) if applies(action, event)
     }
-    assert {Item("log replaying", "idle"), Item("disk unsynced: new data of snap", "power")} <= wanted
+    assert {Item("log replaying", "idle"), Item("disk sync wal; unsynced: new data of snap", "power")} <= wanted
     assert ItemList(observed(outcomes)).fired.keys() >= wanted
 
 
@@ -78,6 +79,29 @@ def test_each_event_is_struck_at_before_any_is_struck_at_again():
     assert len({*[event for event in fired if event.startswith("log ")][:3]}) == 3
     reached = add_up(long_search()[1][:5])
     assert reached.disk_calls_tried == reached.disk_calls_seen == 7
+
+
+def listed_targets(events):
+    items = ItemList([Observed(frozenset(), Reach(seconds=1, events=events))])
+    return sorted(items.targets(["power"], frozenset()), key=items.rank)
+
+
+def test_unsynced_things_are_listed_where_a_server_regularly_relies_on_them_and_renames_come_first():
+    counts = {
+        "sync wal; unsynced: creating dir/a": 20,
+        "sync wal; unsynced: new data of b": 20,
+        "rename c; unsynced: new data of b": 10,
+        "sync other; unsynced: new data of b": 1,
+        "sync b; unsynced: new data of b": 20,
+        "sync dir; unsynced: creating dir/a": 20,
+    }
+    targets = listed_targets({f"disk {point}": {CATCH_UP: count} for point, count in counts.items()})
+    listed = [each.item.event.removeprefix("disk ") for each in targets if "unsynced" in each.family]
+    assert listed == [*counts][2::-1]
+
+
+def test_no_situation_is_provoked_for_an_event_that_is_frequent_anyway():
+    assert [each.situation for each in listed_targets({"disk sync wal": {CATCH_UP: 90, STEADY: 60}})] == [STEADY]
 
 
 def test_families_share_the_time_so_that_a_slow_recovery_is_rare():
