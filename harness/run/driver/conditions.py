@@ -92,6 +92,12 @@ def _taken_away(leaders: set[str], fault: Mapping[str, Any]) -> set[str]:
     return hit
 
 
+def _has_successor(before: set[tuple[str, str]], now: set[tuple[str, str]], deposed: set[str]) -> bool:
+    """If two nodes claimed to lead a group when the fault began, the one that it spared counts as a new leader."""
+    vacated = {group for group, node in before if node in deposed}
+    return bool(now - before) or any(group in vacated and node not in deposed for group, node in now)
+
+
 class ConditionalSchedule:
     def __init__(self, world: World, monitor: Monitor, put: Callable[[Command], object]) -> None:
         self._world, self._monitor, self._put = world, monitor, put
@@ -189,7 +195,7 @@ class ConditionalSchedule:
         deposed = _taken_away({node for _, node in before}, details)
         if sum(count for node, count in self._progress.writes.items() if node not in deposed) < condition.writes:
             return False
-        has_failed_over = not before or bool(_in_group(self._leaders(), details) - before)
+        has_failed_over = not before or _has_successor(before, _in_group(self._leaders(), details), deposed)
         if has_failed_over and (not condition.all_nodes or self._is_whole()):
             return True
         self._monitor.poll_faster(2 * FAST_INTERVAL_S)

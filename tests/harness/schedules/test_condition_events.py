@@ -19,7 +19,8 @@ def seconds_until_healed(fault, faults, leaders_at=lambda second: {}):
     world, sent_s = VirtualWorld(0), {}
 
     def group_statuses():
-        return {group: {node: SimpleNamespace(role="leader")} for group, node in leaders_at(world.now() / 1e9).items()}
+        leaders = leaders_at(world.now() / 1e9).items()
+        return {group: dict.fromkeys(nodes.split(), SimpleNamespace(role="leader")) for group, nodes in leaders}
 
     leadership = SimpleNamespace(group_statuses=group_statuses)
     monitor = SimpleNamespace(view=dict, leadership=leadership, poll_faster=lambda seconds: None)
@@ -50,6 +51,12 @@ def test_an_isolated_leader_returns_once_its_group_has_failed_over_although_ever
     fault = ScriptedFault(0, 0.1, "partition", "isolate-leader", end_when=Condition(2, new_leader=True, timeout_s=70))
     begun = {"action": "begin", "targets": NODES, "groups": [NODES[:1], NODES[1:]], **group}
     assert seconds_until_healed(fault, {1: ("f1", begun)}, leaders_at) == expected_s
+
+
+def test_a_leader_that_was_already_replaced_needs_no_second_successor():
+    fault = ScriptedFault(0, 0.1, "kill", "leader", end_when=Condition(2, new_leader=True, timeout_s=70))
+    faults = {1: ("f1", {"action": "begin", "targets": ["n1"]})}
+    assert seconds_until_healed(fault, faults, lambda second: {"a": "n1 n2" if second < 1 else "n2"}) == 3
 
 
 @pytest.mark.parametrize(("actions", "expected_s"), [([], 3), ([(2, 9)], 12), ([(2, 9), (11, 20)], 20)])
