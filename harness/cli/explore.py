@@ -180,6 +180,8 @@ def _real_session(
         )
         capacity = 1
     executor = cluster.real_executor() if cluster else ProcessExecutor(capacity)
+    if space.plan.backend.has_fixed_addresses:
+        jobs = executor.machines
     store = store or _create_store(space.options, own, real=True)
     explorer = Explorer(space.plan.experiment, store, keep_going=keep_going)
     return RealSession(space.plan.experiment, store, explorer, space, executor, jobs, is_remote=cluster is not None)

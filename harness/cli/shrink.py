@@ -209,7 +209,7 @@ def shrink_real(
     script = Script(tuple(fault.by_name for fault in recording.faults))
     before = Schedule(script, round(recording.length_s, 1), recording.final_restart)
     folder = create(results, name)
-    if experiment.inventory:  # its hosts hold one cluster
+    if experiment.inventory or replay.backend.has_fixed_addresses:  # there is room for one cluster
         jobs = 1
     with show_progress("reproducing", minutes * 60) as progress, ProcessExecutor(jobs) as executor:
         progress.echo(f"shrinking {source.path} ({before}), keeping the failure: {failure_title(target)}")

@@ -168,6 +168,8 @@ class Backend:
     """True if a Dask worker can execute its runs, because they need no files or credentials from this machine."""
     simulated: ClassVar[bool] = False
     """True only for the simulator, which executes a plan in virtual time and creates no `Cluster`."""
+    has_fixed_addresses = False
+    """True if two of its clusters on one machine would need the same addresses."""
     has_guesses = False
     """True if its cluster may correct the topology. A run then stores `selection` only once the cluster is up."""
 

@@ -51,6 +51,7 @@ class ComposeBackend(DockerBackend):
             options["compose"], options["services"], traits(system).server_environment, traits(system).client_service
         )
         self.size = len(project.nodes)
+        self.has_fixed_addresses = project.subnet is not None
         self._declared = DeclaredPorts(traits(system).client_ports, traits(system).peer_ports)
         self._topology = infer_topology(project, self._declared)
         guessed = any(node.guessed for node in self._topology)

@@ -16,6 +16,8 @@ from raftstorm.harness.run.checking.time_budgets import available_cpus
 
 MAX_UTILIZATION: Final = 0.75
 """The rest is left for bursts, such as an election or the start of a cluster."""
+SEARCH_UTILIZATION: Final = 0.95
+"""A search adapts its timeouts to the machine, and gains more from another cluster than it loses by slower ones."""
 MIN_CPUS_PER_RUN: Final = 0.1
 
 
@@ -42,12 +44,16 @@ class CpuMeter:
         return CpuUse(available_cpus(), (busy_s - self._busy_s) / (time.monotonic() - self._started_s), load)
 
 
-def affordable_jobs(use: CpuUse, running: int, cap: int | None = None) -> int:
+def affordable_jobs(use: CpuUse, running: int, cap: int | None = None, *, searching: bool = False) -> int:
     """Returns how many runs a machine should execute at once, given its `use` while it executed `running` of them.
 
     The number is at least one, and at most doubles, because the next runs may be heavier."""
     cpus_per_run = max(use.busy / running, MIN_CPUS_PER_RUN)
-    spare_cpus = MAX_UTILIZATION * use.available - max(use.busy, use.load)
+    if searching:  # the load average also counts the servers that wait for a slow disk
+        spare_cpus = SEARCH_UTILIZATION * use.available - use.busy
+        cap = min(cap or use.available, use.available)
+    else:
+        spare_cpus = MAX_UTILIZATION * use.available - max(use.busy, use.load)
     jobs = min(running + floor(spare_cpus / cpus_per_run), 2 * running)
     return max(1, min(jobs, cap or jobs))
 

@@ -76,7 +76,7 @@ class RealTrials:
             if result.cpu is not None and self._fixed_jobs is None:
                 machines = self._executor.machines
                 cap = self._store.settings.max_jobs
-                self._jobs = machines * affordable_jobs(result.cpu, self._jobs // machines, cap)
+                self._jobs = machines * affordable_jobs(result.cpu, self._jobs // machines, cap, searching=True)
             if result.outcome is not None:
                 self._finish(result, result.outcome)
                 yield trial, result.outcome

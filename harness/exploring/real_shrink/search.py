@@ -312,7 +312,7 @@ class RealShrinker:
         for trial, outcome in runner.run(trials, self.progress.refresh):
             outcomes[trial.number] = outcome if self._record(trial, outcome, began_s) else None
         if trials:
-            self._affordable_jobs = affordable_jobs(meter.read(), len(trials))
+            self._affordable_jobs = affordable_jobs(meter.read(), len(trials), searching=True)
         ordered = [outcomes[trial.number] for trial in trials]
         for candidate, completed in zip(candidates, ordered, strict=True):
             if completed is not None:

@@ -25,6 +25,11 @@ def test_affordable_jobs(use, running, cap, jobs):
     assert affordable_jobs(use, running, cap) == jobs
 
 
+def test_a_search_fills_the_cpus_and_backs_off_when_they_are_saturated():
+    assert affordable_jobs(CpuUse(2, 0.9, 3.0), 1, searching=True) == 2
+    assert affordable_jobs(CpuUse(2, 1.99, 9.0), 2, searching=True) == 1
+
+
 def test_the_meter_averages_over_its_lifetime(monkeypatch):
     assert machine_load._busy_cpu_s() > 0
     with monkeypatch.context() as patch:
