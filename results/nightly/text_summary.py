@@ -28,7 +28,7 @@ from raftstorm.results.nightly.versions import (
 )
 from raftstorm.results.storage.untrusted_values import plain
 
-# These limits keep the summary within 24 lines, apart from the cells that expect a failure or are skipped.
+# These limits keep the summary within 24 lines, apart from events and the cells that expect a failure or are skipped.
 MAX_FAILURES: Final = 8
 MAX_OTHER_ROWS: Final = 3
 MAX_DETAILED: Final = 2
@@ -65,6 +65,7 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
     lines += [f"SKIPPED  {cells}: {reason}" for cells, reason in skip_reasons(result)]
     for failure in [failure for failure in comparison.failures if not failure.expected][:MAX_DETAILED]:
         lines.append(f"{title(failure.failure, comparison)}: {plain(failure.cause or failure.text, 300)}")
+        lines += [f"    {plain(event.as_event(), 300)}" for event in failure.events]
         if failure.bisection is not None:
             lines.append(f"  {describe_bisection(failure.bisection)}")
         if failure.shrink_error:

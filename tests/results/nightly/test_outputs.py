@@ -18,6 +18,7 @@ from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revis
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import JOURNAL, read_entries
 from raftstorm.results.nightly.regressions import Regression
+from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.errors import StoreError
 from tests.paths import manual_page
 from tests.results.nightly.fake_results import LOST, STALE, TWICE, VOTE, encode_entry, write_nightly
@@ -107,6 +108,13 @@ def test_many_failures_fit_on_one_screen(tmp_path: Path) -> None:
     text = write_outputs(folder, [], [])
     assert "and 13 more in index.html" in text
     assert len(text.splitlines()) <= 24
+
+
+def test_the_summary_lists_the_events_between_the_cause_and_the_command(tmp_path: Path) -> None:
+    folder = write_nightly(tmp_path, 1, runs=1)
+    events = (Claim(text="lost power", node="n1", time=2_000_000_000),)
+    change(folder, 0, outcome=Outcome.INVALID, failures=(ObservedFailure(STALE, "", cause="why", events=events),))
+    assert "stale read: why\n    2.00 s n1 lost power\n  replay" in write_outputs(folder, [], [])
 
 
 def test_commit_range_is_counted(tmp_path: Path) -> None:
