@@ -14,6 +14,9 @@ from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.events import Event
+from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.servers.server_exits import downtimes
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 NAME: Final = "assertions"
@@ -21,6 +24,7 @@ MAX_ANOMALIES: Final = 20
 MAX_LISTED: Final = 5
 MAX_DETAILS_CHARACTERS: Final = 300
 _MARKER: Final = "antithesis_assert"
+_DISK_ERROR: Final = re.compile(r"input/output error|no space left on device|\b(EIO|ENOSPC)\b", re.IGNORECASE)
 _BUFFERING_SDK: Final = re.compile(r'^(?=.*"name": *"C\+\+").*"sdk_version": *"0\.([0-3]\.\d+|4\.[0-5])"', re.MULTILINE)
 
 
@@ -71,8 +75,11 @@ class Record(msgspec.Struct):
         return self.hit and (self.condition or self.kind != "sometimes")
 
 
-def check_assertions(outputs: Iterable[Output]) -> Result:
-    """Reports each failed assertion once. `details["covered"]` tells for each one that should hold whether it did."""
+def check_assertions(outputs: Iterable[Output], nemesis: Sequence[Event] = ()) -> Result:
+    """Reports each failed assertion once. `details["covered"]` tells for each one that should hold whether it did.
+
+    An assertion that only reports a disk error does not count on a node whose disk a fault has made fail."""
+    impaired = {node for each in downtimes(nemesis) if Effect.IMPAIRS_DISK in each.effects for node in each.targets}
     failures: dict[str, list[tuple[Output, Record]]] = {}
     covered: dict[str, bool] = {}
     evaluated, unreadable = set[str](), list[str]()
@@ -81,7 +88,7 @@ def check_assertions(outputs: Iterable[Output]) -> Result:
         for record in _records(output, unreadable):
             if record.hit:
                 evaluated.add(record.label)
-            if record.failed:
+            if record.failed and not (output.node in impaired and _DISK_ERROR.search(str(record.details))):
                 failures.setdefault(record.label, []).append((output, record))
             if record.must_hit:
                 covered[record.label] = covered.get(record.label, False) or record.covered

@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.servers.assertions import Output, check_assertions
 from raftstorm.checkers.verdict import Verdict
 
@@ -44,6 +45,19 @@ def test_each_failed_assertion_is_one_anomaly_with_its_location(written):
     assert result.anomalies[0].text.endswith(
         'server.py:2 in <module>, on n2 after its start number 1, with {"term": 3}; also on n1.'
     )
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    ("node", "error", "verdict"),
+    [("n1", "input/output error", "valid"), ("n2", "input/output error", "invalid"), ("n1", "bad index", "invalid")],
+)
+def test_an_assertion_may_report_an_injected_disk_error(written, node, error, verdict):
+    value = {"action": "begin", "targets": ["n1"]}
+    fault = {"process": NEMESIS, "f": "disk", "value": value, "fault": "f1", "effects": ["impairs-disk"]}
+    nemesis = [Event(index=at, time=at, type=type, **fault) for at, type in enumerate((EventType.INVOKE, EventType.OK))]
+    text = only(written, '"term"').replace('"term"', f'"rename a b: {error}"')
+    assert check_assertions([Output(node, 1, text)], nemesis).verdict == verdict
 
 
 @pytest.mark.processes

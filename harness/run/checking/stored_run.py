@@ -122,7 +122,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
     if metadata.states is not None:
         results.append(compare_states(metadata.states))
     if outputs:
-        results.append(check_assertions(outputs))
+        results.append(check_assertions(outputs, recording.history.nemesis))
     missing = check_completeness(folder, metadata, recorded_backend(stored.run), stored.recording, stored.damage)
     if metadata.exits is not None:
         # Past the end of a truncated history, a kill cannot be told from a crash.

@@ -170,7 +170,7 @@ def _with_suspects(found: Cause, records: Sequence[StoredAnomaly], evidence: Evi
         assumed = own.operations_at(claim.operation or 0 for claim in found.claims if claim.fact in VERBS)
         return with_account(found, wrong_result(anomaly.kind, operations, own, *assumed[:1])[1], own)
     named = anomaly.details.get("node") or _odd_member(mapping(anomaly.details.get("held")))
-    if named not in evidence.nodes:
+    if named not in evidence.nodes or anomaly.kind == "assertion-failed":  # it has no time, so any fault may be later
         return found
     end_ns = crash_time(anomaly, evidence) or evidence.end_ns
     return with_account(found, Suspects({str(named): (0, end_ns)}), evidence)
