@@ -9,6 +9,8 @@ from random import Random
 from typing import Final
 
 SECTOR_BYTES: Final = 512
+EMPTY_FILE_PROBABILITY: Final = 0.5
+"""The probability that a file without synced content stays empty, as is usual with delayed allocation."""
 TORN_WRITE_PROBABILITY: Final = 0.7
 """The probability that part of the first lost write survives."""
 SECTOR_LOSS_PROBABILITY: Final = 0.3
@@ -73,6 +75,8 @@ def survivors(changes: Sequence[Change], size: int, rng: Random) -> list[Change]
     The result is a prefix of the changes, possibly followed by part of the next write, and possibly with sectors
     missing.
     """
+    if not size and rng.random() < EMPTY_FILE_PROBABILITY:
+        return []
     kept = list(changes[: rng.randint(0, len(changes))])
     points = _tear_points_of_all(changes, size)[len(kept)] if len(kept) < len(changes) else None
     if points and rng.random() < TORN_WRITE_PROBABILITY:
