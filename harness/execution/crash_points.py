@@ -28,6 +28,8 @@ log = logging.getLogger("raftstorm")
 
 FILE: Final = "crash-points.json"
 UNSYNCED: Final = "unsynced: "
+REMOVED: Final = "(removed)"
+"""The disk reports this as the path of an open file that no longer has a name."""
 
 
 class CrashPoint(msgspec.Struct, frozen=True):

@@ -51,7 +51,6 @@ def affordable_jobs(use: CpuUse, running: int, cap: int | None = None, *, search
     cpus_per_run = max(use.busy / running, MIN_CPUS_PER_RUN)
     if searching:  # the load average also counts the servers that wait for a slow disk
         spare_cpus = SEARCH_UTILIZATION * use.available - use.busy
-        cap = min(cap or use.available, use.available)
     else:
         spare_cpus = MAX_UTILIZATION * use.available - max(use.busy, use.load)
     jobs = min(running + floor(spare_cpus / cpus_per_run), 2 * running)

@@ -29,6 +29,7 @@ from raftstorm.harness.exploring.real_search.log_events import POINT
 from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, START_UP, STEADY
 from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Heal, Steps
 from raftstorm.harness.exploring.real_search.timing import Observed
+from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.nemesis.targets import log_uniform
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT, CALL_ACTIONS, DISK_CALLS, HEALED
 
@@ -47,6 +48,8 @@ LASTING_ACTIONS: Final = ("pause", "isolate", "stall", "hold")
 DISK_ERRORS: Final = ("eio", "enospc")
 DELAY_S: Final = (0.0003, 0.02)
 """A line is often logged just before the step that it describes, so half of the strikes wait about this long."""
+MAX_WAIT_S: Final = 4.0
+"""An event follows its situation within this time, even in a system that fails over slowly."""
 MAX_SKIPPED: Final = 2
 RENAME_TRIES: Final = 3
 """A rename with unsynced content is tried this many times as often as a sync, because what it loses is random."""
@@ -204,7 +207,8 @@ def strike_episode(target: Target, scene: Scene) -> Episode:
     moment = "a crash point" if target.item.is_crash_point else "a log event"
     moment = "unsynced data" if UNSYNCED in target.item.event else moment
     name = f"strike with {target.item.action} at {moment} {PHRASES.get(target.situation, '')}".rstrip()
-    return Episode(target.family, name, [*_provoke(target, scene), scene.timing.fired])
+    fired = Condition(fired=True, timeout_s=min(scene.timing.outage_s + 0.5, MAX_WAIT_S))
+    return Episode(target.family, name, [*_provoke(target, scene), fired])
 
 
 def _provoke(target: Target, scene: Scene) -> Steps:

@@ -14,7 +14,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import CRASHES, Effect
 from raftstorm.checkers.invariants.outages import NS, Gap, is_served, is_write
 from raftstorm.checkers.invariants.recovery_time import load_pauses
-from raftstorm.harness.execution.crash_points import read_crash_points, unsynced_things
+from raftstorm.harness.execution.crash_points import REMOVED, read_crash_points, unsynced_things
 from raftstorm.harness.exploring.real_search.log_events import POINT, STATUS_EVENTS, log_event
 from raftstorm.harness.nemesis import node_trigger
 from raftstorm.harness.nemesis.fault_arguments import STEPS
@@ -255,6 +255,8 @@ def _within(time_ns: int, periods: Iterable[Gap]) -> bool:
 def _moments(run: RunModel, folder: RunFolder, main: Gap) -> Iterator[Moment]:
     """Yields the events of the main phase."""
     for seen in read_crash_points(folder.path):
+        if seen.point.partition("; ")[0].endswith(REMOVED):  # nothing of such a file survives a crash
+            continue
         is_routine = seen.count > ROUTINE_FACTOR * len(seen.times_ns)
         for time_ns in seen.times_ns:
             if is_routine or _within(time_ns, [main]):
