@@ -31,7 +31,7 @@ from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Hea
 from raftstorm.harness.exploring.real_search.timing import Observed
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.nemesis.targets import log_uniform
-from raftstorm.harness.plugins.node.trigger_steps import ABSENT, CALL_ACTIONS, DISK_CALLS, HEALED
+from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, CALL_ACTIONS, DISK_CALLS
 
 CALLS: Final = {
     "power": DISK_CALLS,
@@ -54,7 +54,7 @@ MAX_SKIPPED: Final = 2
 RENAME_TRIES: Final = 3
 """A rename with unsynced content is tried this many times as often as a sync, because what it loses is random."""
 REGULAR_SHARE: Final = 0.25
-"""A thing is regularly unsynced at each call that finds it at least this often, relative to its most common call."""
+"""A case occurs regularly if it is at least this frequent, relative to the most common case."""
 MIN_SHARE: Final = 0.5
 """An event belongs to each situation that has at least this share of the occurrences in its most common one."""
 PHRASES: Final = {ELECTION: "during an election", START_UP: "during start-up", CATCH_UP: "during catch-up"}
@@ -179,13 +179,13 @@ class ItemList:
             items = [Item(event, action) for action in actions if applies(action, event)]
             is_rare = counts.total() < self._episodes or any(self.armed[each] > self.fired[each] for each in items)
             usual = [situation for situation, count in counts.items() if count >= MIN_SHARE * max(counts.values())]
-            if STEADY in usual and not is_rare:  # the trigger would fire before any situation had been provoked
-                usual = [STEADY]
+            if counts[STEADY] >= REGULAR_SHARE * max(counts.values()) and not is_rare:
+                usual = [STEADY]  # the trigger would fire before any situation had been provoked
             for situation, item in product(usual, items):
                 yield Target(item, situation, counts[situation] / counts.total(), self.fired[item], is_rare)
 
     def rank(self, target: Target) -> tuple[float, ...]:
-        """Returns a sort key: untried items, then new subjects, then those most likely to lose data and to fire."""
+        """Returns a sort key: untried items, then new subjects, then those most likely to lose data and to fire soon."""
         item = target.item
         tries, subject_tries = self._tries[item], self._subject_tries[item.subject]
         if not item.is_crash_point:
@@ -195,7 +195,8 @@ class ItemList:
             return rounds, item.call != "rename", subject_tries, not _is_content(item.event), -target.share
         is_harmful = item.action in ("power", *DISK_ERRORS)
         was_seen_once = self.situations[item.event].total() == 1
-        return tries, subject_tries, not is_harmful, was_seen_once, CALL_ORDER.index(item.call), -target.share
+        is_slow = target.situation != STEADY
+        return tries, subject_tries, not is_harmful, was_seen_once, is_slow, CALL_ORDER.index(item.call), -target.share
 
     def plan(self, item: Item) -> None:
         """Counts a try whose outcome is not known yet."""
@@ -254,7 +255,7 @@ def _trigger(target: Target, scene: Scene, **keys: Any) -> Fault:
         keys["after"] = round(log_uniform(scene.rng, *DELAY_S), 4)
     if item.action in DISK_ERRORS:
         # What a server has made of an error shows when it next reads its files, unless it has replaced them.
-        restart = [strike(HEALED, "kill")] if "kill" in scene.space.actions else []
+        restart = [strike(APPLIED, "kill")] if "kill" in scene.space.actions else []
         return trigger(strike(event, item.action, **keys), *restart)
     return trigger(
         strike(event, item.action, scene.timing.outage_s if item.action in LASTING_ACTIONS else BRIEF_S, **keys)
