@@ -156,6 +156,8 @@ def _states(node: str, suspects: Suspects, evidence: Evidence) -> Iterator[Relev
         yield Relevant(Tie.IN_EFFECT, election)
     for own in evidence.leaderships:
         if own.node == node and own.begin <= end <= own.end and (rival := _rival(own, end, evidence)):
+            if rival.node in suspects.periods and rival.begin < own.begin and end <= rival.end:
+                continue  # the event of the older leader says the same
             text = f"reported being the leader while {rival.node} did too, for {format_duration(_overlap(own, rival))}"
             since = min(end, max(own.begin, rival.begin))
             yield Relevant(Tie.CITED, Claim(text=text, fact="leader", node=node, time=since, until=own.end))
@@ -247,9 +249,17 @@ def fault_event(fault: Fault, node: str, evidence: Evidence) -> Claim:
     return replace(fault_claim(text, fault, evidence), node=node, others=others)
 
 
+def fails_one_call(fault: Fault) -> bool:
+    return Effect.IMPAIRS_DISK in fault.effects and fault.details.get("shape") in ("eio", "enospc")
+
+
 def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
     until = f"until {format_time(fault.to_ns(evidence.end_ns))}" if fault.lifted else "for the rest of the run"
     offset_s = number(fault.details.get("offset_s"))
+    if fails_one_call(fault):
+        return f"got the error {str(fault.details['shape']).upper()}"
+    if Effect.IMPAIRS_DISK in fault.effects and fault.details.get("shape") == "stall":
+        return f"had its disk stalled {until}"
     if (crash := crash_effect(fault)) is not None:
         return CRASH_VERBS[crash][0]
     if Effect.PAUSES_PROCESS in fault.effects:

@@ -98,7 +98,9 @@ def find_circumstance(kind: str, operations: Sequence[Operation], evidence: Evid
     rules = (_isolated_reader, _paused_reader, *losses, _restarted_reader, _lagging_reader)
     applicable = losses if miss.is_lost else [rule for rule in rules if not (miss.by_index and rule in losses)]
     found = next(filter(None, (rule(miss, evidence) for rule in applicable)), None)
-    found = found or _during_two_leaders([miss.write, miss.reader], evidence)
+    # Two leaders at the time of a write explain nothing if it was still seen once there was only one.
+    was_split = _during_two_leaders(disappearance(miss, evidence)[:1], evidence)
+    found = found or _during_two_leaders([miss.write, miss.reader] if was_split else [miss.reader], evidence)
     return found and found._replace(claims=[*found.claims, *disagreement(miss, evidence)])
 
 

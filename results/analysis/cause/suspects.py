@@ -12,7 +12,7 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import BLIND_WRITES
 from raftstorm.checkers.servers.server_exits import ORDERLY_CODES
-from raftstorm.results.analysis.cause.account import Suspects, fault_event, victims, with_account
+from raftstorm.results.analysis.cause.account import Suspects, fails_one_call, fault_event, victims, with_account
 from raftstorm.results.analysis.cause.damaged_files import NAMED, Damage, damage_of
 from raftstorm.results.analysis.cause.disruptions import (
     LOCAL_READS,
@@ -166,11 +166,17 @@ def _blamed_damage(
 
 
 def _last_fault(node: str, since: int, time: int, evidence: Evidence) -> list[Claim]:
-    """Names the fault from which a crashed node was recovering, or else the last one that hit it just before."""
+    """Names the fault from which a crashed node was recovering, or else the last one that hit it just before.
+
+    A restart often only reveals what the server made of a disk error, so that error is named too."""
     faults = _faults_on(node, since - NEAR_NS, time, evidence)
     if not faults:
         return []
-    event = fault_event(([*filter(crash_effect, faults)] or faults)[-1], node, evidence)
+    last = ([*filter(crash_effect, faults)] or faults)[-1]
+    event = fault_event(last, node, evidence)
+    if errors := [each for each in faults if fails_one_call(each) and each.from_ns < last.from_ns]:
+        error = fault_event(errors[-1], node, evidence)
+        return [replace(error, text=error.as_sentence()), replace(event, text=f", and then {event.text}")]
     return [replace(event, text=event.as_sentence())]
 
 

@@ -113,6 +113,18 @@ def test_a_crash_is_traced_to_the_file_that_a_power_failure_tore():
     assert "In #1 power on n1, data/state.json kept 12 of its 64 unsynced bytes" in verdict["cause"]["text"]
 
 
+def test_a_crash_after_a_restart_names_the_disk_error_before_that():
+    events = [fault("disk", 8000, None, targets=["n1"], shape="eio"), fault("kill", 8100, None, "f2", targets=["n1"])]
+    text = crashed(["panic: log not found"], events=events)[0]["cause"]["text"]
+    assert text.startswith("At 8.0 s, n1 got the error EIO (#1 disk), and then was stopped (#2 kill).")
+
+
+def test_an_assertion_has_no_time_so_no_fault_is_listed_before_it():
+    anomaly = {"kind": "assertion-failed", "text": "", "checker": "assertions", "details": {"node": "n1", "start": 1}}
+    evidence = story([op(0, 10, "read", 1), fault("kill", 8100, 8200, targets=["n1"])])
+    assert not headlines(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence))[0].events
+
+
 def test_a_crash_loop_is_dated_by_its_first_exit():
     verdict, evidence = crashed(["panic: log not found"])
     exits = [{"node": "n1", "code": code, "time": time * MS} for code, time in ((137, 900), (1, 2000), (1, 9000))]

@@ -99,6 +99,11 @@ def test_a_failover_that_the_write_survived_is_not_its_cause():
     assert not find_causes(verdict_of(evidence, ("lost", [0, 2])), evidence)[0].is_known
 
 
+def test_two_leaders_that_the_write_survived_are_not_its_cause():
+    evidence = run_with([ADD, SURVIVED, MISSED], {"n1": (0, 3000), "n2": (500, 99_000)})
+    assert not find_causes(verdict_of(evidence, ("lost", [0, 2])), evidence)[0].is_known
+
+
 def test_a_node_that_only_forwarded_is_not_said_to_acknowledge():
     evidence = run_with(
         [done(1100, 1110, "add", 7, node="n3", index=None), MISSED, isolated("n1", 1000, 5000)], FAILOVER
