@@ -185,7 +185,7 @@ class ItemList:
                 yield Target(item, situation, counts[situation] / counts.total(), self.fired[item], is_rare)
 
     def rank(self, target: Target) -> tuple[float, ...]:
-        """Returns a sort key: untried items, then new subjects, then those most likely to lose data and to fire soon."""
+        """Returns a sort key: untried items, then new subjects, then those likely to lose data and to fire soon."""
         item = target.item
         tries, subject_tries = self._tries[item], self._subject_tries[item.subject]
         if not item.is_crash_point:
