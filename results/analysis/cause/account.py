@@ -162,7 +162,7 @@ def _states(node: str, suspects: Suspects, evidence: Evidence) -> Iterator[Relev
             since = min(end, max(own.begin, rival.begin))
             yield Relevant(Tie.CITED, Claim(text=text, fact="leader", node=node, time=since, until=own.end))
     if replaced := last_line([node], REPLACED_DATA, max(begin, suspects.right_ns), end, evidence):
-        is_between = suspects.right_ns or any(each.node == node and each.operation for each in suspects.events)
+        is_between = suspects.right_ns or any(each.operation for each in suspects.events)
         yield Relevant(Tie.DATA if is_between else Tie.IN_EFFECT, replaced)
     if not election and (role := last_line(logs_of(node, evidence), ROLE_CHANGE, end - NEAR_NS, end, evidence)):
         yield Relevant(Tie.NODE, role)

@@ -30,7 +30,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     is_about_indexes,
     is_final_check,
 )
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS, fault_claim
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, fault_claim, servers_of
 from raftstorm.results.analysis.cause.elections import Elections
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_duration, format_time
@@ -48,7 +48,7 @@ from raftstorm.results.analysis.cause.incorrect_responses import (
     read_behind_client,
     read_index_ahead_of_state,
 )
-from raftstorm.results.analysis.cause.log_messages import BEFORE_NS
+from raftstorm.results.analysis.cause.log_messages import BEFORE_NS, REPLACED_DATA, last_line
 from raftstorm.results.analysis.cause.lost_entries import Losses
 from raftstorm.results.analysis.cause.misapplied_commands import (
     aborted_but_applied,
@@ -59,7 +59,7 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
 )
 from raftstorm.results.analysis.cause.missed_writes import disappearance, find_miss, lost_additions
 from raftstorm.results.analysis.cause.stale_reads import HOLDS_ALL, deposed_leader, new_leader
-from raftstorm.results.analysis.cause.suspects import crash_cause, crash_time, servers_of, wrong_result
+from raftstorm.results.analysis.cause.suspects import crash_cause, crash_time, wrong_result
 from raftstorm.results.analysis.failure_signature import crash_sites
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
@@ -147,6 +147,8 @@ def _by_circumstance(
     for position, operations in involved.items():
         own, circumstance = evidence.about(operations), found[position]
         hypothesis = hypotheses.get(operations[-1].key) if operations and position in doubtful else None
+        if hypothesis is not None and _may_be_chance(hypothesis, records[position].kind, operations, own):
+            hypothesis = None
         if hypothesis is not None and hypothesis.is_preferred:
             circumstance = _from_hypothesis(hypothesis, own)
         if circumstance is not None:
@@ -155,6 +157,14 @@ def _by_circumstance(
             unexplained.append((position, unknown(operations, own, records[position].kind, hypothesis)))
     rest = [_with_suspects(_merge(unexplained, records), records, evidence)] if unexplained else []
     return [*summarize(explained, records, evidence, stale), *rest]
+
+
+def _may_be_chance(explanation: Explanation, kind: str, operations: Sequence[Operation], evidence: Evidence) -> bool:
+    """Returns True if the server may have been wrong before the suspected write, because it had replaced its data."""
+    if explanation.best.kind == REFUSED_BUT_APPLIED:
+        return False
+    periods, written_ns = wrong_result(kind, operations, evidence)[1].periods, explanation.best.write.invoke.time
+    return any(last_line([node], REPLACED_DATA, since, written_ns, evidence) for node, (since, _) in periods.items())
 
 
 def _from_hypothesis(explanation: Explanation, evidence: Evidence) -> Circumstance:

@@ -37,6 +37,7 @@ from raftstorm.results.analysis.cause.disruptions import (
     last_leaders,
     pauses,
     served_elsewhere,
+    servers_of,
     serving_leader,
     successor,
 )
@@ -50,7 +51,7 @@ from raftstorm.results.analysis.cause.formatting import (
     trace_claim,
 )
 from raftstorm.results.analysis.cause.hypotheses import APPLIED_TWICE, describe_response
-from raftstorm.results.analysis.cause.log_messages import election_of, recent_election
+from raftstorm.results.analysis.cause.log_messages import REPLACED_DATA, election_of, last_line, recent_election
 from raftstorm.results.analysis.cause.missed_writes import Miss, disappearance, final_reads, find_miss, shows
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.isolation import Isolation
@@ -210,6 +211,8 @@ def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
     others = [fault for fault in others if fault.to_ns(end) >= begin or fault.from_ns <= written]
     if crash.from_ns > written + NEAR_NS and any(fault.effects != crash.effects for fault in others):
         return None  # any of several kinds of fault may have lost it
+    if _may_have_diverged(crash, miss, first, evidence):
+        return None
     via = "by" if leader is not None and leader.node == write.node else "through"
     when = f"{format_duration(crash.from_ns - written)} before" if crash.from_ns > written else "as"
     claims = [
@@ -223,6 +226,18 @@ def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
         claims.append(fault_claim(f" ({plural(len(others), 'other fault')} meanwhile)", others[0], evidence))
     name = _LOSSES.get(crash_effect(crash) or Effect.STOPS_PROCESS, "lost-in-crash")
     return Circumstance(name, write, claims, crash.names("targets"), miss.is_lost)
+
+
+def _may_have_diverged(crash: Fault, miss: Miss, read: Operation, evidence: Evidence) -> bool:
+    """Returns True if the server of a read replaced its data apart from a crash, and never showed the write again.
+
+    The crash may then be a coincidence, or only have made that server the leader."""
+    servers, recovered_ns = servers_of(read, evidence)[-1:], crash.to_ns(evidence.end_ns) + NEAR_NS
+    replaced = last_line(servers, REPLACED_DATA, recovered_ns, read.done_ns, evidence)
+    replaced = replaced or last_line(servers, REPLACED_DATA, miss.written, crash.from_ns, evidence)
+    if replaced is None:
+        return False
+    return all(servers_of(each, evidence)[-1:] != servers for each in miss.seen_after(replaced.moment_ns))
 
 
 def _describe_crash(fault: Fault) -> str:

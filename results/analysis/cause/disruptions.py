@@ -96,6 +96,14 @@ def confirmed_leaders(time: int, evidence: Evidence) -> Iterator[Leadership]:
             yield each
 
 
+def servers_of(operation: Operation, evidence: Evidence) -> list[str]:
+    """Returns the client's node, and the leader if that node may have forwarded the request."""
+    if (node := operation.node) is None:
+        return []
+    leader = None if operation.invoke.read in LOCAL_READS else serving_leader(node, operation.invoke.time, evidence)
+    return [node] if leader is None or leader.node == node else [node, leader.node]
+
+
 def serving_leader(node: str, time: int, evidence: Evidence) -> Leadership | None:
     """Returns the leadership under which a client of a node was served: its own, or else the only one."""
     own = [each for each in last_leaders(time, evidence) if each.node == node]

@@ -53,6 +53,8 @@ MAX_CANDIDATES: Final = 40
 TIME_LIMIT_S: Final = 4.0
 """The processor time for all hypotheses of a run."""
 MIN_RECHECK_S: Final = 0.05
+ROUTINE_REFUSALS: Final = 50
+"""Among this many refusals with one error, such as "no leader", some would fit a counter's history by chance."""
 SLOW_FACTOR: Final = 5
 """A write that took this many times the median may have been retried."""
 
@@ -103,6 +105,7 @@ class _Key:
     def __init__(self, key: str | None, anomaly: StoredAnomaly, evidence: Evidence, budget: Budget) -> None:
         self._operations = evidence.on_key(key)
         self._budget = budget
+        self._refusals = Counter(_error(op) for op in evidence.operations if op.outcome is EventType.FAIL)
         self._client_faults = [fault for fault in evidence.faults if Effect.CUTS_CLIENTS in fault.effects]
         self._checkers: Sequence[Checker] = evidence.checkers.get(anomaly.checker.rpartition(": ")[0], ())
         self._mentioned = {*anomaly.operations, *map(int, listing(anomaly.details.get("also_told_of")))}
@@ -119,7 +122,7 @@ class _Key:
             return []
         self._checkers = [*failing, *(checker for checker, verdict in verdicts if verdict is Verdict.VALID)]
         writes = sorted(filter(self._may_matter, self._operations), key=self._suspicion, reverse=True)
-        refused = [op for op in writes if op.outcome is EventType.FAIL]
+        refused = [op for op in writes if op.outcome is EventType.FAIL and not self._is_routine_refusal(op)]
         possible = [op for op in writes if op.outcome is not EventType.FAIL]
         acknowledged = [op for op in possible if op.outcome is EventType.OK]
         found = (
@@ -132,6 +135,12 @@ class _Key:
     def _may_matter(self, op: Operation) -> bool:
         was_sent = _error(op).partition(":")[0] not in _NOT_SENT
         return was_sent and op.invoke.time <= self._end and not is_read_only(op.f, op.invoke.value, op.invoke.read)
+
+    def _is_routine_refusal(self, op: Operation) -> bool:
+        """Returns True if neither its error, its duration nor its value sets a refused write apart from others."""
+        if self._refusals[_error(op)] < ROUTINE_REFUSALS or _duration(op) > self._slow_ns:
+            return False
+        return any(other.invoke.value == op.invoke.value for other in self._operations if other is not op)
 
     def _suspicion(self, op: Operation) -> tuple[bool, bool, int]:
         return _duration(op) > self._slow_ns, op.invoked in self._mentioned, op.invoked

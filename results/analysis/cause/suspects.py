@@ -19,7 +19,7 @@ from raftstorm.results.analysis.cause.disruptions import (
     NEAR_NS,
     REPLICATION_NS,
     crash_effect,
-    serving_leader,
+    servers_of,
 )
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import (
@@ -36,14 +36,6 @@ from raftstorm.results.model.logs.lines import WARNING
 from raftstorm.results.storage.claims import CAVEAT, FAILURE, FRAME, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import listing, mappings, plain, show, whole
-
-
-def servers_of(operation: Operation, evidence: Evidence) -> list[str]:
-    """Returns the client's node, and the leader if that node may have forwarded the request."""
-    if (node := operation.node) is None:
-        return []
-    leader = None if operation.invoke.read in LOCAL_READS else serving_leader(node, operation.invoke.time, evidence)
-    return [node] if leader is None or leader.node == node else [node, leader.node]
 
 
 def wrong_result(

@@ -24,14 +24,16 @@ def op(begin, end, f, value, **more):
     return done(begin, end, f, value, index=None, process=begin, **more)
 
 
-def refused(begin, value):
+def refused(begin, value, reason="leadership lost"):
     invoke, completion = op(begin, begin + 10, "add", value)
-    return [invoke, msgspec.structs.replace(completion, type=EventType.FAIL, error="Refused: leadership lost")]
+    return [invoke, msgspec.structs.replace(completion, type=EventType.FAIL, error=f"Refused: {reason}")]
 
 
-def explained(model, events):
+def explained(model, events, log=""):
     checker = ObjectLinearizability(model, name="own: linearizable")
     evidence = replace(story(events), checkers={"own": [checker]})
+    if log:
+        evidence = replace(evidence, run={**evidence.run, "wall_base_ns": 1_700_000_000 * 10**9}, logs={"n1": log})
     recorded = [event for each in evidence.operations for event in (each.invoke, each.completion)]
     history = History(sorted(recorded, key=lambda event: event.index))
     return with_causes(verdict_object([checker.check(Recording(history), Budget())], history, ()), evidence)
@@ -66,6 +68,31 @@ def test_a_hypothesis_is_stated_only_if_it_makes_the_key_valid(model, events, ci
     assert words in cause["text"]
     if circumstance:
         assert cause["claims"][0]["operation"] in verdict["anomalies"][0]["operations"]
+
+
+def test_a_routine_refusal_is_not_suspected_because_its_value_fits():
+    routine = [refused(100 + 20 * number, 1, "no leader") for number in range(60)]
+    assert "refused" not in explained("counter", [*routine, op(2000, 2010, "read", 1)])["cause"]["text"]
+    cause = explained("counter", [refused(0, 1), *routine, op(2000, 2010, "read", 1)])["cause"]
+    assert "(Refused: leadership lost)" in cause["text"]
+
+
+INSTALLED_AT_3_S = "2023-11-14T22:13:20.100Z started\n2023-11-14T22:13:23.000Z Installed remote snapshot"
+
+
+def test_no_write_is_suspected_if_the_server_had_replaced_its_data_before_it():
+    events = [op(0, 10, "add", 5), op(20, 30, "read", 5), op(4000, 4010, "add", 5), op(5000, 5010, "read", 15)]
+    assert "applied twice" in explained("counter", events)["cause"]["text"]
+    text = explained("counter", events, INSTALLED_AT_3_S)["cause"]["text"]
+    assert "Installed remote snapshot" in text
+    assert "applied twice" not in text
+
+
+def test_no_crash_is_blamed_if_the_server_had_replaced_its_data_before_it():
+    seen = [op(0, 10, "add", 5), op(20, 30, "read", [5])]
+    events = [*seen, fault("kill", 6000, 6100, targets=["n1"]), op(9000, 9010, "read", [])]
+    assert explained("set", events)["cause"]["circumstance"] == "lost-in-crash"
+    assert not explained("set", events, INSTALLED_AT_3_S)["cause"]["circumstance"]
 
 
 def test_an_element_that_returns_is_not_called_lost():
