@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
-from itertools import chain
 from statistics import median
 from typing import Final
 
@@ -20,6 +19,7 @@ from raftstorm.harness.exploring.real_search.reach import awaited_by
 from raftstorm.harness.exploring.real_search.schedule import Episode
 from raftstorm.harness.exploring.real_search.space import effects_of_kind
 from raftstorm.harness.exploring.real_search.timing import Observed
+from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.system import traits
 
 RECENT_RUNS: Final = 30
@@ -47,7 +47,6 @@ class Planner:
                 self._spent_s[played.family] += played.seconds
                 if run.changed == changed:
                     self._lengths_s[played.name].append(played.seconds)
-        self._typical_s = median([*chain(*self._lengths_s.values())] or [2 * scene.timing.outage_s])
 
     @property
     def families(self) -> list[str]:
@@ -94,7 +93,8 @@ class Planner:
         return self._row_tries[entry.name], kinds <= self._used_kinds
 
     def _expected_s(self, episode: Episode) -> float:
-        guess_s = sum(step for step in episode.steps if isinstance(step, float)) + self._typical_s
+        waits = max(1, sum(isinstance(step, Condition) for step in episode.steps))
+        guess_s = sum(step for step in episode.steps if isinstance(step, float)) + waits * self._scene.timing.outage_s
         return max(MIN_EPISODE_S, median(self._lengths_s[episode.name] or [guess_s]))
 
     def _restarts_servers(self, episode: Episode) -> bool:
