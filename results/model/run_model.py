@@ -124,7 +124,8 @@ class RunModel:
         """A group of two has no majority that survives a failure, so the whole cluster elects its leader."""
         if self.group_name and len(self.timelines) > 2 and node in self.timelines:
             cut = find_isolation(node, time, self.faults, [*self.timelines])
-            return cut and cut._replace(majority=f"{cut.majority} of {plain(self.group_name, 40)}")
+            of_group = f"majority of {plain(self.group_name, 40)}"
+            return cut and cut._replace(majority=cut.majority.replace("majority", of_group))
         return find_isolation(node, time, self.faults, self.nodes, self.roles)
 
     @cached_property

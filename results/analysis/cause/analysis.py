@@ -361,8 +361,8 @@ def _is_explained_by_response(found: Circumstance) -> bool:
 
 
 def _cited_faults(found: Circumstance, evidence: Evidence) -> list[Fault]:
-    cited = {claim.fault for claim in found.claims if claim.fault}
-    return [fault for fault in evidence.faults if fault.id in cited]
+    cited = {claim.fault or "" for claim in found.claims if claim.fault or claim.fact == "fault"}
+    return [fault for fault in evidence.disruptions if fault.id in cited]  # the final restart has an empty id
 
 
 def _period(found: Circumstance, evidence: Evidence) -> tuple[int, int]:
@@ -378,7 +378,7 @@ def _outlasted(found: Circumstance, stale: Sequence[Operation], evidence: Eviden
     late = [op for op in stale if not evidence.during(op.invoke.time - NEAR_NS, op.done_ns, evidence.faults)]
     for fault in _cited_faults(found, evidence):
         healed = fault.to_ns(evidence.end_ns)
-        if late and (last := late[-1]).invoke.time > healed:
+        if fault.id and late and (last := late[-1]).invoke.time > healed:
             delay = format_duration(last.done_ns - healed)
             text = f". The last came {delay} after {fault.label} {fault.kind} had ended, when no fault was active"
             return [Claim(text=text, fact="no-fault", time=last.invoke.time, until=last.done_ns, node=last.node)]

@@ -117,6 +117,8 @@ def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
         return None
     if (state := _state_of_leader(old, new, miss, evidence)) is None:
         return None
+    if _outlasted_outage(state, new, miss, evidence):
+        return None
     action = f"{old.node} {_outcome(write)} {describe_operation(write)} at {format_time(written)}"
     claims = [operation_claim(action, write, "served-by-leader"), *state]
     if write.node != old.node:
@@ -124,6 +126,13 @@ def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
     if new.begin > written:
         claims.append(_succeeded_by(new, evidence))
     return Circumstance(DEPOSED_LEADER, write, [*claims, _gone(miss)], [old.node, new.node], miss.is_lost)
+
+
+def _outlasted_outage(state: Sequence[Claim], new: Leadership, miss: Miss, evidence: Evidence) -> bool:
+    """Returns True if the leader and its write both survived the fault in `state`, so a later one deposed it."""
+    outages = [fault for fault in evidence.faults if any(claim.fault == fault.id for claim in state)]
+    recovered_ns = max((fault.to_ns(evidence.end_ns) for fault in outages), default=evidence.end_ns) + NEAR_NS
+    return new.begin > recovered_ns and any(read.node != miss.write.node for read in miss.seen_after(recovered_ns))
 
 
 def _succeeded_by(new: Leadership, evidence: Evidence) -> Claim:

@@ -99,6 +99,17 @@ def test_a_failover_that_the_write_survived_is_not_its_cause():
     assert not find_causes(verdict_of(evidence, ("lost", [0, 2])), evidence)[0].is_known
 
 
+def test_a_partition_that_the_leader_survived_did_not_depose_it():
+    evidence = run_with([ADD, SURVIVED, MISSED, isolated("n1", 1000, 2000)], {"n1": (0, 7000), "n2": (8000, 99_000)})
+    assert not find_causes(verdict_of(evidence, ("lost", [0, 2])), evidence)[0].is_known
+
+
+def test_a_final_restart_that_the_cause_cites_is_among_the_events():
+    evidence = run_with([ADD, MISSED, RESTART], STEADY)
+    [cause] = find_causes(verdict_of(evidence, ("lost", [0, 1])), evidence)
+    assert any("the final restart" in event.text for event in cause.account)
+
+
 def test_two_leaders_that_the_write_survived_are_not_its_cause():
     evidence = run_with([ADD, SURVIVED, MISSED], {"n1": (0, 3000), "n2": (500, 99_000)})
     assert not find_causes(verdict_of(evidence, ("lost", [0, 2])), evidence)[0].is_known
