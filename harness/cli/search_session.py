@@ -125,11 +125,15 @@ class Session(ABC):
         totals = self.explorer.totals
         groups = merge_groups(group for outcome in totals.failures for group in outcome.groups)
         yield f"INVALID: {plural(len(groups), 'failure')}"
+        failures = []
         for group in groups:
             outcomes = [outcome for outcome in totals.failures if any(map(group.matches, outcome.groups))]
             path = self._first_stored(outcomes)
             # The title of a simulated failure is its cause.
             stored = as_stored(group, path if self.store.settings.real else None)
+            failures.append((stored, group, outcomes, path))
+        # Of a run's unexplained symptoms, only the clearest has events.
+        for stored, group, outcomes, path in sorted(failures, key=lambda failure: not failure[0].events):
             yield f"  {group.title}, in {len(outcomes)} of {conclusive}: {stored.brief}"
             if stored.cause not in ("", stored.text):
                 yield f"    cause: {stored.cause}"

@@ -270,7 +270,8 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
         lossy = "probability" in fault.details
         return f"{'had its responses to clients dropped' if lossy else 'was cut off from clients'} {until}"
     if Effect.SKEWS_CLOCK in fault.effects and offset_s is not None and "period_s" not in fault.details:
-        return f"had its clock {abs(offset_s):.1f} s {'ahead' if offset_s > 0 else 'behind'} {until}"
+        offset = format_duration(round(abs(offset_s) * 1e9))
+        return f"had its clock {offset} {'ahead' if offset_s > 0 else 'behind'} {until}"
     # A variant of one word, such as "leader", names only the target.
     name = fault.variant if "-" in fault.variant else fault.details.get("shape") or fault.kind
     return f"was under the fault {plain(name, 40)} {until}"

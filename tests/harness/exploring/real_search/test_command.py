@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.backends.local import run_directories
+from raftstorm.harness.backends.local.backend import LocalBackend
+from raftstorm.harness.cli.search_session import RealSession
 from tests.command import RUN_NAME, command
 from tests.end_to_end.processes import run
 from tests.harness.exploring.real_search import compacting
@@ -128,6 +130,15 @@ def test_a_search_runs_beside_another_with_the_same_seed(capsys):
         run_directories.remove(other)
     assert code != 3, err
     assert "run 0: " in err
+
+
+def test_clusters_with_fixed_addresses_run_one_at_a_time(capsys, monkeypatch):
+    jobs = []
+    monkeypatch.setattr(RealSession, "_explore", lambda session, *_: jobs.append(session.jobs))
+    for is_fixed in (False, True):
+        monkeypatch.setattr(LocalBackend, "has_fixed_addresses", is_fixed)
+        invoke(capsys, "explore", "raftstorm.toml", "--jobs=2")
+    assert jobs == [2, 1]
 
 
 @pytest.mark.slow
