@@ -97,7 +97,14 @@ def capture_client_log(directory: Path) -> AbstractContextManager[None]:
     handler.addFilter(_from_client)
     if logging.lastResort is not None:
         logging.lastResort.addFilter(_from_foreground)
+    if threading.excepthook is threading.__excepthook__:  # it stays, because such threads may outlive the run
+        threading.excepthook = _log_thread_error
     return _attached(logging.root, handler)
+
+
+def _log_thread_error(failure: threading.ExceptHookArgs) -> None:
+    """Faults can end the background threads of a client library, one per connection, each with a traceback."""
+    logging.getLogger("threading").error("%s ended", failure.thread, exc_info=failure.exc_value)
 
 
 @contextmanager

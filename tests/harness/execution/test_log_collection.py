@@ -1,11 +1,12 @@
 """The logs that a run keeps."""
 
 import asyncio
+import threading
 from pathlib import Path
 from types import SimpleNamespace
 
 from raftstorm.harness.backends.control.local import LocalControl
-from raftstorm.harness.execution.log_collection import collect_logs
+from raftstorm.harness.execution.log_collection import CLIENT_LOG, capture_client_log, collect_logs
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.layout import under
 from raftstorm.results.storage.store import RunFolder
@@ -20,3 +21,13 @@ def test_the_log_of_a_faulty_disk_is_kept_if_it_has_content(tmp_path):
     asyncio.run(collect_logs(cluster, SimpleNamespace(log_files=lambda node: {}), RunFolder(tmp_path / "run")))
     kept = {path.parent.name: path.read_text() for path in tmp_path.glob("run/nodes/*/disk.log")}
     assert kept == {"n1": "Traceback"}
+
+
+def test_the_traceback_of_a_background_thread_stays_off_the_terminal(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(threading, "excepthook", threading.__excepthook__)
+    with capture_client_log(tmp_path):
+        thread = threading.Thread(target=int, args=["a torn response"], daemon=True)
+        thread.start()
+        thread.join()
+    assert "a torn response" in (tmp_path / CLIENT_LOG).read_text()
+    assert not capsys.readouterr().err
