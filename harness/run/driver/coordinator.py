@@ -301,7 +301,9 @@ class Coordinator:
             power_loss = any_declares(self._plan.kinds.values(), Effect.LOSES_UNSYNCED_DATA)
             if traits(self._system).expected_exit_codes and self._capabilities.processes is not None:
                 await self._capabilities.processes.restart(names)  # one may be waiting for the watchdog
-            await final_restart.restart_all(names, self._capabilities, self._recorder, power_loss=power_loss)
+            await final_restart.restart_all(
+                names, self._capabilities, self._recorder, power_loss=power_loss, simulated=self._plan.backend.simulated
+            )
             self.restarted = self.steps[final_restart.PHASE].done = True
             self._monitor.forget()
             await wait_leader(self._world, self._monitor, self._at_least_startup(LEADER_AFTER_HEAL_S))

@@ -16,6 +16,7 @@ from raftstorm.harness.plugins.fault import FaultKind, declared_by
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.results.storage.untrusted_values import mapping
 
 PHASE: Final = "restarting all nodes"
 READS_PHASE: Final = "reads after restart"
@@ -58,7 +59,9 @@ def _expects_durability(kind: FaultKind) -> bool:
     return bool(effects & CRASHES) and Effect.REPLACES_NODE not in effects
 
 
-async def restart_all(names: Sequence[str], capabilities: Capabilities, sink: EventSink, *, power_loss: bool) -> None:
+async def restart_all(
+    names: Sequence[str], capabilities: Capabilities, sink: EventSink, *, power_loss: bool, simulated: bool = False
+) -> None:
     """Crashes and restarts all nodes.
 
     The restart is recorded without a fault id, so that it is not counted or replayed as a fault."""
@@ -75,7 +78,10 @@ async def restart_all(names: Sequence[str], capabilities: Capabilities, sink: Ev
     )
     crashed = await crash(names)
     started = await start(names)
+    evidence = dict(started.details)
+    if power is not None and not simulated:  # a cause needs the lost files, but stored simulations must not change
+        evidence |= {name: {**mapping(crashed.details.get(name)), **mapping(evidence.get(name))} for name in names}
     if problem := crashed.reason or started.reason:
-        entry.fail(problem, started.details)
+        entry.fail(problem, evidence)
         raise RestartFailed(f"The final restart of all nodes failed: {problem}.")
-    entry.ok(started.details)
+    entry.ok(evidence)

@@ -19,7 +19,7 @@ from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.results.analysis.cause.circumstances import LOST_IN_POWER_LOSS
-from raftstorm.results.analysis.cause.damaged_files import damage_of, display_path
+from raftstorm.results.analysis.cause.damaged_files import DIRECTORY_CAVEAT, damage_of, display_path
 from raftstorm.results.analysis.cause.disruptions import (
     CRASH_VERBS,
     NEAR_NS,
@@ -27,6 +27,7 @@ from raftstorm.results.analysis.cause.disruptions import (
     REPLICATION_NS,
     crash_effect,
     fault_claim,
+    fault_label,
 )
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_duration, format_time
@@ -118,12 +119,21 @@ def _with_second_sentence(cause: Cause, event: Claim) -> Cause:
     return replace(cause, text=cause.text + second.text, claims=(*cause.claims, second))
 
 
+def cited_faults(claims: Sequence[Claim], evidence: Evidence) -> list[Fault]:
+    cited = {claim.fault or "" for claim in claims if claim.fault or claim.fact == "fault"}
+    return [fault for fault in evidence.disruptions if fault.id in cited]  # the final restart has an empty id
+
+
 def _caveats(cause: Cause, suspects: Suspects, evidence: Evidence) -> list[str]:
     if not suspects.events or (key := suspects.events[-1].key) is None:
         return []
-    cited = [fault for fault in evidence.faults if any(claim.fault == fault.id for claim in cause.claims)]
+    cited = cited_faults(cause.claims, evidence)
     damage = [each for fault in cited for node in suspects.periods for each in damage_of(fault, node)]
-    caveats = [each.caveat for each in damage if each.caveat and cause.circumstance == LOST_IN_POWER_LOSS][:1]
+    # A loss that ext4 would have prevented matters more to the reader than one that a rare system call could have.
+    undone = [each for each in damage if each.caveat == DIRECTORY_CAVEAT and not each.text.startswith("removing")]
+    caveats = [f"In the power failure, {each.text}. {each.caveat}" for each in undone]
+    caveats += [each.caveat for each in damage if each.caveat and each.caveat != DIRECTORY_CAVEAT]
+    caveats = caveats[:1] if cause.circumstance == LOST_IN_POWER_LOSS else []
     if "" not in evidence.groups and not evidence.timelines:
         caveats.append(f"The replication group of {plain(key, 200)} is unknown, and so is its leader")
     return caveats
@@ -244,8 +254,7 @@ def fault_event(fault: Fault, node: str, evidence: Evidence) -> Claim:
     """Describes what a fault did to one of its victims, in words that follow the node's name."""
     others = tuple(each for each in victims(fault) if each != node)
     too = f", like {plain(join_and(others), 200)}" if others and not _links(fault) else ""
-    name = f"{fault.label} {fault.kind}" if fault.id else "the final restart"
-    text = f"{_effect(fault, node, evidence)}{_occasion(fault, node, evidence)}{too} ({name})"
+    text = f"{_effect(fault, node, evidence)}{_occasion(fault, node, evidence)}{too} ({fault_label(fault)})"
     return replace(fault_claim(text, fault, evidence), node=node, others=others)
 
 

@@ -10,7 +10,7 @@ import msgspec
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import OBSERVING
-from raftstorm.results.analysis.cause.account import Suspects, Tie, relevant_events, victims, with_account
+from raftstorm.results.analysis.cause.account import Suspects, Tie, cited_faults, relevant_events, victims, with_account
 from raftstorm.results.analysis.cause.circumstances import (
     DEPOSED_LEADER,
     DUPLICATES,
@@ -360,15 +360,10 @@ def _is_explained_by_response(found: Circumstance) -> bool:
     return found.id == REFUSED_BUT_APPLIED or found.subject.outcome is EventType.INFO
 
 
-def _cited_faults(found: Circumstance, evidence: Evidence) -> list[Fault]:
-    cited = {claim.fault or "" for claim in found.claims if claim.fault or claim.fact == "fault"}
-    return [fault for fault in evidence.disruptions if fault.id in cited]  # the final restart has an empty id
-
-
 def _period(found: Circumstance, evidence: Evidence) -> tuple[int, int]:
     """Returns the period of the operation and its faults. A server notices a fault, or its end, a little later."""
     moments = [*found.subject.span_ns]
-    for fault in _cited_faults(found, evidence):
+    for fault in cited_faults(found.claims, evidence):
         moments += fault.from_ns, fault.to_ns(evidence.end_ns)
     return min(moments) - BEFORE_NS, max(moments) + (0 if found.id in VERBS else NEAR_NS)
 
@@ -376,7 +371,7 @@ def _period(found: Circumstance, evidence: Evidence) -> tuple[int, int]:
 def _outlasted(found: Circumstance, stale: Sequence[Operation], evidence: Evidence) -> list[Claim]:
     """Says so if a node went on serving stale reads when no fault could explain them any more."""
     late = [op for op in stale if not evidence.during(op.invoke.time - NEAR_NS, op.done_ns, evidence.faults)]
-    for fault in _cited_faults(found, evidence):
+    for fault in cited_faults(found.claims, evidence):
         healed = fault.to_ns(evidence.end_ns)
         if fault.id and late and (last := late[-1]).invoke.time > healed:
             delay = format_duration(last.done_ns - healed)

@@ -33,6 +33,7 @@ from raftstorm.results.analysis.cause.disruptions import (
     crash_effect,
     crashes,
     fault_claim,
+    fault_label,
     first_isolation,
     last_leaders,
     pauses,
@@ -252,11 +253,7 @@ def _may_have_diverged(crash: Fault, miss: Miss, read: Operation, evidence: Evid
 def _describe_crash(fault: Fault) -> str:
     nodes = fault.names("targets")
     verb = CRASH_VERBS[crash_effect(fault) or Effect.STOPS_PROCESS][len(nodes) > 1]
-    return f"{join_and(nodes)} {verb} ({_label(fault)})"
-
-
-def _label(fault: Fault) -> str:
-    return f"{fault.label} {fault.kind}" if fault.id else "the final restart"
+    return f"{join_and(nodes)} {verb} ({fault_label(fault)})"
 
 
 def _isolated_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
@@ -296,7 +293,7 @@ def _after_fault(name: str, verb: str, faults: Sequence[Fault], miss: Miss, evid
     for fault in reversed(faults):
         healing, healed = fault.surely_ns(evidence.end_ns)[1], fault.to_ns(evidence.end_ns)
         if healing <= end and begin <= healed + NEAR_NS and miss.write.invoke.time <= healed + REPLICATION_NS:
-            text = f", {format_duration(end - healing)} after it {verb} ({_label(fault)})"
+            text = f", {format_duration(end - healing)} after it {verb} ({fault_label(fault)})"
             return _behind(name, fault_claim(text, fault, evidence), miss, evidence)
     return None
 

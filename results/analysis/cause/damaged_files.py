@@ -17,6 +17,8 @@ DIRECTORY_CAVEAT: Final = "POSIX lets a name be lost until its directory is sync
 NAMED: Final = 2.0
 """The score of a whole name. Words of a name score at most 1 together."""
 _VOLUME_NUMBER: Final = re.compile(r"(?<!\S)\d+-(?=[a-z_.][^\s/]*(?:/|$))", re.I)
+_CAMEL_CASE: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
+"""Splitting words here lets an error about "the current epoch" name the file currentEpoch."""
 _WORD: Final = re.compile(r"[a-z]{2,}")
 
 
@@ -30,8 +32,8 @@ class Damage(NamedTuple):
 
     def score(self, errors: str) -> float:
         """Returns how clearly error messages refer to this file, or 0 if they do not."""
-        *directories, name = self.path.lower().split("/")
-        errors, score = errors.lower(), 0.0
+        *directories, name = _CAMEL_CASE.sub(" ", self.path).lower().split("/")
+        errors, score = _CAMEL_CASE.sub(" ", errors).lower(), 0.0
         for part in (*directories[1:][-1:], name):  # the top directory holds every file
             if not part.isalpha() and re.search(rf"(?<![\w.-]){re.escape(part)}(?![\w-])", errors):
                 score += NAMED

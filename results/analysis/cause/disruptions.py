@@ -59,6 +59,10 @@ def first_isolation(node: str, begin: int, end: int, evidence: Evidence) -> Isol
     return next(filter(None, (evidence.isolation_at(node, time) for time in (begin, *starts))), None)
 
 
+def fault_label(fault: Fault) -> str:
+    return f"{fault.label} {fault.kind}" if fault.id else "the final restart"
+
+
 def fault_claim(text: str, fault: Fault, evidence: Evidence) -> Claim:
     return Claim(
         text=text, fact="fault", time=fault.from_ns, until=fault.to_ns(evidence.end_ns), fault=fault.id or None

@@ -29,7 +29,7 @@ _LEVEL: Final = re.compile(
     r"|(?i:INFO?|LOG|NOTICE|DEBUG|WRN|ERR|FTL|WARN(?:ING)?|ERROR|FATAL)\b(?=[]:]))*"
 )
 REPLACED_DATA: Final = re.compile(
-    r"roll(?:ing|ed)? ?back|(?<!to )truncat|diverg|rewinding|_rewind|flushing old|repair"
+    r"roll(?:ing|ed)? ?back(?!:| manager)|(?<!to )truncat|diverg|rewinding|_rewind|flushing old|repair"
     r"|(?:install|restor|appl|load)(?:ed|ied) .*snapshot",
     re.I,
 )

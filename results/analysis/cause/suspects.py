@@ -19,6 +19,7 @@ from raftstorm.results.analysis.cause.disruptions import (
     NEAR_NS,
     REPLICATION_NS,
     crash_effect,
+    fault_label,
     servers_of,
 )
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -112,7 +113,7 @@ def crash_cause(found: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evid
     events = [failure]
     if damage := _blamed_damage(node, reason, errors, since, time, evidence):
         fault = fault_event(damage.fault, node, evidence)
-        claims = [replace(fault, text=f"In {damage.fault.label} {damage.fault.kind} on {node}, {damage.text}")]
+        claims = [replace(fault, text=f"In {fault_label(damage.fault)} on {node}, {damage.text}")]
         notes += [Claim(text=damage.caveat, fact=CAVEAT)] if damage.caveat else []
         about = [line for line in errors if damage.score(line.text) >= NAMED and line.text not in reason]
         events = [*about[:1], failure]

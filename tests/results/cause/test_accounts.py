@@ -1,17 +1,22 @@
 """Hypotheses on the history, accounts of nodes, and the identity of crashes."""
 
+import asyncio
 from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.events import EventType
+from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.objects import ObjectLinearizability
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
 from raftstorm.harness.run.checking.verdict_json import verdict_object
+from raftstorm.harness.run.driver.final_restart import restart_all
 from raftstorm.harness.systems.custom.session import error_text
+from raftstorm.results.analysis.cause.damaged_files import NAMED, Damage
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure, failure_groups
@@ -190,6 +195,26 @@ def test_of_several_power_failures_the_one_whose_file_the_error_names_is_blamed(
     assert file in found.cause_text if file else "bytes" not in found.cause_text
     assert bool(found.caveats) == bool(file)
     assert "f4" not in [event.fault for event in found.events]
+
+
+def test_an_error_names_a_file_by_the_words_of_its_name():
+    damage = Damage(None, "data/currentEpoch", "")
+    assert damage.score("The current epoch, 1, is older") == damage.score("no currentEpoch") == NAMED
+
+
+def test_a_loss_in_the_final_restart_says_that_ext4_would_have_kept_the_name():
+    names = ["removing data/old", "creating data/log.7"]
+    report = {"files": [{"path": "data/a", "lost_bytes": 5}], "names": names, "names_kept_by_ext4": names}
+    cut = SimpleNamespace(reason=None, details={"n1": {**report, "caveat": "It may have called syncfs."}})
+    restored = SimpleNamespace(reason=None, details={"n1": {"pid": 7}})
+    power = SimpleNamespace(cut=AsyncMock(return_value=cut), restore=AsyncMock(return_value=restored))
+    restart = []
+    sink = SimpleNamespace(record=lambda **fields: restart.append(Event(index=0, time=6000 * MS, **fields)))
+    asyncio.run(restart_all(["n1"], SimpleNamespace(power=power, processes=None), sink, power_loss=True))
+    [found] = headlines(explained("set", [op(0, 10, "add", 5), restart, op(9000, 9010, "read", [])]))
+    [caveat] = found.caveats
+    assert "creating data/log.7 was undone" in caveat
+    assert "ext4" in caveat
 
 
 def test_the_exception_before_an_exit_identifies_the_crash_and_old_patterns_still_match():
