@@ -16,6 +16,7 @@ from raftstorm.checkers.invariants.outages import NS, Gap, is_served, is_write
 from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.harness.execution.crash_points import REMOVED, read_crash_points, unsynced_things
 from raftstorm.harness.exploring.real_search.log_events import POINT, STATUS_EVENTS, log_event
+from raftstorm.harness.exploring.real_search.schedule import START_S
 from raftstorm.harness.nemesis import node_trigger
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.node.trigger_steps import CHAIN_EVENTS
@@ -254,12 +255,14 @@ def _within(time_ns: int, periods: Iterable[Gap]) -> bool:
 
 def _moments(run: RunModel, folder: RunFolder, main: Gap) -> Iterator[Moment]:
     """Yields the events of the main phase."""
+    # The harness syncs all files just before the main phase, and the times of crash points are approximate.
+    after_first_sync = Gap(main.begin + round(START_S * NS), main.end)
     for seen in read_crash_points(folder.path):
         if seen.point.partition("; ")[0].endswith(REMOVED):  # nothing of such a file survives a crash
             continue
         is_routine = seen.count > ROUTINE_FACTOR * len(seen.times_ns)
         for time_ns in seen.times_ns:
-            if is_routine or _within(time_ns, [main]):
+            if is_routine or _within(time_ns, [after_first_sync]):
                 yield Moment(None if is_routine else time_ns, seen.node, POINT + seen.point)
     for node in run.nodes:
         lines = (line for line in run.log_lines(node)[:MAX_LINES] if line.time is None or _within(line.time, [main]))
