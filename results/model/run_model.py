@@ -8,6 +8,8 @@ from functools import cached_property
 from operator import attrgetter
 from typing import Any, Final, Self
 
+import msgspec
+
 from raftstorm.checkers.cluster.leadership import ReplicationGroup, polled_groups
 from raftstorm.checkers.cluster.node_timelines import (
     LEADER,
@@ -18,7 +20,7 @@ from raftstorm.checkers.cluster.node_timelines import (
     timelines_from_traces,
 )
 from raftstorm.checkers.cluster.replication_groups import groups_of_operation, key_groups
-from raftstorm.checkers.events import FINAL_RESTART, Event
+from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.results.model.fault_intervals import Fault, pair
 from raftstorm.results.model.isolation import Isolation, find_isolation
@@ -114,6 +116,8 @@ class RunModel:
         if not restart:
             return self.faults
         done = restart[-1]
+        if done.type is EventType.FAIL:  # the nodes did crash, but one of them could not start again
+            done = msgspec.structs.replace(done, type=EventType.OK)
         return [*self.faults, Fault("", FINAL_RESTART, begin=restart[0], begun=done, end=done, ended=done, healed=done)]
 
     def during(self, begin: int, end: int, faults: Iterable[Fault] | None = None) -> list[Fault]:

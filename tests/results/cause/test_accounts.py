@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.objects import ObjectLinearizability
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
@@ -155,6 +155,12 @@ def test_an_assertion_has_no_time_so_no_fault_is_listed_before_it():
     anomaly = {"kind": "assertion-failed", "text": "", "checker": "assertions", "details": {"node": "n1", "start": 1}}
     evidence = story([op(0, 10, "read", 1), fault("kill", 8100, 8200, targets=["n1"])])
     assert not headlines(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence))[0].events
+
+
+def test_a_crash_that_made_the_final_restart_fail_is_traced_to_that_restart():
+    value = {"targets": ["n1"]}
+    restart = Event(index=0, time=8000 * MS, process=NEMESIS, type=EventType.FAIL, f=FINAL_RESTART, value=value)
+    assert "the final restart" in crashed(["panic: log not found"], events=[[restart]])[0]["cause"]["text"]
 
 
 def test_a_crash_loop_is_dated_by_its_first_exit():
