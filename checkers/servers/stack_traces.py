@@ -108,13 +108,20 @@ def _logged_exception(lines: Sequence[str]) -> Crash | None:
 def logged_error(line: str) -> Crash | None:
     """Returns the message of a line that was logged as an error, without its timestamp."""
     with suppress(msgspec.MsgspecError, UnicodeError, RecursionError):
-        record = msgspec.json.decode(line, type=dict[str, object])
+        record = msgspec.json.decode(_without_cut_field(line), type=dict[str, object])
         if str(record.get("level") or record.get("s")).lower() in ("fatal", "panic", "error", "f"):
             message = ": ".join(str(record[name]) for name in ("msg", "error") if name in record)
             return Crash(message, str(record.get("caller", "")))
         return None
     level = _SEVERE.search(line)
     return Crash(line[level.end() :].strip()) if level else None
+
+
+def _without_cut_field(line: str) -> str:
+    """Closes a JSON record that was shortened within its last field, which is usually a stack trace."""
+    if line.startswith("{") and not line.rstrip().endswith("}"):
+        return line.rpartition(',"')[0] + "}"
+    return line
 
 
 def bounded(line: str) -> str:

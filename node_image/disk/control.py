@@ -152,8 +152,8 @@ class Control:
             "lost_bytes": outage.lost_bytes,
             "kept_bytes": sum(loss.kept_bytes for loss in outage.files),
             "files": [loss._asdict() for loss in outage.files[:_MAX_REPORTED]],
-            "names": outage.names[:_MAX_REPORTED],
-            **({"names_kept_by_ext4": outage.kept_by_ext4[:_MAX_REPORTED]} if outage.kept_by_ext4 else {}),
+            "names": _most_telling(outage.names),
+            **({"names_kept_by_ext4": _most_telling(outage.kept_by_ext4)} if outage.kept_by_ext4 else {}),
             **_describe(held),
             **({"at_work": triggered} if deferred else {}),
         }
@@ -162,6 +162,14 @@ class Control:
         """Undoes the damage in reverse order and reports which files were repaired."""
         damages, self._damages = self._damages[::-1], []
         return {"repaired": [corruption.path for corruption in damages if repair(self._disk.volume, corruption)]}
+
+
+def _most_telling(changes: list[str]) -> list[str]:
+    """Shortens a long list of undone changes, leaving out first the files that the server had removed."""
+    if len(changes) > _MAX_REPORTED:
+        removed = {change.removeprefix("removing ") for change in changes}
+        changes = sorted(changes, key=lambda change: change.rpartition(" ")[2] in removed)
+    return changes[:_MAX_REPORTED]
 
 
 def _describe(call: Call | None) -> dict[str, Any]:

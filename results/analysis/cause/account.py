@@ -19,7 +19,7 @@ from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.results.analysis.cause.circumstances import LOST_IN_POWER_LOSS
-from raftstorm.results.analysis.cause.damaged_files import DIRECTORY_CAVEAT, damage_of, display_path
+from raftstorm.results.analysis.cause.damaged_files import DIRECTORY_CAVEAT, damage_of, display_path, lost_name_caveats
 from raftstorm.results.analysis.cause.disruptions import (
     CRASH_VERBS,
     NEAR_NS,
@@ -130,8 +130,7 @@ def _caveats(cause: Cause, suspects: Suspects, evidence: Evidence) -> list[str]:
     cited = cited_faults(cause.claims, evidence)
     damage = [each for fault in cited for node in suspects.periods for each in damage_of(fault, node)]
     # A loss that ext4 would have prevented matters more to the reader than one that a rare system call could have.
-    undone = [each for each in damage if each.caveat == DIRECTORY_CAVEAT and not each.text.startswith("removing")]
-    caveats = [f"In the power failure, {each.text}. {each.caveat}" for each in undone]
+    caveats = lost_name_caveats(damage)
     caveats += [each.caveat for each in damage if each.caveat and each.caveat != DIRECTORY_CAVEAT]
     caveats = caveats[:1] if cause.circumstance == LOST_IN_POWER_LOSS else []
     if "" not in evidence.groups and not evidence.timelines:

@@ -7,7 +7,7 @@ errors have its name, its directory or a word of either.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from raftstorm.results.model.fault_intervals import Fault
@@ -50,7 +50,11 @@ def damage_of(fault: Fault, node: str) -> Iterator[Damage]:
         for file in mappings(report.get("files")):
             if file.get("lost_bytes"):
                 yield Damage(fault, display_path(file.get("path")), _describe_loss(file), caveat)
-        for change in listing(report.get("names")):
+        changes = [*map(str, listing(report.get("names")))]
+        for change in changes:
+            path = change.rpartition(" ")[2]
+            if {f"creating {path}", f"removing {path}"} <= {*changes}:  # the server had no more use for it
+                continue
             text = display_path(change)
             own_caveat = DIRECTORY_CAVEAT if change in listing(report.get("names_kept_by_ext4")) else caveat
             weight = 0.25 if text.startswith("removing") else 0.9  # a file that returns is mostly harmless
@@ -58,6 +62,12 @@ def damage_of(fault: Fault, node: str) -> Iterator[Damage]:
         if "file" in report:
             path = display_path(report["file"])
             yield Damage(fault, path, f"{path} was damaged")
+
+
+def lost_name_caveats(damages: Iterable[Damage]) -> list[str]:
+    """Returns a caveat for each file that lost a name which ext4 would have kept."""
+    undone = [each for each in damages if each.caveat == DIRECTORY_CAVEAT and not each.text.startswith("removing")]
+    return [f"In the power failure, {each.text}. {each.caveat}" for each in undone]
 
 
 def _describe_loss(file: Mapping[str, Any]) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
@@ -12,8 +12,15 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import BLIND_WRITES
 from raftstorm.checkers.servers.server_exits import ORDERLY_CODES
-from raftstorm.results.analysis.cause.account import Suspects, fails_one_call, fault_event, victims, with_account
-from raftstorm.results.analysis.cause.damaged_files import NAMED, Damage, damage_of
+from raftstorm.results.analysis.cause.account import (
+    Suspects,
+    cited_faults,
+    fails_one_call,
+    fault_event,
+    victims,
+    with_account,
+)
+from raftstorm.results.analysis.cause.damaged_files import DIRECTORY_CAVEAT, NAMED, Damage, damage_of, lost_name_caveats
 from raftstorm.results.analysis.cause.disruptions import (
     LOCAL_READS,
     NEAR_NS,
@@ -114,11 +121,13 @@ def crash_cause(found: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evid
     if damage := _blamed_damage(node, reason, errors, since, time, evidence):
         fault = fault_event(damage.fault, node, evidence)
         claims = [replace(fault, text=f"In {fault_label(damage.fault)} on {node}, {damage.text}")]
-        notes += [Claim(text=damage.caveat, fact=CAVEAT)] if damage.caveat else []
         about = [line for line in errors if damage.score(line.text) >= NAMED and line.text not in reason]
         events = [*about[:1], failure]
     else:
         claims = _last_fault(node, since, time, evidence)
+    others = (each for cited in cited_faults(claims, evidence) for each in damage_of(cited, node))
+    logged = " ".join([reason, events[0].text])
+    notes += [Claim(text=text, fact=CAVEAT) for text in _crash_caveats(damage, others, logged)]
     if len(events) > 1:
         claims.append(replace(events[0], text=f". It then logged: {events[0].text}"))
     responded = "" if healthy is None else f"last responded at {format_time(healthy)}, and "
@@ -128,6 +137,14 @@ def crash_cause(found: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evid
     # The faults after the one that damaged the file only delayed the crash.
     period = (damage.fault.from_ns, damage.fault.from_ns) if damage else (since - NEAR_NS, time)
     return with_account(explained, Suspects({node: period}, events), evidence)
+
+
+def _crash_caveats(blamed: Damage | None, others: Iterable[Damage], logged: str) -> list[str]:
+    """A server's errors seldom name a file that is missing, so a lost name is mentioned unless they name another."""
+    own = [blamed.caveat] if blamed and blamed.caveat else []
+    if blamed and (blamed.caveat == DIRECTORY_CAVEAT or blamed.score(logged) >= NAMED):
+        return own
+    return [*lost_name_caveats(others), *own][:1]
 
 
 def _exit_times(node: str, code: object, since_ns: int, evidence: Evidence) -> list[int]:
