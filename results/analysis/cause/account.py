@@ -167,7 +167,7 @@ def _states(node: str, suspects: Suspects, evidence: Evidence) -> Iterator[Relev
         if own.node == node and own.begin <= end <= own.end and (rival := _rival(own, end, evidence)):
             if rival.node in suspects.periods and rival.begin < own.begin and end <= rival.end:
                 continue  # the event of the older leader says the same
-            text = f"reported being the leader while {rival.node} did too, for {format_duration(_overlap(own, rival))}"
+            text = f"was leader at the same time as {rival.node}, for {format_duration(_overlap(own, rival))}"
             since = min(end, max(own.begin, rival.begin))
             yield Relevant(Tie.CITED, Claim(text=text, fact="leader", node=node, time=since, until=own.end))
     if replaced := last_line([node], REPLACED_DATA, max(begin, suspects.right_ns), end, evidence):

@@ -324,8 +324,10 @@ def summarize(
         name = DEPOSED_LEADER if found.id == TWO_LEADERS and {*found.nodes} in failovers else found.id
         groups.setdefault(name, []).append((position, found))
 
-    def order(name: str) -> tuple[bool, bool, int]:
-        return not any(found.is_loss for _, found in groups[name]), name == LAGGING_NODE, -len(groups[name])
+    def order(name: str) -> tuple[bool, bool, bool, int]:
+        is_loss = any(found.is_loss for _, found in groups[name])
+        # Two leaders are the result of a fault, which the other circumstances name.
+        return not is_loss, name == LAGGING_NODE, name == TWO_LEADERS, -len(groups[name])
 
     return [_describe(name, groups[name], records, evidence, stale) for name in sorted(groups, key=order)]
 

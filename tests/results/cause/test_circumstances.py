@@ -110,6 +110,14 @@ def test_a_final_restart_that_the_cause_cites_is_among_the_events():
     assert any("the final restart" in event.text for event in cause.account)
 
 
+def test_the_fault_that_left_two_leaders_comes_before_what_they_served_later():
+    write = done(1100, 1110, "write", 7, node="n2", index=None)
+    stale = [done(time, time + 10, "read", 6, index=None) for time in (2000, 7000, 8000)]
+    evidence = run_with([write, *stale, hit("pause", 600, 1900, "n1")], {"n1": (0, 99_000), "n2": (1000, 99_000)})
+    causes = find_causes(verdict_of(evidence, *(("stale-read", [0, read]) for read in (1, 2, 3))), evidence)
+    assert [cause.circumstance for cause in causes] == ["paused-node", "two-leaders"]
+
+
 def test_two_leaders_that_the_write_survived_are_not_its_cause():
     evidence = run_with([ADD, SURVIVED, MISSED], {"n1": (0, 3000), "n2": (500, 99_000)})
     assert not find_causes(verdict_of(evidence, ("lost", [0, 2])), evidence)[0].is_known
