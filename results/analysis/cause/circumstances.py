@@ -293,7 +293,8 @@ def _after_fault(name: str, verb: str, faults: Sequence[Fault], miss: Miss, evid
     for fault in reversed(faults):
         healing, healed = fault.surely_ns(evidence.end_ns)[1], fault.to_ns(evidence.end_ns)
         if healing <= end and begin <= healed + NEAR_NS and miss.write.invoke.time <= healed + REPLICATION_NS:
-            text = f", {format_duration(end - healing)} after it {verb} ({fault_label(fault)})"
+            when = "around the time" if end < healed else f"{format_duration(end - healing)} after"
+            text = f", {when} it {verb} ({fault_label(fault)})"
             return _behind(name, fault_claim(text, fault, evidence), miss, evidence)
     return None
 

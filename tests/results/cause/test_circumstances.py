@@ -70,6 +70,7 @@ CASES = [
     ("lost", [ADD, MISSED, RESTART], STEADY, "lost-in-crash", "the final restart"),
     ("stale-read", [WRITE, STALE, isolated("n3", 1000, 5000)], STEADY, "isolated-node", "n3 served the read at 2.0 s"),
     ("stale-read", [WRITE, STALE, hit("pause", 1000, 1900, "n3")], STEADY, "paused-node", "110 ms after it resumed"),
+    ("stale-read", [WRITE, STALE, hit("pause", 1000, 2005, "n3")], STEADY, "paused-node", "around the time it resumed"),
     ("stale-read", [WRITE, STALE, hit("kill", 1000, 1900, "n3")], STEADY, "restarted-node", "after it restarted"),
     ("stale-read", [WRITE, STALE, CAUGHT_UP], STEADY, "lagging-node", "showed it 100 ms later. No fault was active"),
     ("duplicated", [TIMED_OUT, TWICE], STEADY, "applied-twice-after-timeout", "no definite response from n1"),
