@@ -5,7 +5,8 @@ journal, so it is cumulative.
 
 Tasks of a server that overlap by chance make hundreds of crash points from a few calls and a few unsynced things. So a
 point is listed as its call and file alone. It is listed once more for each thing that is regularly unsynced when a
-server renames a file or syncs another one, because that is what a missing sync looks like.
+server renames a file or syncs another one, because that is what a missing sync looks like. So is a file that is
+being rewritten in place, whose own sync comes too late.
 """
 
 from __future__ import annotations
@@ -51,8 +52,9 @@ DELAY_S: Final = (0.0003, 0.02)
 MAX_WAIT_S: Final = 4.0
 """An event follows its situation within this time, even in a system that fails over slowly."""
 MAX_SKIPPED: Final = 2
-RENAME_TRIES: Final = 3
-"""A rename with unsynced content is tried this many times as often as a sync, because what it loses is random."""
+TRUNCATION: Final = "truncation of "
+REPLACEMENT_TRIES: Final = 3
+"""A point at which unsynced content replaces a file gets this many tries in a round, because what is lost is random."""
 REGULAR_SHARE: Final = 0.25
 """A case occurs regularly if it is at least this frequent, relative to the most common case."""
 MIN_SHARE: Final = 0.5
@@ -111,8 +113,10 @@ def listed_events(event: str) -> list[str]:
 
 
 def _may_depend_on(point: str, thing: str) -> bool:
-    """Returns whether the call of a point commits a change, other than by making the unsynced thing durable."""
+    """Returns whether a server may need the unsynced thing if the power fails at this point."""
     call, _, file = point.removeprefix(POINT).partition("; ")[0].partition(" ")
+    if (call, thing) == ("sync", TRUNCATION + file):
+        return True
     if _is_content(thing):
         return call == "rename" or (call == "sync" and not thing.endswith(f" of {file}"))
     return call == "sync" and file != str(PurePosixPath(thing.split()[-1]).parent)
@@ -191,8 +195,10 @@ class ItemList:
         if not item.is_crash_point:
             return tries, subject_tries, target.share < 1 / 3
         if UNSYNCED in item.event:
-            rounds = tries // RENAME_TRIES if item.call == "rename" else tries
-            return rounds, item.call != "rename", subject_tries, not _is_content(item.event), -target.share
+            is_rename = item.call == "rename"
+            replaces = is_rename or TRUNCATION in item.event
+            rounds = tries // REPLACEMENT_TRIES if replaces else tries
+            return rounds, not is_rename, not replaces, subject_tries, not _is_content(item.event), -target.share
         is_harmful = item.action in ("power", *DISK_ERRORS)
         was_seen_once = self.situations[item.event].total() == 1
         is_slow = target.situation != STEADY
@@ -246,7 +252,7 @@ def _fall_behind(target: Target, scene: Scene) -> Steps:
 
 def _trigger(target: Target, scene: Scene, **keys: Any) -> Fault:
     item, event = target.item, target.item.event
-    is_repeated_sync = UNSYNCED in event and item.call == "sync" and target.strikes
+    is_repeated_sync = UNSYNCED in event and TRUNCATION not in event and item.call == "sync" and target.strikes
     if is_repeated_sync:  # the later the sync, the more may depend on the unsynced thing
         keys["skip"] = scene.rng.randint(0, MAX_SKIPPED)
     if item.is_crash_point:

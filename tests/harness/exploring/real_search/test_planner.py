@@ -34,7 +34,6 @@ from tests.harness.exploring.real_search.fake_cluster import EVENTS, FakeRun, se
 
 pytestmark = pytest.mark.skipif("power" in LocalBackend.unavailable(), reason="this machine has no faulty disks")
 ALL_EVENTS = {listed for events in EVENTS.values() for event in events for listed in listed_events(event)}
-ALL_EVENTS.remove("disk sync vote; unsynced: truncation of vote")  # its own sync follows
 
 
 def space_of(**options):
@@ -90,6 +89,7 @@ def test_unsynced_things_are_listed_where_a_server_regularly_relies_on_them_and_
     counts = {
         "sync wal; unsynced: creating dir/a": 20,
         "sync wal; unsynced: new data of b": 20,
+        "sync vote; unsynced: truncation of vote": 20,
         "rename c; unsynced: new data of b": 10,
         "sync other; unsynced: new data of b": 1,
         "sync b; unsynced: new data of b": 20,
@@ -97,7 +97,7 @@ def test_unsynced_things_are_listed_where_a_server_regularly_relies_on_them_and_
     }
     targets = listed_targets({f"disk {point}": {CATCH_UP: count} for point, count in counts.items()})
     listed = [each.item.event.removeprefix("disk ") for each in targets if "unsynced" in each.family]
-    assert listed == [*counts][2::-1]
+    assert listed == [*counts][3::-1]
 
 
 def test_no_situation_is_provoked_for_an_event_that_is_frequent_anyway():
