@@ -16,7 +16,7 @@ from raftstorm.harness.exploring.real_search.episodes import Row, Scene, applica
 from raftstorm.harness.exploring.real_search.items import Item, ItemList, Target, strike_episode
 from raftstorm.harness.exploring.real_search.log_events import LOG
 from raftstorm.harness.exploring.real_search.reach import awaited_by
-from raftstorm.harness.exploring.real_search.schedule import Episode
+from raftstorm.harness.exploring.real_search.schedule import Episode, compile_episodes
 from raftstorm.harness.exploring.real_search.space import effects_of_kind
 from raftstorm.harness.exploring.real_search.timing import Observed
 from raftstorm.harness.nemesis.schedule import Condition
@@ -61,11 +61,11 @@ class Planner:
             for pair in awaited_by(fault.details or {}):
                 self._items.plan(Item(*pair))
 
-    def plan(self, length_s: float) -> list[Episode]:
-        """Returns episodes that should take about `length_s` together."""
+    def plan(self, length_s: float, limit_s: float) -> list[Episode]:
+        """Returns episodes that should take about `length_s` together, and each fit into a run of `limit_s`."""
         episodes = []
         interval_s = self._scene.space.plan.experiment.nemesis_interval or 0.0
-        while length_s > 0 and (episode := self._next_episode()):
+        while length_s > 0 and (episode := self._next_episode(limit_s)):
             self.count(episode)
             length_s -= interval_s + self._expected_s(episode)
             episodes.append(episode)
@@ -75,13 +75,15 @@ class Planner:
             episodes.insert(2 * position, staged)
         return episodes[:1] + [episode._replace(steps=[interval_s, *episode.steps]) for episode in episodes[1:]]
 
-    def _next_episode(self) -> Episode | None:
+    def _next_episode(self, limit_s: float) -> Episode | None:
         scene = self._scene
         while usable := [name for name, entries in self._families.items() if entries]:
             family = self._families[min(usable, key=self._spent_s.__getitem__)]
             entry = min(family, key=self._rank)
             episode = entry.episode(scene) if isinstance(entry, Row) else strike_episode(entry, scene)
-            if scene.space.allows(episode, scene.replicas):
+            # A family whose episodes are too long to be played would otherwise always have had the least time.
+            fits = bool(compile_episodes([episode], scene.timing.ready, limit_s).faults)
+            if fits and scene.space.allows(episode, scene.replicas):
                 return episode
             family.remove(entry)
         return None

@@ -135,11 +135,12 @@ class RealStrategy:
             for episode in trial.episodes:
                 planner.count(episode)
         if limit_s := self._space.options.get("time-limit"):
-            return planner.plan(limit_s), limit_s
+            return planner.plan(limit_s, limit_s), limit_s
         available_s = max(MIN_LENGTH_S, self._available_s())
         length_s = min(max(LENGTH_S[0], FAILOVERS_PER_RUN * timing.failover_s), LENGTH_S[1], available_s)
-        episodes = planner.plan(length_s)
-        return episodes, round(min(2.5 * length_s, available_s) if episodes else length_s, 1)
+        limit_s = min(2.5 * length_s, available_s)
+        episodes = planner.plan(length_s, limit_s)
+        return episodes, round(limit_s if episodes else length_s, 1)
 
     def _corrected_services(self) -> dict[str, Any]:
         """Returns the option that names the nodes of a compose file, if a run has found out which they are."""

@@ -143,6 +143,11 @@ def test_a_run_that_is_still_going_counts_for_the_next():
     assert not first & second & {row.name for row in TABLE if row.family in (LAG, CRASH)}
 
 
+def test_episodes_that_exceed_the_time_limit_leave_room_for_the_others():
+    trials, _ = search(space_of(nemesis="pause", **{"time-limit": 3}), 8)
+    assert all(trial.script.faults for trial in trials)
+
+
 def test_a_search_ends_within_its_time():
     spent_s = []
 
