@@ -25,6 +25,7 @@ from raftstorm.results.analysis.cause.disruptions import (
     NEAR_NS,
     POLL_NS,
     REPLICATION_NS,
+    cited_faults,
     crash_effect,
     fault_claim,
     fault_label,
@@ -117,11 +118,6 @@ def _with_second_sentence(cause: Cause, event: Claim) -> Cause:
         return cause
     second = replace(event, text=f". {event.as_sentence()}")
     return replace(cause, text=cause.text + second.text, claims=(*cause.claims, second))
-
-
-def cited_faults(claims: Sequence[Claim], evidence: Evidence) -> list[Fault]:
-    cited = {claim.fault or "" for claim in claims if claim.fault or claim.fact == "fault"}
-    return [fault for fault in evidence.disruptions if fault.id in cited]  # the final restart has an empty id
 
 
 def _caveats(cause: Cause, suspects: Suspects, evidence: Evidence) -> list[str]:

@@ -10,7 +10,7 @@ import msgspec
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import OBSERVING
-from raftstorm.results.analysis.cause.account import Suspects, Tie, cited_faults, relevant_events, victims, with_account
+from raftstorm.results.analysis.cause.account import Suspects, Tie, relevant_events, victims, with_account
 from raftstorm.results.analysis.cause.circumstances import (
     DEPOSED_LEADER,
     DUPLICATES,
@@ -30,7 +30,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     is_about_indexes,
     is_final_check,
 )
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS, fault_claim, servers_of
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, cited_faults, fault_claim, servers_of
 from raftstorm.results.analysis.cause.elections import Elections
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_duration, format_time

@@ -29,6 +29,7 @@ from raftstorm.results.analysis.cause.disruptions import (
     POLL_NS,
     REPLICATION_NS,
     are_connected,
+    cited_faults,
     confirmed_leaders,
     crash_effect,
     crashes,
@@ -131,7 +132,7 @@ def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
 
 def _outlasted_outage(state: Sequence[Claim], new: Leadership, miss: Miss, evidence: Evidence) -> bool:
     """Returns True if the leader and its write both survived the fault in `state`, so a later one deposed it."""
-    outages = [fault for fault in evidence.faults if any(claim.fault == fault.id for claim in state)]
+    outages = cited_faults(state, evidence)
     recovered_ns = max((fault.to_ns(evidence.end_ns) for fault in outages), default=evidence.end_ns) + NEAR_NS
     return new.begin > recovered_ns and any(read.node != miss.write.node for read in miss.seen_after(recovered_ns))
 

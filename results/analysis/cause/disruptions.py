@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership
@@ -57,6 +57,11 @@ def first_isolation(node: str, begin: int, end: int, evidence: Evidence) -> Isol
     """Returns the first isolation of a node that lasted into a period."""
     starts = (fault.from_ns for fault in evidence.faults if begin < fault.from_ns <= end)
     return next(filter(None, (evidence.isolation_at(node, time) for time in (begin, *starts))), None)
+
+
+def cited_faults(claims: Sequence[Claim], evidence: Evidence) -> list[Fault]:
+    cited = {claim.fault or "" for claim in claims if claim.fault or claim.fact == "fault"}
+    return [fault for fault in evidence.disruptions if fault.id in cited]  # the final restart has an empty id
 
 
 def fault_label(fault: Fault) -> str:

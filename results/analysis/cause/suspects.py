@@ -14,7 +14,6 @@ from raftstorm.checkers.operations.operation import BLIND_WRITES
 from raftstorm.checkers.servers.server_exits import ORDERLY_CODES
 from raftstorm.results.analysis.cause.account import (
     Suspects,
-    cited_faults,
     fails_one_call,
     fault_event,
     victims,
@@ -25,6 +24,7 @@ from raftstorm.results.analysis.cause.disruptions import (
     LOCAL_READS,
     NEAR_NS,
     REPLICATION_NS,
+    cited_faults,
     crash_effect,
     fault_label,
     servers_of,
