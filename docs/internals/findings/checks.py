@@ -41,14 +41,12 @@ def find_silence(recording, node):
         yield f"last responded at {own[-1] / 1e9:.1f} s, while other nodes did for another {silence_s:.0f} s"
 
 
-def find_zookeeper_mismatches_during_sync(recording, node):
-    for text in recording.logs[node].split("Getting a snapshot from leader")[1:]:
-        until_synced = text.partition("Learner received UPTODATE")[0]
-        if "First digest mismatch" in until_synced:
-            yield "logged a digest mismatch while it caught up from the leader's snapshot"
+def find_zookeeper_digest_mismatches(recording, node):
+    if mismatch := re.search("First digest mismatch.*", recording.logs[node]):
+        yield f"logged: {mismatch[0]}"
 
 
-DIGEST_MISMATCH = Check("digest-mismatch", find_zookeeper_mismatches_during_sync)
+DIGEST_MISMATCH = Check("digest-mismatch", find_zookeeper_digest_mismatches)
 REMOVED_PANIC = Check("panic-after-removal", find_etcd_panics_after_removal)
 REUSED_ID = Check("reused-member-id", find_reused_etcd_ids)
 STOPPED_RESPONDING = Check("stopped-responding", find_silence)
