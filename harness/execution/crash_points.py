@@ -16,6 +16,7 @@ from typing import Final
 
 import msgspec
 
+from raftstorm.checkers import crash_points
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.shell.disk_faults import request_disk
@@ -32,7 +33,7 @@ REMOVED: Final = "(removed)"
 """The disk reports this as the path of an open file that no longer has a name."""
 
 
-class CrashPoint(msgspec.Struct, frozen=True):
+class Occurrences(msgspec.Struct, frozen=True):
     """The occurrences of one crash point on one node."""
 
     node: str
@@ -42,8 +43,15 @@ class CrashPoint(msgspec.Struct, frozen=True):
     """The latest 50 occurrences, on the clock of the history."""
 
     @property
+    def crash_point(self) -> crash_points.CrashPoint:
+        return crash_points.read_crash_point(self.point)
+
+    @property
     def call(self) -> str:
         return self.point.partition(" ")[0]
+
+
+CrashPoint = Occurrences
 
 
 def unsynced_things(point: str) -> list[str]:
@@ -73,17 +81,17 @@ async def _collect(node: Node, folder: RunFolder) -> None:
         received_ns, points = time.time_ns() - folder.run().get("wall_base_ns", 0), []
         for seen in response["points"]:
             times_ns = tuple(received_ns - round(age_s * 1e9) for age_s in seen["ages_s"])
-            points.append(CrashPoint(node.name, seen["point"], seen["count"], times_ns))
+            points.append(Occurrences(node.name, seen["point"], seen["count"], times_ns))
         make_folder(folder.node_folder(node.name))
         write_atomically(folder.node_folder(node.name) / FILE, mask(msgspec.json.encode(points)))
     except (ControlError, FaultError, StoreError) as error:
         log.warning("the crash points of %s were not collected: %s", node.name, error)
 
 
-def read_crash_points(directory: Path) -> list[CrashPoint]:
+def read_crash_points(directory: Path) -> list[Occurrences]:
     """Returns the crash points of a stored run. There are none if it had no faulty disks."""
     points = []
     for path in sorted(directory.glob(f"nodes/*/{FILE}")):
         with suppress(OSError, msgspec.DecodeError):
-            points += msgspec.json.decode(path.read_bytes(), type=list[CrashPoint])
+            points += msgspec.json.decode(path.read_bytes(), type=list[Occurrences])
     return points

@@ -29,6 +29,8 @@ class Begin:
     """Do not retry if there is no target or no effect."""
     exact: Mapping[str, Any] | None = None
     """The details for `FaultKind.from_schedule`, used instead of a variant."""
+    strict: bool = False
+    """Whether its power failures may lose whatever POSIX allows."""
 
 
 @dataclass(frozen=True)

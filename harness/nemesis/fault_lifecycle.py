@@ -13,12 +13,13 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import count
 from random import Random
 from typing import Any, Final, Protocol
 
 from raftstorm.checkers.coverage.fault_coverage import affected_traffic
+from raftstorm.checkers.crash_points import SEMANTICS
 from raftstorm.checkers.events import NEMESIS, EventType
 from raftstorm.checkers.fault_effects import Effect, Effects
 from raftstorm.harness.errors import ControlError
@@ -27,7 +28,7 @@ from raftstorm.harness.nemesis.fault_arguments import EXACT, KEY, named_groups, 
 from raftstorm.harness.nemesis.targets import choose_leader, without_leader
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, Finished, Injection, NoTarget, declared_by, stage_of
-from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
+from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, PowerSemantics
 from raftstorm.harness.world import Cancelled, Task, World
 from raftstorm.harness.world.sync import Event, cancel_all
 
@@ -147,7 +148,7 @@ class FaultLifecycle:
     """The lifecycle of one fault, from its validated `Begin` command until it is healed."""
 
     def __init__(self, context: FaultContext, kind: FaultKind, command: Begin) -> None:
-        self._context = context
+        self._context = replace(context, capabilities=context.capabilities.with_power_semantics(strict=command.strict))
         self._kind = kind
         self._command = command
         self._end_requested = context.world.future()
@@ -419,4 +420,10 @@ class FaultLifecycle:
 
     def _log(self, value: dict[str, Any]) -> LoggedAction:
         effects = declared_by(self._kind, self._injection)
+        if Effect.LOSES_UNSYNCED_DATA in (effects or ()):
+            value = value | self._power_semantics()
         return LoggedAction(self._context.sink, self._kind.name, value, fault=self.fault, effects=effects)
+
+    def _power_semantics(self) -> dict[str, str]:
+        power = self._context.capabilities.power
+        return {SEMANTICS: power.semantics} if isinstance(power, PowerSemantics) else {}

@@ -22,6 +22,7 @@ from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.fault_arguments import EXACT, STEPS
 from raftstorm.harness.nemesis.fault_lifecycle import FaultContext, FaultLifecycle, LoggedAction
+from raftstorm.harness.nemesis.power import cuts_power
 from raftstorm.harness.nemesis.trigger import parse_steps
 from raftstorm.harness.nemesis.trigger_actions import action_details, action_kind
 from raftstorm.harness.nemesis.trigger_actions import action_kinds as action_kinds
@@ -109,7 +110,8 @@ class NodeTrigger(FaultLifecycle):
     async def run(self) -> None:
         details = self._command.exact or {}
         value = {"action": "begin", "kind": self._kind.name, "variant": EXACT, "targets": []}
-        self._begun = self._log({**value, **details})
+        semantics = self._power_semantics() if cuts_power(self._kind.name, details) else {}
+        self._begun = self._log({**value, **details, **semantics})
         try:
             for step in parse_steps(details):
                 if self._end_requested.done() or not await self._run_step(step):

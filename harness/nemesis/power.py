@@ -16,6 +16,7 @@ from raftstorm.checkers.fault_effects import Effect, Effects
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import (
     AFTER_EFFECTS,
+    STEPS,
     TORN,
     check_names,
     node_details,
@@ -25,6 +26,7 @@ from raftstorm.harness.nemesis.fault_arguments import (
 from raftstorm.harness.nemesis.targets import ALL, MAJORITY, MINORITY_WEIGHTS, WEIGHTS, choose_nodes, target_variants
 from raftstorm.harness.plugins.fault import ClusterView, Variant, require
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
+from raftstorm.results.storage.untrusted_values import mappings
 
 AT_WORK: Final = "at-work"
 MAX_EFFECTS: Final = 20
@@ -88,3 +90,9 @@ class PowerFault:
 
 
 FAULT: Final = PowerFault()
+
+
+def cuts_power(kind: str, details: Mapping[str, Any] | None) -> bool:
+    """Returns whether a fault is a power failure, or a trigger with one among its steps."""
+    steps = mappings((details or {}).get(STEPS))
+    return FAULT.name in (kind, *(step.get("do") for step in steps))

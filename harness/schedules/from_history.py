@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Any
 
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
+from raftstorm.checkers.crash_points import was_strict
 from raftstorm.checkers.events import LOAD, NOTE, Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.harness import plugins
@@ -19,6 +20,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import Load, Note
 from raftstorm.harness.nemesis.fault_arguments import DELAYED_DETAILS, STEPS
 from raftstorm.harness.nemesis.method_fault import METHOD, MethodFault
+from raftstorm.harness.nemesis.power import cuts_power
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.fault import stage_of
 from raftstorm.harness.plugins.generator.base import NS
@@ -58,7 +60,8 @@ def script_from_history(
             at_ns = max(start_ns, begins_ns) if start_at_request or DELAYED_DETAILS & exact.keys() else applied_ns
             until_ns = max(min(ended_ns.get(event.fault, ends_ns), ends_ns), applied_ns + 1)
             at_s, until_s = (at_ns - begins_ns) / NS, (until_ns - begins_ns) / NS
-            faults.append(ScriptedFault(at_s, until_s, event.f, exact=exact, note=_note(event)))
+            strict = cuts_power(event.f, exact) and was_strict(event.value)
+            faults.append(ScriptedFault(at_s, until_s, event.f, exact=exact, note=_note(event), strict=strict))
     return Script(
         tuple(sorted(faults, key=lambda fault: fault.at_s)),
         tuple(_operations(history, begins_ns, ends_ns)) if operations else (),

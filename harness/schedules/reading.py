@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.crash_points import LINUX, POSIX, SEMANTICS
 from raftstorm.checkers.formatting.durations import to_seconds
 from raftstorm.checkers.operations.operation import BLIND_WRITES, OBSERVING
 from raftstorm.harness import plugins
@@ -20,6 +21,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Load, Note, check_command
 from raftstorm.harness.nemesis.fault_arguments import check_names
+from raftstorm.harness.nemesis.power import cuts_power
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.client import READ_MODES, Invocation
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, NoTarget
@@ -143,6 +145,10 @@ def _fault(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> Scrip
         kind = bounds.load_kind(name)
         at_s, until_s = _span(table, bounds)
         details = {key: value for key, value in table.items() if key not in _COMMON_KEYS}
+        # Files from before there was a choice name none, and mean POSIX.
+        semantics = details.pop(SEMANTICS, POSIX) if cuts_power(name, details) else LINUX
+        if semantics not in (LINUX, POSIX):
+            raise BadInput(f'{SEMANTICS!r} takes "{LINUX}" or "{POSIX}", not {semantics!r}')
         variant, exact = _variant_or_details(table.get("variant"), details, kind)
         check_command(Begin("it", name, variant, exact=exact), {name: kind}, bounds.nodes)
         begin_when, end_when = (_condition(table, key) for key in _CONDITIONS)
@@ -150,7 +156,7 @@ def _fault(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> Scrip
             raise BadInput("'new_leader' belongs in 'end_when', because it is about the leader before the fault")
         if not isinstance(episode := table.get("episode", ""), str):
             raise BadInput(f"'episode' takes a name, not {episode!r}")
-    return ScriptedFault(at_s, until_s, name, variant, exact, begin_when=begin_when, end_when=end_when, episode=episode)
+    return ScriptedFault(at_s, until_s, name, variant, exact, "", begin_when, end_when, episode, semantics == POSIX)
 
 
 def _condition(fault: Mapping[str, Any], key: str) -> Condition | None:

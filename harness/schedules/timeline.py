@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from raftstorm.harness.nemesis.commands import Begin, End, Load, Note
+from raftstorm.harness.nemesis.power import cuts_power
 from raftstorm.harness.nemesis.schedule import Condition, ScheduledCommand
 from raftstorm.harness.plugins.client import Invocation
 
@@ -30,6 +31,12 @@ class ScriptedFault:
     """With either condition, all later times of the schedule are postponed by the waits."""
     episode: str = ""
     """Names the kind of episode that begins with this fault. The following faults without a name belong to it."""
+    strict: bool = False
+    """Whether its power failures may lose whatever POSIX allows, rather than only what ext4 or XFS can."""
+
+    @property
+    def cuts_power(self) -> bool:
+        return cuts_power(self.kind, self.exact)
 
     @property
     def has_conditions(self) -> bool:
@@ -71,6 +78,14 @@ class Script:
         """True if the main phase ends with the schedule, and the time limit is only an upper bound."""
         return any(fault.has_conditions for fault in self.faults)
 
+    @property
+    def has_strict_power(self) -> bool:
+        return any(fault.strict and fault.cuts_power for fault in self.faults)
+
+    def with_power_semantics(self, *, strict: bool) -> Script:
+        """Returns the script with all its power failures, including those of triggers, strict or not."""
+        return replace(self, faults=tuple(replace(fault, strict=strict and fault.cuts_power) for fault in self.faults))
+
     def commands(self) -> list[ScheduledCommand]:
         """Returns the commands for the nemesis, sorted by time. At the same instant, ends come first."""
         ordered = sorted(self.faults, key=lambda fault: fault.at_s)
@@ -89,5 +104,5 @@ class Script:
 def _begin(name: str, fault: ScriptedFault) -> ScheduledCommand:
     """A fault with any condition has one at its beginning, so that its duration counts from when it took effect."""
     condition = (fault.begin_when or Condition()) if fault.has_conditions else None
-    command = Begin(name, fault.kind, fault.variant, insist=True, exact=fault.exact)
+    command = Begin(name, fault.kind, fault.variant, insist=True, exact=fault.exact, strict=fault.strict)
     return ScheduledCommand(fault.at_s, command, condition)

@@ -11,12 +11,14 @@ import shlex
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
 from contextlib import asynccontextmanager
+from copy import copy
 from fnmatch import fnmatchcase
 from random import Random
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.crash_points import LINUX, POSIX
 from raftstorm.harness.errors import ControlError, HelperFailed, ServerEnded, StartFailed
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure, Evidence, FileKind
@@ -183,6 +185,13 @@ class DiskCapability(NodeCapability):
 
 
 class ShellPower(DiskCapability):
+    semantics = LINUX
+
+    def strict(self) -> ShellPower:
+        strict = copy(self)
+        strict.semantics = POSIX
+        return strict
+
     async def cut(self, names: Collection[str], *, after_effects: int | None = None, torn: bool = False) -> Evidence:
         return await self._each(names, lambda node: self._cut(node, after_effects, torn), "cut")
 

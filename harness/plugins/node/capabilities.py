@@ -146,6 +146,16 @@ class Power(Protocol):
     async def verify_healed(self) -> Evidence: ...
 
 
+@runtime_checkable
+class PowerSemantics(Power, Protocol):
+    """Power failures that lose only what ext4 or XFS can lose, unless they are made strict."""
+
+    semantics: str
+
+    def strict(self) -> Power:
+        """Returns a capability whose failures lose whatever POSIX allows."""
+
+
 class DiskFailure(StrEnum):
     """The ways in which a disk can fail."""
 
@@ -360,6 +370,10 @@ class Capabilities:
     @property
     def versions(self) -> Mapping[str, Version] | None:
         return None if self.upgrades is None else self.upgrades.versions
+
+    def with_power_semantics(self, *, strict: bool) -> Capabilities:
+        """Returns capabilities whose power failures are strict, if that is wanted and the backend has the choice."""
+        return replace(self, power=self.power.strict()) if strict and isinstance(self.power, PowerSemantics) else self
 
     def without(self, names: Iterable[str]) -> Capabilities:
         """Returns a copy with the named capabilities removed."""

@@ -1,0 +1,123 @@
+"""What a faulty disk reports: crash points, the changes that a power failure undid, and its semantics.
+
+A crash point is a call, its file, and what else is unsynced. Schedules and earlier releases have it as text:
+
+    sync snap; unsynced: renaming snap/tmp# to snap/#.db
+
+`str` prints a record in that form, and the `read_` functions accept both that text and a record's JSON.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+SEMANTICS: Final = "semantics"
+"""The key in schedules and in a power failure's evidence that says which changes of names it may undo."""
+LINUX: Final = "linux"
+"""Only those that ext4 or XFS can lose."""
+POSIX: Final = "posix"
+"""All whose directory was not synced. This is the strict variant, and the only one that earlier releases had."""
+
+NEW_DATA: Final = "new data"
+TRUNCATION: Final = "truncation"
+CREATING: Final = "creating"
+REMOVING: Final = "removing"
+RENAMING: Final = "renaming"
+EXCHANGING: Final = "exchanging"
+REMOVED: Final = "(removed)"
+"""The path of an open file that no longer has a name."""
+
+_FORMS: Final = {
+    NEW_DATA: "new data of {path}",
+    TRUNCATION: "truncation of {path}",
+    CREATING: "creating {path}",
+    REMOVING: "removing {path}",
+    RENAMING: "renaming {source} to {path}",
+    EXCHANGING: "exchanging {source} and {path}",
+}
+_PATTERNS: Final = {
+    kind: re.compile(form.format(path="(?P<path>.*)", source="(?P<source>.*?)"), re.S) for kind, form in _FORMS.items()
+}
+_UNSYNCED: Final = "unsynced: "
+_NEXT_THING: Final = re.compile(f", (?=(?:{'|'.join(_FORMS)}) )")
+
+
+class Unsynced(msgspec.Struct, frozen=True, order=True, omit_defaults=True):
+    """A change that a power failure may undo, or has undone."""
+
+    kind: str
+    """One of the six kinds above, or empty for text that is none of them."""
+    path: str
+    source: str = ""
+    """The old path of a rename, or the other path of an exchange."""
+
+    @property
+    def is_content(self) -> bool:
+        """Whether it is about a file's data rather than its name."""
+        return self.kind in (NEW_DATA, TRUNCATION)
+
+    def __str__(self) -> str:
+        return _FORMS.get(self.kind, "{path}").format(path=self.path, source=self.source)
+
+
+class CrashPoint(msgspec.Struct, frozen=True, order=True, omit_defaults=True):
+    """A kind of moment in a server's use of its disk. Numbers and random words in its paths are replaced by "#"."""
+
+    call: str = ""
+    """One of sync, write, create, rename, remove and truncate. In a trigger, an empty one stands for any call."""
+    path: str = ""
+    unsynced: tuple[Unsynced, ...] = ()
+
+    def __str__(self) -> str:
+        parts = [f"{self.call} {self.path}".rstrip()] if self.call else []
+        if self.unsynced:
+            parts.append(_UNSYNCED + ", ".join(map(str, self.unsynced)))
+        return "; ".join(parts)
+
+
+def read_unsynced(stored: Any) -> Unsynced:
+    """Reads text or JSON. It never fails, because a stored run may contain anything."""
+    if isinstance(stored, Mapping):
+        return Unsynced(*(str(stored.get(name, "")) for name in Unsynced.__struct_fields__))
+    for kind, pattern in _PATTERNS.items():
+        if found := pattern.fullmatch(str(stored)):
+            return Unsynced(kind, **found.groupdict())
+    return Unsynced("", str(stored))
+
+
+def read_crash_point(stored: Any) -> CrashPoint:
+    """Reads text or JSON. It never fails, because a stored run may contain anything."""
+    if isinstance(stored, Mapping):
+        return CrashPoint(str(stored.get("call", "")), str(stored.get("path", "")), _read_all(stored.get("unsynced")))
+    head, _, things = str(stored).partition(_UNSYNCED)
+    call, _, path = head.rstrip("; ").partition(" ")
+    return CrashPoint(call, path, _read_all(_NEXT_THING.split(things) if things else []))
+
+
+def crash_point_of(evidence: Mapping[str, Any]) -> CrashPoint | None:
+    """Returns the crash point in one node's evidence of a fault, or in a trigger's evidence of a step."""
+    stored = evidence.get("crash_point") or evidence.get("point")
+    return read_crash_point(stored) if stored else None
+
+
+def lost_names(evidence: Mapping[str, Any]) -> tuple[Unsynced, ...]:
+    """Returns the changes of names that a power failure undid, from one node's evidence."""
+    return _read_all(evidence.get("lost_names", evidence.get("names")))
+
+
+def lost_only_under_posix(evidence: Mapping[str, Any]) -> tuple[Unsynced, ...]:
+    """Returns those of `lost_names` that ext4 and XFS would have kept. Earlier releases only estimated them."""
+    return _read_all(evidence.get("lost_only_under_posix", evidence.get("names_kept_by_ext4")))
+
+
+def was_strict(evidence: Mapping[str, Any]) -> bool:
+    """Returns whether a power failure on a real node had POSIX's semantics, from its evidence there or its value."""
+    return evidence.get(SEMANTICS) != LINUX
+
+
+def _read_all(stored: Any) -> tuple[Unsynced, ...]:
+    return tuple(map(read_unsynced, stored)) if isinstance(stored, list | tuple) else ()
