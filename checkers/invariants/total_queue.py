@@ -30,7 +30,7 @@ conditions, which may excuse a loss but never invents one.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
@@ -74,7 +74,7 @@ class Queue:
     unknown_drains: list[Operation] = field(default_factory=list)
     unacknowledged: dict[Hashable, Operation] = field(default_factory=dict)
     """The elements that were received, and whose acknowledgement got no response."""
-    abandoned: dict[Hashable, Operation] = field(default_factory=dict)
+    abandoned: dict[Hashable, list[Operation]] = field(default_factory=lambda: defaultdict(list))
     confirmed_until: int = PENDING
     """Only the elements that were acknowledged before this event can be called lost."""
 
@@ -102,8 +102,9 @@ class TotalQueue:
             lost += [(queue, one) for one in _check(key, queue, findings, tally, allow_duplicates=self.at_least_once)]
             if tally["unsettled"] and undecided_key is None:
                 undecided_key = key
+        lost_by_key = Counter(one.enqueue.key for _, one in lost)
         for queue, one in lost:
-            _report_lost(findings, queue, one, len(lost), tally["enqueued"])
+            _report_lost(findings, queue, one, lost_by_key, tally["enqueued"])
         guarantee = AT_LEAST_ONCE if self.at_least_once else GUARANTEE
         result = findings.result(self.name, guarantee, operations=checked, unknown=_unknown_reason(tally), **tally)
         if undecided_key is not None:
@@ -161,7 +162,7 @@ def read_queue(operations: Iterable[Operation]) -> Queue:
         elif op.f in ("dequeue", "drain"):
             _take(queue, op)
         elif op.f == "abandon-delivery" and op.value is not None:
-            queue.abandoned[canonical(op.value)] = op
+            queue.abandoned[canonical(op.value)].append(op)
     for takers in queue.taken.values():
         takers.sort(key=lambda op: op.returned)
     return queue
@@ -187,7 +188,8 @@ def _check(
     key: str | None, queue: Queue, findings: Findings, tally: dict[str, int], *, allow_duplicates: bool
 ) -> list[Missing]:
     """Reports the elements that came out too often, and returns those that are lost."""
-    for element, receiver in (queue.abandoned | queue.unacknowledged).items():
+    abandoned = {element: deliveries[-1] for element, deliveries in queue.abandoned.items()}
+    for element, receiver in (abandoned | queue.unacknowledged).items():
         if element not in queue.taken:
             _check_taken(key, queue.enqueues.get(element, []), [receiver], findings)
     for element, takers in queue.taken.items():
@@ -258,21 +260,31 @@ def _without_dequeue(missing: Sequence[Missing], queue: Queue) -> list[Missing]:
     return unexplained
 
 
-def _report_lost(findings: Findings, queue: Queue, one: Missing, lost: int, enqueued: int) -> None:
-    def describe() -> Description:
-        put, saw = one.enqueue, one.empty
-        emptied = "drained the queue" if saw.f == "drain" else "found the queue empty"
-        text = (
-            f"process {put.process}'s enqueue of {value(put.value)} was acknowledged {at(completed_ns(put))}, the "
-            f"element was never dequeued, and process {saw.process} {emptied} {at(completed_ns(saw))}"
-        )
-        if abandoned := queue.abandoned.get(canonical(put.value)):
-            text += f"; process {abandoned.process} received it {at(abandoned.done_ns)} but did not acknowledge it"
-        if lost > 1:
-            text += f"; {lost:,} of {enqueued:,} acknowledged elements were lost"
-        return text, (put, saw)
+def _report_lost(findings: Findings, queue: Queue, one: Missing, lost: Counter[str | None], enqueued: int) -> None:
+    """`lost` counts the lost elements by key, and `enqueued` the acknowledged ones of all queues."""
+    put, saw = one
 
-    findings.add("lost", describe, key=one.enqueue.key, element=one.enqueue.value)
+    def describe() -> Description:
+        sent = f"process {put.process}'s enqueue of {value(put.value)} was acknowledged {at(completed_ns(put))}"
+        emptied = "drained the queue" if saw.value else "found the queue empty"
+        end = f"process {saw.process} {emptied} {at(completed_ns(saw))}{_loss_count(queue, put.key, lost, enqueued)}"
+        deliveries = queue.abandoned.get(canonical(put.value))
+        if not deliveries:
+            return f"{sent}, the element was never dequeued, and {end}", (put, saw)
+        last = deliveries[-1]
+        delivered = f"{times(len(deliveries))}, {'last ' if len(deliveries) > 1 else ''}to process {last.process}"
+        fate = "never acknowledged, and never delivered again"
+        return f"{sent}. It was delivered {delivered} {at(last.done_ns)}, {fate}, although {end}", (put, last, saw)
+
+    findings.add("lost", describe, key=put.key, element=put.value)
+
+
+def _loss_count(queue: Queue, key: str | None, lost: Counter[str | None], enqueued: int) -> str:
+    if lost.total() == 1:
+        return ""
+    own = sum(op.outcome is EventType.OK for enqueues in queue.enqueues.values() for op in enqueues)
+    overall = f" ({lost.total():,} of {enqueued:,} in all queues)" if len(lost) > 1 else ""
+    return f"; {key or 'the queue'} lost {lost[key]:,} of its {plural(own, 'acknowledged element')}{overall}"
 
 
 def _report_extra_dequeue(

@@ -126,6 +126,23 @@ def test_loss_text() -> None:
     )
 
 
+def test_a_loss_is_counted_for_its_own_queue() -> None:
+    puts = [completed(0, "enqueue", element, key=key) for element, key in enumerate("xxxy")]
+    drains = [completed(1, "drain", response=[0], key="x"), completed(1, "drain", response=[], key="y")]
+    first, _, last = check(TotalQueue(), history(*puts, *drains)).anomalies
+    assert first.text.endswith("the queue at 0.009 s; x lost 2 of its 3 acknowledged elements (3 of 4 in all queues)")
+    assert last.text.endswith("empty at 0.011 s; y lost 1 of its 1 acknowledged element (3 of 4 in all queues)")
+    assert check(TotalQueue(), history(*puts[:3], drains[0])).anomalies[0].text.endswith("3 acknowledged elements")
+
+
+@pytest.mark.parametrize(("count", "text"), [(1, "once, to process 1"), (2, "twice, last to process 2")])
+def test_a_lost_element_that_was_delivered(count: int, text: str) -> None:
+    deliveries = [completed(process + 1, "abandon-delivery", response=1) for process in range(count)]
+    (anomaly,) = check(TotalQueue(at_least_once=True), history(put(0, 1), *deliveries, drain(9))).anomalies
+    assert f"It was delivered {text}" in anomaly.text
+    assert anomaly.operations == [0, 2 * count, 2 * count + 2]
+
+
 class Bag:
     """A queue that delivers in any order. `element` generates its elements, which may repeat."""
 
