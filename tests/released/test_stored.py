@@ -178,6 +178,8 @@ def test_failures_of_earlier_nightly_runs_stay_known(stored: Path) -> None:
     assert summary["missing"] == []
     released = json.loads(min(Path("nights").glob("2*/night.json")).read_text())
     assert field_paths(released) <= field_paths(summary)
+    assert summary.get("unmatched") == released.get("unmatched", [])
+    assert sum(each["expected"] for each in summary["found"]) == sum(each["expected"] for each in released["found"])
 
 
 @pytest.mark.heavy
