@@ -67,7 +67,7 @@ class Recording:
     requested_faults: Sequence[str] = ()
     """The kinds of fault that the experiment requested."""
     statuses: Sequence[Mapping[str, Any]] = ()
-    """The status polls from status.jsonl. They show an anomaly only if a recovery limit is set."""
+    """The status polls from status.jsonl. They show an anomaly only if the cluster does not recover."""
 
 
 class Checker(Protocol):

@@ -21,6 +21,7 @@ from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.coverage.unread_writes import Key, read_keys, unread_writes, written_keys
 from raftstorm.checkers.events import FINAL_RESTART, NOT_LEADER, EventType
 from raftstorm.checkers.history import History, Operation
+from raftstorm.checkers.invariants.final_recovery import describe_silence, track_silences
 from raftstorm.checkers.invariants.outages import NS, is_served, is_write, longest_gap
 from raftstorm.checkers.replica_agreement import convergence_time_s
 from raftstorm.checkers.verdict import Gap
@@ -127,22 +128,27 @@ def _unreached_gap(unreached: Sequence[str], by_node: Mapping[str | None, list[O
 def _lapsed_nodes(recording: Recording, run: RunOutline, served: Mapping[str, Sequence[Operation]]) -> Iterator[Gap]:
     """Finds the nodes that once served clients, but failed all their requests in the last round of final reads.
 
-    That is harmless if the node reports a role: it may be a former primary that now refuses clients."""
+    That is harmless if the node refuses clients as a standby does, or if it is already reported as stuck."""
     if run.final_reads_ns is None:
         return
     roles = {poll.get("node"): poll.get("role") for poll in recording.statuses}
     for node, operations in served.items():
         last = [op for op in operations if op.invoke.time >= run.final_reads_ns]
-        if last and not any(is_served(op) or _error_code(op) == NOT_LEADER for op in last):
-            restarted = any(event.f == FINAL_RESTART for event in recording.history.nemesis)
-            text = (
-                f"{node} failed {'its only read' if len(last) == 1 else f'all {len(last):,} reads'} after "
-                f"{'the final restart' if restarted else 'healing'} ({_commonest_error(last)})."
-            )
-            if roles.get(node, "") in (None, "unavailable"):
-                yield Gap("unrecovered-node", f"{text} It was still unavailable at the end: see its log.", False, 1)
-            else:
-                yield Gap("unrecovered-node", text, count=1)
+        if not last or any(is_served(op) or _error_code(op) == NOT_LEADER for op in last):
+            continue
+        restarted = any(event.f == FINAL_RESTART for event in recording.history.nemesis)
+        text = (
+            f"{node} failed {'its only read' if len(last) == 1 else f'all {len(last):,} reads'} after "
+            f"{'the final restart' if restarted else 'healing'} ({_commonest_error(last)})."
+        )
+        silence = track_silences(recording, run).current().get(node)
+        if silence is None and roles.get(node, "") not in (None, "unavailable"):
+            yield Gap("unrecovered-node", text, count=1)
+        elif silence is None:
+            yield Gap("unrecovered-node", f"{text} It was still unavailable at the end: see its log.", False, 1)
+        elif run.recovery is None or silence.length_s < run.recovery.limit_s:
+            text = f"{describe_silence(node, silence, recording.statuses)}. The run ended before the recovery limit."
+            yield Gap("unrecovered-node", f"{text} Replay it to see whether {node} is stuck or only slow.", False, 1)
 
 
 def _answers(operations: Sequence[Operation], running: bool) -> bool:
@@ -228,9 +234,8 @@ def _outage(operations: Sequence[Operation], run: RunOutline) -> Iterator[Findin
     length_s, main_s = (min(gap.end, end) - gap.begin) / NS, (end - begin) / NS
     if length_s < max(LONG_OUTAGE_S, LONG_OUTAGE_SHARE * main_s):
         return
-    overloaded = run.delay is not None and run.delay.overloaded
-    intended = run.simulated or (run.chosen_faults and not overloaded)
+    intended = run.simulated or (run.chosen_faults and not run.overloaded)
     fatal = not intended and length_s >= max(FATAL_OUTAGE_S, FATAL_OUTAGE_SHARE * main_s)
     text = f"No write succeeded for {length_s:.1f} s of {main_s:.0f} s, starting at {gap.begin / NS:.1f} s"
-    remedy = "Repeat it on an idle machine." if overloaded else "Raise --time-limit and --nemesis-interval."
+    remedy = "Repeat it on an idle machine." if run.overloaded else "Raise --time-limit and --nemesis-interval."
     yield Gap("outage", f"{text}, so the run tested little. {remedy}" if fatal else f"{text}.", harmless=not fatal)

@@ -8,6 +8,8 @@ from typing import Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.silences import RecoveryTerms
+
 MAX_LATE_SHARE: Final = 0.2
 """An idle machine wakes the harness about 3% late."""
 MAX_DELAY_S: Final = 1.0
@@ -53,3 +55,9 @@ class RunOutline:
     """The requested workloads that swarm testing did not choose for this seed."""
     delay: SchedulingDelay | None = None
     steps: Sequence[PlannedStep] = ()
+    recovery: RecoveryTerms | None = None
+    """None if the run did not wait for its nodes, as in releases before 0.7."""
+
+    @property
+    def overloaded(self) -> bool:
+        return self.delay is not None and self.delay.overloaded

@@ -1,39 +1,62 @@
-"""Checks that the cluster recovers once all faults are healed.
+"""Checks that the cluster and each of its nodes recover once all faults are healed.
 
-Clients send nothing while the harness waits for that, so the evidence is what the nodes report in the status polls.
+The evidence is the requests that were still failing when the run ended, and the status polls of a cluster that elected
+no leader. A run waits out its recovery limit for both (harness/run/driver/recovery_wait.py). If it ended sooner, this
+checker finds nothing, and coverage/evidence.py makes the verdict unknown.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from heapq import merge
+from math import inf
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.fault_intervals import HEAL
 from raftstorm.checkers.cluster.leadership import polled_groups
 from raftstorm.checkers.cluster.node_timelines import LEADER
-from raftstorm.checkers.cluster.replication_groups import polls_by_group
-from raftstorm.checkers.events import FINAL_RESTART, EventType
-from raftstorm.checkers.invariants.outages import NS
+from raftstorm.checkers.cluster.replication_groups import operations_by_group, polls_by_group
+from raftstorm.checkers.cluster.silences import CLUSTER, Silence, Silences
+from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.coverage.run_outline import RunOutline
+from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
+from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.history import Operation
+from raftstorm.checkers.invariants.outages import NS, is_served, is_write
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 Polls = Sequence[Mapping[str, Any]]
 
 NAME: Final = "recovery"
+NO_RECOVERY: Final = "no-recovery"
+STUCK_NODE: Final = "stuck-node"
 SERVING_ROLES: Final = (LEADER, "ready")
 SEVERAL_LEADERS_S: Final = 20.0
 """Several leaders count after this long even if the limit is higher, because a run does not wait much longer."""
+POLL_GAP_S: Final = 1.5
+"""The last poll may precede the end of the wait by this much."""
 
 
-def check_final_recovery(recording: Recording, limit_s: float, *, overloaded: bool) -> Result | None:
-    """Returns a result only if the cluster did not recover. On an overloaded machine, its verdict is unknown."""
-    anomalies = list(_anomalies(recording, limit_s))
+def check_final_recovery(
+    recording: Recording, run: RunOutline, max_recovery_s: float | None = None, crashed: Collection[str] = ()
+) -> Result | None:
+    """Returns a result only if something did not recover. On an overloaded machine, its verdict is unknown.
+
+    `max_recovery_s` is the user's limit for the cluster. The silence of a node that has `crashed` is no second failure.
+    """
+    healed = next((each for each in recording.history.nemesis if each.f == HEAL and each.type is EventType.OK), None)
+    if healed is None or (run.recovery is None and max_recovery_s is None):
+        return None
+    anomalies = [] if max_recovery_s is None else [*_after_healing(recording, healed, max_recovery_s)]
+    if run.recovery is not None and all(each.kind != NO_RECOVERY for each in anomalies):
+        anomalies += _unrecovered(recording, run, healed, run.recovery.limit_s, crashed)
     if not anomalies:
         return None
-    if overloaded:
+    if run.overloaded:
         reason = f"{anomalies[0].text}, but the machine was overloaded"
         return Result(checker=NAME, verdict=Verdict.UNKNOWN, reason=reason)
-    promise = f"As configured, the cluster recovers within {limit_s:g} s after all faults are healed."
+    promise = "The cluster and each of its nodes serve again after all faults are healed."
     return Result(checker=NAME, verdict=Verdict.INVALID, anomalies=anomalies, details={"promise": promise})
 
 
@@ -45,40 +68,156 @@ def excuse_slow_recovery(result: Result) -> Result:
     return Result(checker=result.checker, verdict=Verdict.UNKNOWN, reason=reason, details=result.details)
 
 
-def _anomalies(recording: Recording, limit_s: float) -> Iterator[Anomaly]:
+def track_silences(recording: Recording, run: RunOutline) -> Silences:
+    """Returns the state of the nodes at the end of a run."""
+    silences = Silences(run.client_nodes, durable=run.recovery is None or run.recovery.durable)
+    assisted_ns = run.final_reads_ns if run.recovery is not None and run.recovery.assisted else None
+    sources: list[Sequence[Event | Mapping[str, Any]]] = [recording.history.events, recording.statuses]
+    for record in merge(*sources, key=_time_of):
+        if not isinstance(record, Event):
+            silences.observe_poll(record["node"], record["time"], _is_up(record))
+            continue
+        if assisted_ns is not None and record.time >= assisted_ns:  # the first event after the hook
+            silences.restart(record.time)
+            assisted_ns = None
+        silences.observe(record)
+    return silences
+
+
+def describe_silence(node: str, silence: Silence, polls: Polls) -> str:
+    """Returns a clause such as "n1 served nothing for 60 s ...", with the evidence."""
+    text = (
+        f"{node or 'the cluster'} served nothing in the {silence.length_s:.0f} s after {silence.since_ns / NS:.1f} s, "
+        "when no fault was active"
+    )
+    evidence = []
+    if silence.errors:
+        evidence.append(f"{plural(silence.errors.total(), 'request')} failed ({silence.errors.most_common(1)[0][0]})")
+    if node == CLUSTER and polls:
+        evidence.append(f"at the end {_states(polls)}")
+    elif (last := _last_polls(polls).get(node)) is not None:
+        answers = f"its status() still answered ({last.get('role')})"
+        evidence.append(answers if _is_up(last) else "its status() did not answer")
+    return f"{text}: {', and '.join(evidence)}" if evidence else text
+
+
+def _unrecovered(
+    recording: Recording, run: RunOutline, healed: Event, limit_s: float, crashed: Collection[str]
+) -> list[Anomaly]:
+    """Returns the failure of the cluster, or else those of single nodes."""
+    assert run.recovery is not None
+    silences = track_silences(recording, run)
+    is_waiting_for_hook = (
+        run.recovery.assisted and (run.final_reads_ns or 0) < _last_disturbance(recording, healed).time
+    )
+    if is_waiting_for_hook:
+        return []
+    # Requests after the main phase have a longer timeout, so they tell a stuck node from a slow one.
+    silent = {
+        node: silence
+        for node, silence in silences.current().items()
+        if silence.length_s >= limit_s and silence.until_ns > healed.time
+    }
+    leaderless = [*_leaderless(recording, _last_disturbance(recording, healed), limit_s, slack_s=POLL_GAP_S)]
+    if leaderless or CLUSTER in silent:
+        if crashed or CLUSTER in silences.excused():
+            return []
+        if leaderless:
+            return leaderless
+        silent = {CLUSTER: silent[CLUSTER]}
+    return [
+        _silence_anomaly(node, silence, recording.statuses, limit_s)
+        for node, silence in sorted(silent.items())
+        if node not in crashed
+    ]
+
+
+def _silence_anomaly(node: str, silence: Silence, polls: Polls, limit_s: float) -> Anomaly:
+    text = f"{describe_silence(node, silence, polls)}; the limit is {limit_s:g} s"
+    details = {"time": silence.since_ns, "until": silence.until_ns}
+    if node == CLUSTER:
+        return Anomaly(kind=NO_RECOVERY, text=text, details=details)
+    return Anomaly(kind=STUCK_NODE, text=text, details={"node": node, **details})
+
+
+def _last_disturbance(recording: Recording, healed: Event) -> Event:
+    return next((event for event in reversed(recording.history.nemesis) if event.f == FINAL_RESTART), healed)
+
+
+def _after_healing(recording: Recording, healed: Event, limit_s: float) -> Iterator[Anomaly]:
+    """Applies the user's limit to the polls between the healing and the final restart."""
     nemesis = recording.history.nemesis
-    healed_ns = next((event.time for event in nemesis if event.f == HEAL and event.type is EventType.OK), None)
-    if healed_ns is None:
-        return
-    end_ns = next((event.time for event in nemesis if event.f == FINAL_RESTART), float("inf"))
+    end_ns = next((event.time for event in nemesis if event.f == FINAL_RESTART), inf)
+    yield from _leaderless(recording, healed, limit_s, end_ns)
     polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
     groups = polled_groups(polls, nemesis)
     for name, own in (polls_by_group(polls) or {"": polls}).items():
-        where = f" in group {name}" if name else ""
-        after = [poll for poll in own if poll["time"] > healed_ns]
-        served_before = any(poll.get("role") in SERVING_ROLES for poll in own if poll["time"] <= healed_ns)
-        if served_before and (waited_s := _seconds_without_service(after, healed_ns)) > limit_s:
+        after = [poll for poll in own if poll["time"] > healed.time]
+        leaders = _lasting_leaders(after, min(limit_s, SEVERAL_LEADERS_S))
+        if len(groups[name].usual_leaders) == 1 and len(leaders) > 1:
             text = (
-                f"no node{where} reported that it leads or serves for {waited_s:.0f} s after all faults were healed "
-                f"at {healed_ns / NS:.3f} s; the limit is {limit_s:g} s"
-            )
-            yield Anomaly(kind="no-recovery", text=text)
-        span_s = min(limit_s, SEVERAL_LEADERS_S)
-        if len(groups[name].usual_leaders) == 1 and len(leaders := _lasting_leaders(after, span_s)) > 1:
-            text = (
-                f"{' and '.join(leaders)} still claimed to lead{where} {(after[-1]['time'] - healed_ns) / NS:.0f} s "
-                "after all faults were healed; before the first fault there was one leader"
+                f"{' and '.join(leaders)} still claimed to lead{_in_group(name)} "
+                f"{(after[-1]['time'] - healed.time) / NS:.0f} s after all faults were healed; before the first fault "
+                "there was one leader"
             )
             yield Anomaly(kind="several-leaders", text=text)
 
 
-def _seconds_without_service(polls: Polls, healed_ns: int) -> float:
-    last_ns = healed_ns
-    for poll in polls:
-        if poll.get("role") in SERVING_ROLES:
-            break
-        last_ns = poll["time"]
-    return (last_ns - healed_ns) / NS
+def _leaderless(
+    recording: Recording, after: Event, limit_s: float, end_ns: float = inf, slack_s: float = 0
+) -> Iterator[Anomaly]:
+    """Yields the groups in which no node led or served for the limit, after the healing or the final restart."""
+    if after.type is not EventType.OK:
+        return
+    polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
+    for name, own in (polls_by_group(polls) or {"": polls}).items():
+        serving_ns = [poll["time"] for poll in own if poll.get("role") in SERVING_ROLES]
+        later = [poll for poll in own if poll["time"] > after.time]
+        recovered_ns = next((time for time in serving_ns if time > after.time), inf)
+        without = [poll for poll in later if poll["time"] < recovered_ns]
+        if not without or not serving_ns or serving_ns[0] > after.time:
+            continue
+        until_ns = without[-1]["time"]
+        waited_s = (until_ns - after.time) / NS
+        if waited_s + (slack_s if recovered_ns == inf else 0) <= limit_s:
+            continue
+        operations = recording.history.operations
+        if name:
+            operations = operations_by_group(operations, polls).get(name, ())
+        if not _has_quorum(operations, after.time, min(recovered_ns, end_ns)):
+            text = (
+                f"no node{_in_group(name)} led or served in the {max(waited_s, limit_s):.0f} s after "
+                f"{'all faults were healed' if after.f == HEAL else 'the final restart'} at {after.time / NS:.1f} s: "
+                f"{_states(without)}; the limit is {limit_s:g} s"
+            )
+            yield Anomaly(kind=NO_RECOVERY, text=text, details={"time": after.time, "until": until_ns})
+
+
+def _has_quorum(operations: Sequence[Operation], begin_ns: int, end_ns: float) -> bool:
+    """Returns whether a request in this period shows that the cluster worked, whatever its nodes reported."""
+    served = (op for op in operations if begin_ns < op.invoke.time and op.done_ns < end_ns and is_served(op))
+    return any(is_write(op) or op.invoke.read in (None, "linearizable") for op in served)
+
+
+def _in_group(name: str) -> str:
+    return f" in group {name}" if name else ""
+
+
+def _states(polls: Polls) -> str:
+    roles = {node: poll.get("role") for node, poll in sorted(_last_polls(polls).items())}
+    return join_and([f"{node} was {role}" if role else f"{node} did not answer" for node, role in roles.items()])
+
+
+def _time_of(record: Event | Mapping[str, Any]) -> int:
+    return record.time if isinstance(record, Event) else int(record["time"])
+
+
+def _is_up(poll: Mapping[str, Any]) -> bool:
+    return poll.get("role") not in (None, "unavailable")
+
+
+def _last_polls(polls: Polls) -> dict[str, Mapping[str, Any]]:
+    return {poll["node"]: poll for poll in polls}
 
 
 def _lasting_leaders(polls: Polls, seconds: float) -> list[str]:

@@ -279,6 +279,7 @@ class Runner:
         shapes = supported_variants(self._plan.backend, faulty_disks=self._plan.faulty_disks)
         manual_faults = restrict_variants(kinds_for(capabilities), shapes)
         self._coordinator = Coordinator(self._plan, environment, monitor, recorder, self._phase, manual_faults)
+        self._save_run(recovery=msgspec.to_builtins(self._coordinator.recovery_terms))
         if self._coordinator.steering is not None:
             self._coordinator.steering.listen(self._control.publish)
             self._coordinator.steering.read_log = partial(self._read_log, cluster)

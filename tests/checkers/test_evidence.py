@@ -155,7 +155,7 @@ def test_a_planned_step_is_done_or_reported(step, expected):
     ("error", "role", "expected"),
     [
         ("refused", "unavailable", [("unrecovered-node", False, 1)]),
-        ("refused", "replica", [("unrecovered-node", True, 1)]),
+        ("refused", "replica", [("unrecovered-node", False, 1)]),
         ("not-leader", "replica", []),
     ],
 )

@@ -7,12 +7,14 @@ against their node list and end time.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 import msgspec
 
 from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline, SchedulingDelay
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.checkers.verdict import Result, Verdict
@@ -33,6 +35,10 @@ LOG: Final = "node.log"
 MAX_TRACE_LAG_S: Final = 5.0
 """A running node writes to its trace every quarter of a second, so all traces end within this time of each other, when
 they are collected."""
+
+_GAVE_UP: Final = re.compile(
+    r"(?:No leader was elected|The cluster did not become ready).*? within (\d+(?:\.\d+)?) s: "
+)
 
 NEWLINE: Final = 1
 """An editor may have removed the last newline; the line is complete without it."""
@@ -84,6 +90,7 @@ class RunMetadata(msgspec.Struct):
     nodes: list[NodeMetadata] = []
     topology: list[NodeMetadata] = []
     scheduling_delay: SchedulingDelay | None = None
+    recovery: RecoveryTerms | None = None
     run_seconds: float | None = None
     """None if the run was killed or is still in progress."""
     trouble: str | None = None
@@ -117,7 +124,13 @@ class RunMetadata(msgspec.Struct):
             omitted_workloads=[str(name) for name in requested if name not in experiment.workload],
             delay=self.scheduling_delay,
             steps=self._steps(experiment),
+            recovery=self.recovery or self._earlier_recovery_terms(),
         )
+
+    def _earlier_recovery_terms(self) -> RecoveryTerms | None:
+        """Earlier releases stored their limit only in the message with which they gave up waiting for a leader."""
+        gave_up = _GAVE_UP.match(self.trouble or "")
+        return None if gave_up is None else RecoveryTerms(float(gave_up[1]))
 
     def _steps(self, experiment: Experiment) -> list[PlannedStep]:
         """An error or a violation that ends a run early decides its verdict, so the steps after it do not."""

@@ -26,6 +26,7 @@ from raftstorm.checkers.invariants import Availability, UnhandledExceptions
 from raftstorm.checkers.invariants.final_recovery import check_final_recovery, excuse_slow_recovery
 from raftstorm.checkers.replica_agreement import ReplicaAgreement
 from raftstorm.checkers.servers.assertions import check_assertions
+from raftstorm.checkers.servers.server_exits import NAME as EXITS
 from raftstorm.checkers.servers.server_exits import check_exits
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.harness import plugins
@@ -130,11 +131,11 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
             known_ns = recording.history.events[-1].time if recording.history.events else 0
         exits = [each for each in metadata.exits if each.time <= known_ns]
         results.insert(0, check_exits(exits, recording.history.nemesis, recording.logs))
-    if stored.experiment.longest_recovery is not None and simulation is None:
-        overloaded = metadata.scheduling_delay is not None and metadata.scheduling_delay.overloaded
-        if overloaded:
+    if simulation is None and (outline := metadata.outline(stored.experiment)) is not None:
+        if outline.overloaded:
             results = [excuse_slow_recovery(result) for result in results]
-        if unrecovered := check_final_recovery(recording, stored.experiment.longest_recovery, overloaded=overloaded):
+        crashed = {each.details["node"] for result in results if result.checker == EXITS for each in result.anomalies}
+        if unrecovered := check_final_recovery(recording, outline, stored.experiment.longest_recovery, crashed):
             results.append(unrecovered)
     incomplete = incomplete_run_results(metadata.trouble, metadata.interrupted)
     # A search prints only the first reason, and the others follow from an accident.

@@ -8,7 +8,7 @@ events of the history as they are recorded.
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
 from statistics import median
@@ -99,8 +99,16 @@ def _has_successor(before: set[tuple[str, str]], now: set[tuple[str, str]], depo
 
 
 class ConditionalSchedule:
-    def __init__(self, world: World, monitor: Monitor, put: Callable[[Command], object]) -> None:
-        self._world, self._monitor, self._put = world, monitor, put
+    """`recovers` waits for the nodes that have stopped serving, and returns False if one has exceeded its limit."""
+
+    def __init__(
+        self,
+        world: World,
+        monitor: Monitor,
+        put: Callable[[Command], object],
+        recovers: Callable[[], Awaitable[bool]] | None = None,
+    ) -> None:
+        self._world, self._monitor, self._put, self._recovers = world, monitor, put, recovers
         self._progress = _Progress(world.now())
         self._stalls = _Stalls(world.now())
         self._writes_sent_ns: dict[int | str, int] = {}
@@ -111,13 +119,15 @@ class ConditionalSchedule:
         """The recorded details of each active fault."""
         self._unfired: dict[str, int] = {}
         """For each trigger, this many steps have not fired."""
+        self._begun: set[str] = set()
+        """The faults that were asked to begin, but not yet to end."""
         self._ending: set[str] = set()
         """The faults that were asked to end, and the actions of triggers, which end by themselves."""
         self._leaders_before: dict[str, set[tuple[str, str]]] = {}
         self._members: list[str] = []
 
     async def play(self, schedule: Iterable[ScheduledCommand]) -> None:
-        """Returns once the schedule is over and the cluster serves again."""
+        """Returns once the schedule is over and the cluster serves again, or a node has failed to recover."""
         self._members = [name for name in self._monitor.view() if self._serves(name, since_ns=0)]
         clock_s = 0.0
         for scheduled in schedule:
@@ -127,22 +137,44 @@ class ConditionalSchedule:
             if condition is None:
                 self._send(command)
             elif isinstance(command, Begin):
-                await self._begin(command, condition)
+                if not await self._wait_to_begin(condition):
+                    return
+                await self._begin(command)
             elif isinstance(command, End):
                 await self._end(command, condition)
+        if not await self._has_recovered():
+            return
         await self._wait_for(SERVING)
         await self._world.sleep(FINAL_LOAD_S)
 
     def _send(self, command: Command) -> None:
         if isinstance(command, End):
             self._ending.add(command.fault)
-        elif isinstance(command, Begin) and command.exact and STEPS in command.exact:
-            self._unfired[command.fault] = len(command.exact[STEPS])
+            self._begun.discard(command.fault)
+        elif isinstance(command, Begin):
+            self._begun.add(command.fault)
+            if command.exact and STEPS in command.exact:
+                self._unfired[command.fault] = len(command.exact[STEPS])
         self._put(command)
 
-    async def _begin(self, command: Begin, condition: Condition) -> None:
-        if not await self._wait_for(condition) and condition.writes and self._ending.issuperset(self._active):
+    async def _wait_to_begin(self, condition: Condition) -> bool:
+        """Returns False if a node is stuck. The next failover or restart would often cure it, and hide the bug."""
+        holds = await self._wait_for(condition)
+        is_outage = not holds and condition.writes > 0 and self._ending.issuperset(self._active)
+        if (condition.all_nodes or is_outage) and not await self._has_recovered():
+            return False
+        if is_outage:
             await self._wait_for(SERVING)  # one more fault would only prolong the outage
+        return True
+
+    async def _has_recovered(self) -> bool:
+        """Waits for the silent nodes, unless a fault is still active or may yet be triggered."""
+        if self._recovers is None or self._begun or self._injecting or not self._ending.issuperset(self._active):
+            return True
+        await self._wait_for(Condition())
+        return await self._recovers()
+
+    async def _begin(self, command: Begin) -> None:
         self._send(command)
         if command.fault in self._unfired:  # a trigger takes effect later, if at all
             return

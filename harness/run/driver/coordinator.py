@@ -42,6 +42,7 @@ from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.queue_drain import QueueDrain
 from raftstorm.harness.run.driver.read_back import ReadBack
 from raftstorm.harness.run.driver.recorder import Recorder
+from raftstorm.harness.run.driver.recovery_wait import RecoveryWait, recovery_terms
 from raftstorm.harness.run.driver.replica_comparison import (
     CONVERGENCE_TIMEOUT_S,
     States,
@@ -66,10 +67,12 @@ FINAL_CALL_TIMEOUT_S: Final = 3.0
 """Final reads on real nodes get at least the default timeout. They may be large, and the verdict needs every one."""
 POLL_INTERVAL_S: Final = 0.05
 
+MAIN_PHASE: Final = "the rest of the main phase"
 HEALING: Final = "healing"
 CATCHING_UP: Final = "catching up"
 FINAL_READS: Final = "final reads"
 COMPARISON: Final = "comparing members"
+NOT_RECOVERED: Final = "a node had not recovered"
 
 Phase = Callable[..., AbstractContextManager[None]]
 """`phase(name, seconds)` returns a context manager that spans one phase of the run."""
@@ -163,7 +166,11 @@ class Coordinator:
         )
         self._read_back: ReadBack | None = None
         self._queue_drain: QueueDrain | None = None
-        if not plan.backend.simulated:  # the simulator verifies committed entries directly
+        self._recovery: RecoveryWait | None = None
+        self.recovery_terms = terms = recovery_terms(plan, LEADER_AFTER_HEAL_S)
+        if not plan.backend.simulated:  # the simulator verifies committed entries and progress directly
+            mix = self._workload_mix
+            self._recovery = RecoveryWait(plan, terms, self._world, monitor, recorder, self.interpreter, mix)
             self._read_back = ReadBack(environment.world, recorder, self.interpreter, self._workload_mix)
             self._queue_drain = QueueDrain(environment.world, recorder, self.interpreter, self._workload_mix)
         self._convergence: Convergence | None = None
@@ -236,11 +243,16 @@ class Coordinator:
             self._main_ns = began, began + int(self._experiment.time_limit * 1e9)
             await self._run_main_phase()
         with self._phase(HEALING):
-            await self._nemesis.heal_all(deadline_s=self._at_least_startup(HEAL_DEADLINE_S))
-            await wait_leader(self._world, self._monitor, self._at_least_startup(LEADER_AFTER_HEAL_S))
+            await self._nemesis.heal_all(deadline_s=max(HEAL_DEADLINE_S, traits(self._system).startup_timeout_s))
+            await self._wait_ready()
             self.steps[HEALING].done = True
-            await self._wait_caught_up(CATCH_UP_S)
+            if was_stuck := self._is_stuck():
+                self._skip(NOT_RECOVERED, CATCHING_UP)
+            else:
+                await self._wait_caught_up(CATCH_UP_S)
         await self._read_and_compare(FINAL_READS)
+        if was_stuck and not self._is_stuck():
+            self.steps[MAIN_PHASE] = PlannedStep(MAIN_PHASE, skipped="a node recovered only after the recovery limit")
         passed = before_restart is None or await before_restart()
         if final_restart.PHASE in self.steps:
             if reason := self._reason_not_to_restart(passed):
@@ -261,31 +273,47 @@ class Coordinator:
             return "an invariant was already violated"
         if self._convergence is not None and self._convergence.diverged:
             return "a restart could hide that the nodes disagree"
-        return None
+        return NOT_RECOVERED if self._is_stuck() else None
+
+    def _is_stuck(self) -> bool:
+        return self._recovery is not None and bool(self._recovery.unrecovered)
 
     def _skip(self, reason: str, *names: str) -> None:
         """Records steps as not done, for a reason that does not weaken the verdict or that decides it already."""
         for name in names:
             self.steps[name] = PlannedStep(name, skipped=reason, harmless=True)
 
-    def _at_least_startup(self, seconds: float) -> float:
-        """Recovery may take as long as a start: a supervisor such as Patroni restarts its server after a failover."""
-        return max(seconds, traits(self._system).startup_timeout_s)
+    async def _wait_ready(self) -> None:
+        """Waits for a leader. Without one, a few reads show whether the cluster serves despite what it reports."""
+        if self._recovery is None:
+            await wait_leader(self._world, self._monitor, LEADER_AFTER_HEAL_S)
+            return
+        try:
+            await wait_leader(self._world, self._monitor, self.recovery_terms.limit_s, self._recovery.outage_since_ns)
+        except StartFailed:
+            await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
+            await self._recovery.ask_every_node()
+            raise
 
     async def _read_and_compare(self, phase: str) -> None:
-        with self._phase(phase, FINAL_READS_S):
+        seconds = FINAL_CALL_TIMEOUT_S if self._is_stuck() else FINAL_READS_S  # a stuck node would use up all of it
+        with self._phase(phase, seconds):
             if isinstance(self._system, PreparesFinalReads):
                 clients = self._plan.topology.client_nodes
                 await self._system.before_final_reads([node for node in self._nodes if node.name in clients])
+            if self._recovery is not None and self.recovery_terms.assisted:
+                self._recovery.silences.restart(self._world.now())
             if not self._plan.backend.simulated:
                 await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
             if self._queue_drain is not None:
                 await self._queue_drain.run(self._plan.topology.client_nodes, traits(self._system))
-            reads = self._workload_mix.final(FINAL_READS_S, self.interpreter.keys)
+            reads = self._workload_mix.final(seconds, self.interpreter.keys)
             if self._read_back is None:
                 await self.interpreter.run(reads)
             else:
-                await self._read_back.run(reads, FINAL_READS_S, self._convergence)
+                await self._read_back.run(reads, seconds, self._convergence)
+            if self._recovery is not None and self.interrupted is None:
+                await self._recovery.after_final_reads()
         self.steps[phase].done = True
         diverged = self.states is not None and compare_states(self.states).anomalies  # a restart could hide this
         if isinstance(self._system, ReportsState) and not diverged:
@@ -306,7 +334,7 @@ class Coordinator:
             )
             self.restarted = self.steps[final_restart.PHASE].done = True
             self._monitor.forget()
-            await wait_leader(self._world, self._monitor, self._at_least_startup(LEADER_AFTER_HEAL_S))
+            await self._wait_ready()
             await self._wait_caught_up(CATCH_UP_S, committed)
         await self._read_and_compare(final_restart.READS_PHASE)
 
@@ -337,7 +365,9 @@ class Coordinator:
         return play_schedule(self._world, self._schedule(), self._put_scheduled)
 
     async def _play_with_conditions(self) -> None:
-        player = ConditionalSchedule(self._world, self._monitor, self._put_scheduled)
+        # A user who steers the run may inject faults of which the schedule knows nothing.
+        recovers = None if self._recovery is None or self._experiment.steered else self._recovery.between_faults
+        player = ConditionalSchedule(self._world, self._monitor, self._put_scheduled, recovers)
         self._recorder.subscribe(player.observe)
         await player.play(self._schedule())
         if not self._experiment.steered:
@@ -416,9 +446,9 @@ def _log(message: str, error: BaseException | None) -> None:
     log.error("%s: %r", message, error, exc_info=error)
 
 
-async def wait_leader(world: World, monitor: Monitor, seconds: float) -> None:
-    """Waits for a leader. On timeout, raises StartFailed with each node's status."""
-    deadline = world.now() + int(seconds * 1e9)
+async def wait_leader(world: World, monitor: Monitor, seconds: float, since_ns: int | None = None) -> None:
+    """Waits for a leader, counting from now or `since_ns`. On timeout, raises StartFailed with each node's status."""
+    deadline = (since_ns or world.now()) + int(seconds * 1e9)
     while not monitor.is_ready():
         monitor.raise_error()
         if world.now() > deadline:

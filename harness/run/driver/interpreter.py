@@ -72,6 +72,8 @@ class Interpreter:
         self._seed = world.random("generator").getrandbits(64)
         self._issued = 0
         self._keys: dict[str, None] = {}
+        self._interjected: set[int | str] = set()
+        """The processes whose current operation is not the generator's."""
         self._running = False
         self._begun = False
         self._stopping = False
@@ -125,6 +127,16 @@ class Interpreter:
         self._generator = self._generator.update(self._context(), event)
         self.changed()
 
+    def free_processes(self, threads: range) -> list[int]:
+        """Returns the processes of these threads that could take an operation now."""
+        free = threads if self._running and not self._stopping else ()
+        return [int(self._processes[thread]) for thread in free if self._free >> thread & 1]
+
+    def interject(self, invocation: Invocation) -> None:
+        """Issues an operation to a free process, without the knowledge of the generator."""
+        self._interjected.add(invocation.process)
+        self._issue(invocation, self._context())
+
     async def replace_processes(self) -> None:
         """Gives every thread a new process, and thus a new client. Call it between two runs."""
         for thread in self._threads:
@@ -174,7 +186,8 @@ class Interpreter:
             read=invocation.read,
             final=invocation.final,
         )
-        self._generator = self._generator.update(self._context(), event)
+        if invocation.process not in self._interjected:
+            self._generator = self._generator.update(self._context(), event)
         thread.submit(invocation)
 
     async def _drain(self) -> None:
@@ -233,7 +246,10 @@ class Interpreter:
             read=invocation.read,
             final=invocation.final,
         )
-        self._generator = self._generator.update(self._context(), event)
+        if invocation.process in self._interjected:
+            self._interjected.remove(invocation.process)
+        else:
+            self._generator = self._generator.update(self._context(), event)
 
     def freed(self, number: int) -> None:
         """Marks a thread as ready for its next invocation, possibly under a new process number."""

@@ -1,7 +1,7 @@
 """Polls every node's status during a run.
 
 Each response or timeout becomes a line of status.jsonl. The nemesis and the progress display use the latest samples to
-find the leader. The samples affect the verdict only through `--max-recovery`.
+find the leader. The samples affect the verdict only if the cluster does not recover.
 """
 
 from __future__ import annotations

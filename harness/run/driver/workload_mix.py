@@ -89,6 +89,11 @@ class WorkloadMix:
     def owner(self, invocation: Invocation) -> int | None:
         return owner(self._workloads, invocation)
 
+    def threads_of(self, invocation: Invocation) -> range:
+        """Returns the threads of the workload that owns an operation."""
+        number = self.owner(invocation)
+        return range(0) if number is None else range(number * self._per_workload, (number + 1) * self._per_workload)
+
     def drains_in_steps(self, number: int) -> bool:
         return getattr(self._workloads[number], "drains_in_steps", False)
 

@@ -1,0 +1,153 @@
+"""Tracks which nodes have stopped serving, for the run that waits for them and for the checker that reports them.
+
+Requests decide, because a stuck node may well answer status polls. Polls count only against a node that serves no
+request either. A node responds if it serves a request, or rejects it as a healthy node would: with `not-leader`, or
+with an error that a standby returned before any fault.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+import msgspec
+
+from raftstorm.checkers.cluster.fault_intervals import FaultInterval, fault_intervals
+from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, NOT_LEADER, Event, EventType
+from raftstorm.checkers.fault_effects import CRASHES, Effect
+from raftstorm.checkers.operations.operation import REJECTIONS
+
+CLUSTER: Final = ""
+"""Takes the place of a node's name for the cluster as a whole."""
+_CLIENT_BUG: Final = "exception"
+
+
+class RecoveryTerms(msgspec.Struct, frozen=True):
+    """What a system promises about its recovery, as stored under `recovery` in run.json."""
+
+    limit_s: float
+    assisted: bool = False
+    """True if the system may need what happens only after the main phase: a hook, or a restart after a planned exit."""
+    durable: bool = True
+    """False if a node may be unable to rejoin after a crash."""
+
+
+@dataclass
+class Silence:
+    """An unbroken series of failed requests or polls. The times are those at which the first and the last were sent."""
+
+    since_ns: int
+    until_ns: int
+    errors: Counter[str] = field(default_factory=Counter)
+    """The errors of the requests since the last fault. It is empty if only polls failed."""
+
+    @property
+    def length_s(self) -> float:
+        return (self.until_ns - self.since_ns) / 1e9
+
+
+class Silences:
+    """Must `observe` every event of a run. Only the nodes that clients connect to are tracked."""
+
+    def __init__(self, nodes: Collection[str], *, durable: bool = True) -> None:
+        self._nodes = nodes
+        self._durable = durable
+        self._nemesis: list[Event] = []
+        self._first_fault_ns: float = float("inf")
+        self._sent_ns: dict[int | str, int] = {}
+        self._has_served: set[str] = set()
+        """The nodes that responded before the first fault."""
+        self._was_up: set[str] = set()
+        """The nodes whose last poll before the first fault succeeded."""
+        self._early_errors: dict[str, set[str]] = {}
+        self._responded_ns: dict[str, int] = {}
+        self._requests: dict[str, Silence] = {}
+        self._polls: dict[str, Silence] = {}
+
+    def observe(self, event: Event) -> None:
+        if event.process == NEMESIS:
+            self._observe_nemesis(event)
+        elif event.type is EventType.INVOKE:
+            self._sent_ns[event.process] = event.time
+        else:
+            self._observe_completion(event, self._sent_ns.pop(event.process, event.time))
+
+    def observe_poll(self, node: str, time_ns: int, is_up: bool) -> None:
+        if is_up:
+            self._polls.pop(node, None)
+        elif time_ns > self._responded_ns.get(node, -1):
+            silence = self._polls.setdefault(node, Silence(time_ns, time_ns))
+            silence.until_ns = max(silence.until_ns, time_ns)
+        if time_ns < self._first_fault_ns and node in self._nodes:
+            (self._was_up.add if is_up else self._was_up.discard)(node)
+
+    def restart(self, time_ns: int) -> None:
+        """Disregards the time until now, because the nodes have just been helped or disturbed."""
+        for silences in (self._requests, self._polls):
+            silences.update({node: Silence(time_ns, time_ns) for node in silences})
+
+    def forget(self, node: str) -> None:
+        self._requests.pop(node, None)
+        self._polls.pop(node, None)
+
+    def current(self) -> dict[str, Silence]:
+        """Returns the silence of each node that ought to serve, and that of the `CLUSTER`. No fault may be active."""
+        # If a healthy standby reports no status, then neither need a former leader.
+        polls = self._polls if self._was_up.issuperset(self._nodes) else {}
+        found = {node: silence for node, silence in polls.items() if node in self._was_up}
+        for node, silence in self._requests.items():
+            if node in self._has_served:
+                found[node] = replace(silence, until_ns=max(silence.until_ns, found.get(node, silence).until_ns))
+        excused = self.excused() if found else set()
+        return {node: silence for node, silence in found.items() if node not in excused}
+
+    def excused(self) -> set[str]:
+        """Returns the nodes that have lost data that they relied on, so that they may be right not to serve."""
+        harmful = {Effect.DAMAGES_FILES, *(() if self._durable else CRASHES)}
+        faults = fault_intervals(self._nemesis, FaultInterval)
+        nodes = {node for each in faults if each.in_force and each.effects & harmful for node in each.names("targets")}
+        if not self._durable and any(event.f == FINAL_RESTART for event in self._nemesis):
+            nodes.update(self._nodes)
+        return nodes | {CLUSTER} if nodes else nodes
+
+    def _observe_nemesis(self, event: Event) -> None:
+        self._nemesis.append(event)
+        if event.fault is not None or event.f == FINAL_RESTART:
+            self._first_fault_ns = min(self._first_fault_ns, event.time)
+            self.restart(event.time)
+
+    def _observe_completion(self, event: Event, sent_ns: int) -> None:
+        code = (event.error or "").partition(":")[0]
+        is_served = event.type is EventType.OK or code in REJECTIONS
+        if code == _CLIENT_BUG:
+            return
+        self._note(CLUSTER, is_served, event, sent_ns)
+        if event.node is None or event.node not in self._nodes:
+            return
+        if event.served_by is not None:  # this says nothing about the node that redirected the client
+            self._requests.pop(event.node, None)
+            self._note(event.served_by, True, event, sent_ns)
+            return
+        if not is_served and sent_ns < self._first_fault_ns:
+            self._early_errors.setdefault(event.node, set()).add(code)
+        responds = is_served or code == NOT_LEADER or self._is_error_of_standby(code, event.node)
+        self._note(event.node, responds, event, sent_ns)
+
+    def _is_error_of_standby(self, code: str, node: str) -> bool:
+        others = (codes for other, codes in self._early_errors.items() if other not in {node, *self._has_served})
+        return node in self._has_served and any(code in codes for codes in others)
+
+    def _note(self, node: str, responds: bool, event: Event, sent_ns: int) -> None:
+        if responds:
+            self.forget(node)
+            self._responded_ns[node] = event.time
+            if sent_ns < self._first_fault_ns:
+                self._has_served.add(node)
+            return
+        # A request that was sent long ago may time out after others were served.
+        silence = self._requests.setdefault(node, Silence(event.time, event.time))
+        if sent_ns >= silence.since_ns:
+            silence.until_ns = max(silence.until_ns, sent_ns)
+            silence.errors[event.error or "no response"] += 1

@@ -1,0 +1,168 @@
+"""Waits for the nodes that have stopped serving, until they respond or the recovery limit has passed.
+
+The load may be paused or may avoid a silent node, so the wait sends its own reads. They are copies of the workload's,
+and are recorded in the history, from which checkers/invariants/final_recovery.py concludes. A cluster whose nodes all
+responded to their last request gets no further one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection
+from itertools import count
+from typing import Final
+
+import msgspec
+
+from raftstorm.checkers.cluster.silences import CLUSTER, RecoveryTerms, Silence, Silences
+from raftstorm.checkers.coverage.unread_writes import Key, read_keys
+from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.harness.plugins import generator as gen
+from raftstorm.harness.plugins.client import is_read_only
+from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.harness.plugins.system import UNAVAILABLE, Status, traits
+from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.driver.interpreter import Interpreter
+from raftstorm.harness.run.driver.recorder import Recorder
+from raftstorm.harness.run.driver.rereads import read_of
+from raftstorm.harness.run.driver.status_monitor import Monitor
+from raftstorm.harness.run.driver.workload_mix import WorkloadMix
+from raftstorm.harness.world import World
+
+POLL_INTERVAL_S: Final = 0.02
+PROBE_INTERVAL_NS: Final = NS // 4
+MARGIN_S: Final = 0.5
+"""The wait exceeds the limit by this much, so that the history surely covers the limit."""
+
+
+def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
+    """Recovery may take as long as a start: a supervisor such as Patroni restarts its server after a failover."""
+    system, declared = plan.system, traits(plan.system)
+    limits_s = declared.startup_timeout_s, getattr(system, "convergence_timeout_s", 0), plan.experiment.longest_recovery
+    has_repair_hook = hasattr(getattr(system, "client", None), "before_final_reads")
+    return RecoveryTerms(
+        max(min_limit_s, *(each or 0 for each in limits_s)),
+        assisted=has_repair_hook or bool(declared.expected_exit_codes),
+        durable=declared.durable,
+    )
+
+
+def _is_up(status: Status | None) -> bool:
+    return status is not None and status.role != UNAVAILABLE
+
+
+class RecoveryWait:
+    def __init__(
+        self,
+        plan: Plan,
+        terms: RecoveryTerms,
+        world: World,
+        monitor: Monitor,
+        recorder: Recorder,
+        interpreter: Interpreter,
+        mix: WorkloadMix,
+    ) -> None:
+        self._terms = terms
+        self._world = world
+        self._monitor = monitor
+        self._interpreter = interpreter
+        self._mix = mix
+        self._nodes = [*plan.topology.client_nodes]
+        self._call_timeout_s = plan.experiment.call_timeout
+        self.silences = Silences(self._nodes, durable=terms.durable)
+        self.unrecovered: dict[str, Silence] = {}
+        """The silences that the latest wait saw reach the limit."""
+        self._reading: dict[int | str, Event] = {}
+        self._reads: dict[Key, Event] = {}
+        """The invocation of the last successful read of each key, oldest first."""
+        self._probes = count()
+        self._observe_polls()
+        recorder.subscribe(self._observe)
+
+    async def between_faults(self) -> bool:
+        """Waits while the main phase goes on without a fault. Returns False if the limit has passed."""
+        if not self._terms.assisted:
+            await self._wait(first_probe_ns=PROBE_INTERVAL_NS)  # the load usually settles it sooner
+        return not self.unrecovered
+
+    @property
+    def outage_since_ns(self) -> int | None:
+        """When the cluster stopped serving, if that has already lasted for the limit and a probe can confirm it."""
+        outage = self.unrecovered.get(CLUSTER)
+        return outage.since_ns if outage is not None and self._reads else None
+
+    async def after_final_reads(self) -> None:
+        self._observe_polls()
+        self.unrecovered = {}
+        can_ask = bool(self._reads) or not all(map(_is_up, self._monitor.view().values()))
+        if can_ask and self.silences.current():
+            await self._without_load(self._wait)
+
+    async def ask_every_node(self) -> None:
+        async def ask() -> None:
+            self._probe([CLUSTER])
+
+        await self._without_load(ask)
+
+    async def _without_load(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Lets the clients execute the probes of `work`, and nothing else."""
+        idle = self._world.spawn(self._interpreter.run(gen.load(0, None)), name="probes")
+        try:
+            await self._world.sleep(POLL_INTERVAL_S)
+            await work()
+            self._interpreter.stop()
+            await idle
+        finally:
+            idle.cancel()
+
+    async def _wait(self, *, first_probe_ns: int = 0) -> None:
+        began_ns = self._world.now()
+        probe_ns = began_ns + first_probe_ns
+        # If no request fails for this long, then no client asks the node, and waiting would show nothing.
+        patience_ns = 2 * ((self._interpreter.extended_timeout_s or self._call_timeout_s) + 1) * NS
+        limit_s = self._terms.limit_s + MARGIN_S
+        while silent := self.silences.current():
+            now_ns = self._world.now()
+            confirmed = {node: silence for node, silence in silent.items() if silence.until_ns >= began_ns}
+            self.unrecovered = {node: each for node, each in confirmed.items() if each.length_s >= limit_s}
+            if self.unrecovered:
+                return
+            for node, silence in silent.items():
+                if now_ns > max(began_ns, silence.until_ns) + patience_ns:
+                    self.silences.forget(node)
+            if now_ns >= probe_ns:
+                probe_ns = now_ns + PROBE_INTERVAL_NS
+                self._probe(silent)
+            await self._world.sleep(POLL_INTERVAL_S)
+            self._observe_polls()
+
+    def _probe(self, silent: Collection[str]) -> None:
+        """Sends a read to each silent node. The key changes, because one shard may be down while others work."""
+        if not self._reads:
+            return
+        key = [*self._reads][-1 - next(self._probes) % len(self._reads)]
+        read = read_of(key, self._reads[key])
+        threads = self._mix.threads_of(read)
+        for position, node in enumerate(self._nodes):
+            if node in silent or CLUSTER in silent:
+                # Another process would change its node, and a guarantee may hold only within one connection.
+                own = self._interpreter.free_processes(threads)
+                process = next((each for each in own if each % len(self._nodes) == position), None)
+                if process is not None:
+                    self._interpreter.interject(msgspec.structs.replace(read, node=node, process=process))
+
+    def _observe_polls(self) -> None:
+        for node, sample in self._monitor.samples.items():
+            self.silences.observe_poll(node, sample.time, _is_up(sample.status))
+
+    def _observe(self, event: Event) -> None:
+        self.silences.observe(event)
+        if event.process == NEMESIS:
+            return
+        if event.type is EventType.INVOKE:
+            self._reading[event.process] = event
+            return
+        invoke = self._reading.pop(event.process, event)
+        if event.type is EventType.OK and is_read_only(invoke.f, invoke.value, invoke.read) and invoke.f != "catch-up":
+            for key in read_keys(invoke):
+                self._reads.pop(key, None)
+                self._reads[key] = invoke

@@ -1,0 +1,88 @@
+"""Complete runs of a system in which a node is stuck, or only slow, after its first restart."""
+
+import sys
+import time
+from collections import defaultdict
+from math import inf
+
+import pytest
+
+import raftstorm
+from raftstorm.client import Client, Definite
+from raftstorm.harness.run.driver import coordinator
+from tests.harness.systems.custom.dictionary import Dictionary
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
+
+SCHEDULE = """
+[[fault]]
+at = 0.1
+for = 0.1
+kind = "kill"
+nodes = ["n2"]
+begin_when = {all_nodes = true, writes = 10}
+end_when = {writes = 20}
+
+[[load]]
+at = 0.25
+per_second = 0
+
+[[fault]]
+at = 0.3
+for = 0.1
+kind = "kill"
+nodes = ["n2"]
+begin_when = {all_nodes = true, timeout = 0.2}
+
+[[load]]
+at = 0.35
+per_second = 100
+"""
+
+
+def system(recovery_s):
+    """The data is in this process. After its first restart, a node fails until it has recovered or starts again."""
+    data, starts, failing_until = {}, defaultdict(int), defaultdict(float)
+
+    class Shared(Client):
+        startup_timeout_s = 3
+
+        def status(self):
+            return "leader" if self.node.name == "n1" else "follower"
+
+        def read(self, key):
+            return self.own_data().get(key)
+
+        def write(self, key, value):
+            self.own_data()[key] = value
+
+        def own_data(self):
+            if time.monotonic() < failing_until[self.node.name]:
+                raise Definite("stuck")
+            return data
+
+    class Restarting(Dictionary):
+        async def start(self, node):
+            starts[node.name] += 1
+            failing_until[node.name] = time.monotonic() + recovery_s if starts[node.name] == 2 else 0
+            return await super().start(node)
+
+    return Restarting(Shared)
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(("recovery_s", "anomalies", "kills"), [(inf, [("stuck-node", "n2")], 1), (1.5, [], 2)])
+def test_the_next_fault_waits_for_a_silent_node_although_the_load_is_paused(
+    tmp_path, monkeypatch, recovery_s, anomalies, kills
+):
+    monkeypatch.setattr(coordinator, "LEADER_AFTER_HEAL_S", 3)
+    monkeypatch.setattr("raftstorm.checkers.coverage.run_outline.SchedulingDelay.overloaded", False)
+    (schedule := tmp_path / "schedule.toml").write_text(SCHEDULE)
+    options = {"cluster": "local", "nodes": 3, "schedule": str(schedule), "time_limit": 60, "results": str(tmp_path)}
+    folder = raftstorm.run(system=system(recovery_s), **options)
+    verdict = folder.verdict()
+    assert [(each["kind"], each["details"]["node"]) for each in verdict["anomalies"]] == anomalies
+    assert verdict["verdict"] == ("invalid" if anomalies else "valid")
+    assert len({event.fault for event in folder.history().nemesis if event.fault}) == kills
+    main = next(phase for phase in folder.run()["phases"] if phase["name"] == "main")
+    assert main["end"] - main["begin"] < 60e9, "the main phase ends as soon as the outcome is known"
