@@ -2,42 +2,74 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 from raftstorm.checkers.servers.server_exits import ServerExit
-from raftstorm.harness.errors import HelperFailed
+from raftstorm.harness.errors import ControlError, HelperFailed
 from raftstorm.harness.plugins.backend import Cluster, HasHelpers
+from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.run.checking.accident import ERROR_REPORT_LINES, Accident
-from raftstorm.harness.shell.disk_faults import describe_unsupported_calls
+from raftstorm.harness.shell.client_faults import has_lost_forwarder
+from raftstorm.harness.shell.disk_faults import STATUS, describe_unsupported_calls, request_disk
+from raftstorm.harness.shell.execution import FaultError
 
 INTERVAL_NS: Final = 2_000_000_000
+PROBE_INTERVAL_NS: Final = 5_000_000_000
+HUNG_AFTER_S: Final = 25.0
+"""It is below the timeout of a request to the disk, which would not tell a hang from a broken connection."""
 _NOT_SUPPORTED: Final = re.compile(r"not supported|unsupported|ENOTSUP|EOPNOTSUPP", re.IGNORECASE)
 
 
 class AccidentDetector:
     """Each check raises HelperFailed if it finds an accident, and keeps the first one in `accident`."""
 
-    def __init__(self, cluster: Cluster, now: Callable[[], int]) -> None:
+    def __init__(self, cluster: Cluster, now: Callable[[], int], *, faulty_disks: bool = False) -> None:
         self._cluster = cluster
         self._now = now
-        self._intact_ns = now()
+        self._faulty_disks = faulty_disks
+        self._intact_ns = self._probed_ns = now()
         self.accident: Accident | None = None
 
     async def poll(self) -> None:
         if self._now() > self._intact_ns + INTERVAL_NS:
-            await self.check()
+            await self.check(probe=self._now() > self._probed_ns + PROBE_INTERVAL_NS)
 
-    async def check(self) -> None:
-        began_ns = self._now()
+    async def check(self, *, probe: bool = True) -> None:
+        """With `probe`, it also runs a command on each node that has helpers."""
+        if self.accident is not None:
+            return
+        began_ns, intact_ns = self._now(), self._intact_ns
         try:
-            if self.accident is None and isinstance(self._cluster, HasHelpers):
+            if isinstance(self._cluster, HasHelpers):
                 await self._cluster.check_helpers()
+            if probe:
+                intact_ns, self._probed_ns = self._probed_ns, began_ns
+                failures = await asyncio.gather(*map(self._probe, self._cluster.nodes))
+                if failure := next(filter(None, failures), None):
+                    raise failure
         except HelperFailed as error:
-            self.accident = Accident(self._intact_ns, error.disk_of)
+            self.accident = Accident(intact_ns, error.disk_of)
             raise
         self._intact_ns = began_ns
+
+    async def _probe(self, node: Node) -> HelperFailed | None:
+        """A command that fails at once proves nothing here, since a fault may have caused that."""
+        with suppress(ControlError, FaultError):
+            if self._faulty_disks:
+                try:
+                    await asyncio.wait_for(request_disk(node, STATUS), HUNG_AFTER_S)
+                except TimeoutError:
+                    with suppress(ControlError):  # or else everything that touches the disk would wait for a timeout
+                        await node.control.run("node-disk kill")
+                    message = f"raftstorm's disk process on {node.name} did not respond within {HUNG_AFTER_S:g} s."
+                    return HelperFailed(message, disk_of=node.name)
+            if node.client_service is not None and await has_lost_forwarder(node):
+                return HelperFailed(f"raftstorm's process on {node.name} that resets the clients' connections exited.")
+        return None
 
     async def check_unsupported_calls(self, crash: ServerExit, log: str) -> None:
         """Blames a crash on a call that the faulty disk lacks, if the server's log ends with such an error.

@@ -41,10 +41,12 @@ class Occurrences(msgspec.Struct, frozen=True):
     count: int
     times_ns: tuple[int, ...]
     """The latest 50 occurrences, on the clock of the history."""
+    record: crash_points.CrashPoint | None = None
+    """Earlier releases stored only the text."""
 
     @property
     def crash_point(self) -> crash_points.CrashPoint:
-        return crash_points.read_crash_point(self.point)
+        return self.record or crash_points.read_crash_point(self.point)
 
     @property
     def call(self) -> str:
@@ -81,7 +83,8 @@ async def _collect(node: Node, folder: RunFolder) -> None:
         received_ns, points = time.time_ns() - folder.run().get("wall_base_ns", 0), []
         for seen in response["points"]:
             times_ns = tuple(received_ns - round(age_s * 1e9) for age_s in seen["ages_s"])
-            points.append(Occurrences(node.name, seen["point"], seen["count"], times_ns))
+            point = crash_points.read_crash_point(seen["point"])
+            points.append(Occurrences(node.name, str(point), seen["count"], times_ns, point))
         make_folder(folder.node_folder(node.name))
         write_atomically(folder.node_folder(node.name) / FILE, mask(msgspec.json.encode(points)))
     except (ControlError, FaultError, StoreError) as error:

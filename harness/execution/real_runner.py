@@ -224,7 +224,7 @@ class Runner:
             topology=self._plan.topology,
         )
         self._progress.leader = lambda: _describe_leader(monitor)
-        self._accidents = AccidentDetector(cluster, world.now)
+        self._accidents = AccidentDetector(cluster, world.now, faulty_disks=self._plan.faulty_disks)
         count_failures = partial(self._count_failures, cluster)
         watcher = ExitWatcher(world, self._system, cluster.nodes, monitor, count_failures, self._accidents)
         watcher.on_failed_restart = self._on_failed_restart

@@ -24,6 +24,9 @@ FIRST_TRAFFIC_S: Final = 0.2
 """How long a new fault waits for traffic, so that it is not taken for idle."""
 OUTPUT_CHAIN: Final = BuiltInChain("filter", "OUTPUT")
 _FORWARDER: Final = Path(reset_forwarder.__file__).read_text("utf-8")
+_FORWARDER_RUNS: Final = 'pid=$(cat "$f") && grep -qs . "/proc/$pid/cmdline"'
+_STOP_FORWARDER: Final = f'if {_FORWARDER_RUNS}; then rm "$f"; kill "$pid"; fi'
+"""The pid file of one that has died stays, for `has_lost_forwarder`."""
 
 
 class ClientRule(NamedTuple):
@@ -91,6 +94,14 @@ class ClientFaults:
         return evidence({}, [f"the client fault {fault} is still in force" for fault in self._rules])
 
 
+async def has_lost_forwarder(node: Node) -> bool:
+    """Returns whether a reset forwarder has died before its fault ended. Raises FaultError or ControlError."""
+    is_lost = f'[ -s "$f" ] && ! {{ {_FORWARDER_RUNS}; }} && [ -s "$f" ]'  # it may have been stopped in between
+    return bool(
+        await run(node, f"for f in {node.layout.state}/reset-forwarder-*.pid; do {is_lost} && echo $f; done; true")
+    )
+
+
 class ClientFirewall:
     """A `ClientBarrier` for a client program inside the cluster's network.
 
@@ -136,7 +147,7 @@ class ClientFirewall:
         chains = {hook: _chain(fault, hook) for hook in _hooks(rule)}
         command = "; ".join([*(hook.removal(chain) for hook, chain in chains.items()), INPUT_CHAIN.listing])
         pid_files = {node: self._pid_file(node, fault) for node in _groups_by_node(rule)}
-        commands = {node: f"{command} && {{ kill $(cat {file}); rm -f {file}; }}" for node, file in pid_files.items()}
+        commands = {node: f"{command} && f={file} && {{ {_STOP_FORWARDER}; }}" for node, file in pid_files.items()}
         for node, listing in (await self._run(commands)).items():
             if set(parse_chain_names(listing)).intersection(chains.values()):
                 raise FaultError(f"{node} still has the rules of {fault}")

@@ -10,7 +10,7 @@ import math
 import shlex
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from copy import copy
 from fnmatch import fnmatchcase
 from random import Random
@@ -18,10 +18,11 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from raftstorm.checkers.crash_points import LINUX, POSIX
+from raftstorm.checkers.crash_points import LINUX, POSIX, SEMANTICS, crash_point_of, lost_names, read_crash_point
 from raftstorm.harness.errors import ControlError, HelperFailed, ServerEnded, StartFailed
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure, Evidence, FileKind
+from raftstorm.harness.plugins.node.trigger_steps import Step
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.shell.execution import (
     Details,
@@ -87,10 +88,19 @@ async def request_disk(node: Node, *requests: dict[str, Any] | str) -> list[Deta
     return _responses(node, await node.control.run(shlex.join(["node-disk", *arguments]), timeout_s=REQUEST_TIMEOUT_S))
 
 
-async def wait_for_call(node: Node, watch: dict[str, Any], within_s: float) -> Details:
+async def wait_for_call(node: Node, step: Step, watch: dict[str, Any], within_s: float) -> Details:
     """Returns the call that a watch has found, or nothing. Raises FaultError or ControlError."""
-    request = msgspec.json.encode({"do": "watch", "within_s": within_s, **watch})
-    return _responses(node, await node.control.run("node-disk -", input=request, timeout_s=2 * within_s))[0]
+
+    async def wait(**points: Sequence[object]) -> Details:
+        request = msgspec.json.encode({"do": "watch", "within_s": within_s, **watch, **points})
+        return _responses(node, await node.control.run("node-disk -", input=request, timeout_s=2 * within_s))[0]
+
+    try:
+        return await wait(
+            among=[*map(read_crash_point, step.points)], not_among=[*map(read_crash_point, step.other_than)]
+        )
+    except FaultError:  # an --image may have the disk of an earlier release
+        return await wait(points=step.points, other_than=step.other_than)
 
 
 async def describe_unsupported_calls(node: Node, within_s: float = math.inf) -> str | None:
@@ -124,7 +134,16 @@ def _responses(node: Node, result: CommandResult) -> list[Details]:
         raise ControlError(f"The disk of node {node.name} could not be controlled: {reason(result)}")
     if result.exit_code != 0:
         raise FaultError(f"{node.name}: {reason(result)}")
-    return [msgspec.json.decode(line, type=dict[str, Any]) for line in result.stdout.splitlines()]
+    return [_with_text(msgspec.json.decode(line, type=dict[str, Any])) for line in result.stdout.splitlines()]
+
+
+def _with_text(response: Details) -> Details:
+    """Adds the printed form of a response's records, for the readers of a history."""
+    if point := crash_point_of(response):
+        response["point"] = str(point)
+    if "lost_names" in response:
+        response["names"] = list(map(str, lost_names(response)))
+    return response
 
 
 class DiskCapability(NodeCapability):
@@ -205,7 +224,7 @@ class ShellPower(DiskCapability):
         await self._check_disk_used(node)
         pid = await running_pid(self._system, node)
         command = {"do": "cut", "pid": pid, "seed": self._seed(), "after": after_effects, "tear": torn}
-        [outage] = await request_disk(node, {**command, "within_s": OPERATION_WAIT_S})
+        outage = await self._request_cut(node, {**command, "within_s": OPERATION_WAIT_S})
         state = await signal(node, pid, "KILL", "''|Z|X")
         if state != GONE:
             raise FaultError(f"{node.name}: process {pid} still runs without power, in state {state}")
@@ -218,6 +237,13 @@ class ShellPower(DiskCapability):
         if outage["lost_bytes"] or outage["names"]:
             outage["caveat"] = _UNSEEN_SYNCS
         return {"pid": pid, "state": state, **outage}
+
+    async def _request_cut(self, node: Node, command: dict[str, Any]) -> Details:
+        """An --image may have the disk of an earlier release, which is always strict and does not know the word."""
+        if self.semantics == POSIX:
+            with suppress(FaultError):
+                return (await request_disk(node, {**command, "strict": True}))[0]
+        return {SEMANTICS: POSIX} | (await request_disk(node, command))[0]
 
     async def _switch_on(self, node: Node) -> Details:
         await request_disk(node, POWER_ON)

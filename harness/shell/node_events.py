@@ -105,15 +105,13 @@ class ShellNodeEvents(NodeCapability):
         watch = {
             "call": call,
             "path": path,
-            "points": step.points,
-            "other_than": step.other_than,
             "skip": step.skip,
             "hold": not step.delay_s,
             "stop_file": stop_file,
             "pid_file": f"{node.layout.state}/{PID_FILE}",
         }
         try:
-            found = await self._run_watcher(node, wait_for_call(node, watch, WATCH_S), stop_file, stop)
+            found = await self._run_watcher(node, wait_for_call(node, step, watch, WATCH_S), stop_file, stop)
         except FaultError as error:
             raise ControlError(f"Could not watch the disk of {error}") from error
         if not found:

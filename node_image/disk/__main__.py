@@ -23,6 +23,7 @@ def main() -> None:
     loop = EventLoop()
     Mount(loop, filesystem, str(arguments.mount))
     Control(loop, filesystem).listen(arguments.control)
+    loop.start(filesystem.write_back_forever())
     loop.run()
 
 

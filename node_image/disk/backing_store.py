@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import os
 from collections.abc import Sequence
 from contextlib import suppress
@@ -9,16 +10,21 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from .namespace import Inode
-from .unsynced_changes import Change, Resize
+from .unsynced_changes import Change, Hole, Resize
 
 MAX_OPEN_FILES: Final = 16
 """A database has thousands of files, and Docker Engine 29 allows a process 1,024 descriptors."""
+_PUNCH_HOLE: Final = 3
+"""These bits are FALLOC_FL_PUNCH_HOLE and FALLOC_FL_KEEP_SIZE."""
+_ZEROS: Final = bytes(1 << 20)
+
+
+class StoreFailed(Exception):
+    """The real disk has failed or is full. This ends the process, because the server must not be blamed for it."""
 
 
 class Store(Protocol):
     """The durable content of every file. An unknown inode is an empty file."""
-
-    def size(self, inode: Inode) -> int: ...
 
     def read(self, inode: Inode, offset: int, size: int) -> bytes:
         """Reads up to `size` bytes of a file. The result is shorter at the end of the file."""
@@ -30,7 +36,7 @@ class Store(Protocol):
 
 
 class FolderStore:
-    """A store that keeps each inode in a file of a real directory. Its methods raise OSError if the real disk fails.
+    """A store that keeps each inode in a file of a real directory.
 
     It never syncs, because the real disk keeps its power."""
 
@@ -38,19 +44,21 @@ class FolderStore:
         self._folder = str(folder)
         self._files: dict[Inode, int] = {}
 
-    def size(self, inode: Inode) -> int:
-        return os.fstat(self._open(inode)).st_size
-
     def read(self, inode: Inode, offset: int, size: int) -> bytes:
         return os.pread(self._open(inode), size, offset)
 
     def apply(self, inode: Inode, changes: Sequence[Change]) -> None:
-        file = self._open(inode)
-        for change in changes:
-            if isinstance(change, Resize):
-                os.ftruncate(file, change.size)
-            else:
-                _write_all(file, change.data, change.offset)
+        try:
+            file = self._open(inode)
+            for change in changes:
+                if isinstance(change, Resize):
+                    os.ftruncate(file, change.size)
+                elif isinstance(change, Hole):
+                    _punch(file, change)
+                else:
+                    _write_all(file, change.data, change.offset)
+        except OSError as error:
+            raise StoreFailed(f"could not write to {self._folder}: {error.strerror}") from error
 
     def remove(self, inode: Inode) -> None:
         if inode in self._files:
@@ -68,6 +76,14 @@ class FolderStore:
 
     def _path(self, inode: Inode) -> str:
         return f"{self._folder}/{inode}"
+
+
+def _punch(file: int, hole: Hole) -> None:
+    """Writes zeros if the real file system has no holes."""
+    if ctypes.CDLL(None).fallocate(file, _PUNCH_HOLE, *map(ctypes.c_int64, (hole.offset, hole.end - hole.offset))):
+        end = min(hole.end, os.fstat(file).st_size)
+        for offset in range(hole.offset, end, len(_ZEROS)):
+            _write_all(file, _ZEROS[: end - offset], offset)
 
 
 def _write_all(file: int, data: bytes, offset: int) -> None:

@@ -2,9 +2,9 @@
 
     {"do": "status"}                                       reports the active faults
     {"do": "set", "sync_s": 0.2, "no_space": true, ...}    replaces the active faults
-    {"do": "cut", "pid": 17, "seed": 1, "after": null, "tear": false, "within_s": 5}
+    {"do": "cut", "pid": 17, "seed": 1, "after": null, "tear": false, "within_s": 5, "strict": false}
                                                            cuts the power, now or after more disk operations
-    {"do": "power"}                                        restores the power
+    {"do": "power"}                                        restores the power, and cancels a pending cut
     {"do": "files"}                                        lists each file's path, its durable size, and its size
                                                            before the last sync that extended it
     {"do": "damage", "path": "wal-1", "byte": 17, "bit": 3}
@@ -31,10 +31,11 @@ from random import Random
 from typing import Any, Final
 
 from .corruption import VolumeDamage, damage, repair
-from .crash_points import Call, Occurrences
+from .crash_points import Call, Occurrences, read_point
 from .event_loop import EventLoop
 from .filesystem import Faults, FileSystem, PowerCutTrigger, SyncStats
 from .held_calls import Watch
+from .volume import Outage, Unsynced
 
 _MAX_REPORTED: Final = 20
 """The maximum number of files, and of directory changes, in the report of an outage."""
@@ -64,7 +65,7 @@ class Control:
             connection.setblocking(False)
             try:
                 response = await self._execute(json.loads(await self._read_line(connection)))
-            except (ValueError, KeyError, TypeError, OSError) as error:
+            except (ValueError, KeyError, TypeError, AttributeError, OSError) as error:
                 response = {"error": str(error) or type(error).__name__}
             unsent = json.dumps(response).encode() + b"\n"
             while unsent:
@@ -90,7 +91,7 @@ class Control:
             case "cut":
                 return await self._cut(**command)
             case "power":
-                self._disk.trigger = None
+                self._disk.end_trigger()
                 self._disk.faults.off = False
                 return self._status()
             case "files":
@@ -107,8 +108,7 @@ class Control:
             case "points":
                 return {"points": self._disk.occurrences.to_json()}
             case "watch":
-                within_s = command.pop("within_s")
-                return _describe(await self._disk.calls.watch(Watch(**command), within_s))
+                return await self._watch(**command)
             case "disturb":
                 return _describe(await self._disk.calls.disturb(**command))
             case other:
@@ -134,29 +134,43 @@ class Control:
         self._disk.calls.end_stalls()
         return before
 
-    async def _cut(self, pid: int, seed: int, after: int | None, tear: bool, within_s: float) -> dict[str, Any]:
-        rng, deferred = Random(seed), after is not None or tear
-        triggered, held = False, self._disk.calls.held
-        if deferred:
-            self._disk.trigger = trigger = PowerCutTrigger(pid, rng, after or 0, tear)
-            await trigger.fired.wait(within_s)
-            triggered = self._disk.trigger is not trigger
-            if not triggered:
-                self._disk.lose_power(pid, rng, tear=tear)
+    async def _watch(self, within_s: float, among: list[Any], not_among: list[Any], **fields: Any) -> dict[str, Any]:
+        points, other_than = ([read_point(**point) for point in listed] for listed in (among, not_among))
+        watch = Watch(points=points, other_than=set(other_than), **fields)
+        return _describe(await self._disk.calls.watch(watch, within_s))
+
+    async def _cut(
+        self, pid: int, seed: int, after: int | None, tear: bool, within_s: float, strict: bool = False
+    ) -> dict[str, Any]:
+        rng, held = Random(seed), self._disk.calls.held
+        if after is not None or tear:
+            outage, at_work = await self._cut_later(PowerCutTrigger(pid, rng, after or 0, tear, strict), within_s)
+            timing = {"at_work": at_work}
         else:
-            is_syncing = held is not None and held.name == "sync"
-            self._disk.lose_power(pid, rng, tear=is_syncing and rng.random() < TORN_SYNC_PROBABILITY)
-        outage = self._disk.outage
-        assert outage is not None
+            tear = held is not None and held.name == "sync" and rng.random() < TORN_SYNC_PROBABILITY
+            outage, timing = self._disk.lose_power(pid, rng, tear=tear, strict=strict), {}
         return {
+            "semantics": "posix" if strict else "linux",
             "lost_bytes": outage.lost_bytes,
             "kept_bytes": sum(loss.kept_bytes for loss in outage.files),
             "files": [loss._asdict() for loss in outage.files[:_MAX_REPORTED]],
-            "names": _most_telling(outage.names),
-            **({"names_kept_by_ext4": _most_telling(outage.kept_by_ext4)} if outage.kept_by_ext4 else {}),
+            "lost_names": _most_telling(outage.names),
+            **({"lost_only_under_posix": _most_telling(outage.only_under_posix)} if outage.only_under_posix else {}),
             **_describe(held),
-            **({"at_work": triggered} if deferred else {}),
+            **timing,
         }
+
+    async def _cut_later(self, trigger: PowerCutTrigger, within_s: float) -> tuple[Outage, bool]:
+        """Returns the outage, and whether the server's calls have caused it in time."""
+        self._disk.end_trigger()
+        self._disk.trigger = trigger
+        await trigger.fired.wait(within_s)
+        if trigger.outage is not None:
+            return trigger.outage, True
+        if trigger.fired.is_set:
+            raise ValueError("the power failure was cancelled, or the server had ended")
+        self._disk.end_trigger()
+        return self._disk.lose_power(trigger.pid, trigger.rng, tear=trigger.tear, strict=trigger.strict), False
 
     def _repair(self) -> dict[str, Any]:
         """Undoes the damage in reverse order and reports which files were repaired."""
@@ -164,13 +178,13 @@ class Control:
         return {"repaired": [corruption.path for corruption in damages if repair(self._disk.volume, corruption)]}
 
 
-def _most_telling(changes: list[str]) -> list[str]:
+def _most_telling(changes: list[Unsynced]) -> list[dict[str, str]]:
     """Shortens a long list of undone changes, leaving out first the files that the server had removed."""
     if len(changes) > _MAX_REPORTED:
-        removed = {change.removeprefix("removing ") for change in changes}
-        changes = sorted(changes, key=lambda change: change.rpartition(" ")[2] in removed)
-    return changes[:_MAX_REPORTED]
+        removed = {change.path for change in changes if change.kind == "removing"}
+        changes = sorted(changes, key=lambda change: change.path in removed)
+    return [change._asdict() for change in changes[:_MAX_REPORTED]]
 
 
 def _describe(call: Call | None) -> dict[str, Any]:
-    return {} if call is None else {"call": call.name, "path": call.path, "point": call.point}
+    return {} if call is None else {"call": call.name, "path": call.path, "crash_point": call.point.to_json()}

@@ -2,9 +2,10 @@
 
 A crash point is a call, its file, and what else is at risk, with the digits and random words left out of names:
 
-    sync snap; unsynced: renaming snap/tmp# to snap/#.db
+    Point("sync", "snap", (Unsynced("renaming", "snap/#.db", "snap/tmp#"),))
 
-Appended and overwritten data is not listed. Some always is unsynced, and it would multiply the number of points.
+checkers/crash_points.py has the same records for the harness, and prints them. Appended and overwritten data is not
+listed. Some always is unsynced, and it would multiply the number of points.
 """
 
 from __future__ import annotations
@@ -12,21 +13,41 @@ from __future__ import annotations
 import re
 import time
 from collections import defaultdict, deque
+from collections.abc import Iterable
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
-from .volume import Volume
+from .volume import Unsynced, Volume
 
 WRITE: Final = "write"
 MAX_LISTED: Final = 3
 MAX_POINTS: Final = 500
 """A server that names its files after keys has any number of them."""
 MAX_TIMES: Final = 50
-_UNSYNCED: Final = "unsynced: "
 _NUMBER: Final = re.compile(r"(?<![a-z])[0-9a-f]*\d[0-9a-f]*(?![a-z])|\d+")
 _LONG_WORD: Final = re.compile(r"[A-Za-z#]{6,}")
 _READABLE: Final = re.compile(r"#?(?:[A-Z]+|(?:[a-z]{2,})?(?:[A-Z][a-z]{2,})*|[a-z]{3,}#[a-z]{3,})#?")
 """This matches words in capitals, in lower case and in camel case, once their numbers are left out."""
+
+
+class Point(NamedTuple):
+    call: str
+    path: str
+    unsynced: tuple[Unsynced, ...] = ()
+
+    def is_at(self, wanted: Point) -> bool:
+        """Returns whether this is the wanted call, if one is named, with at least the wanted things unsynced."""
+        if wanted.call and (wanted.call, wanted.path) != (self.call, self.path):
+            return False
+        return {*wanted.unsynced} <= {*self.unsynced}
+
+    def to_json(self) -> dict[str, Any]:
+        return {"call": self.call, "path": self.path, "unsynced": [thing._asdict() for thing in self.unsynced]}
+
+
+def read_point(call: str = "", path: str = "", unsynced: Iterable[dict[str, str]] = ()) -> Point:
+    """Takes the fields of a point's JSON. A schedule may have numbers in its paths."""
+    return Point(call, without_numbers(path), tuple(_generalize(Unsynced(**thing)) for thing in unsynced))
 
 
 class Call(NamedTuple):
@@ -36,15 +57,7 @@ class Call(NamedTuple):
     """One of sync, write, create, rename, remove and truncate."""
     path: str
     """Relative to the root. For a rename, it is the new path."""
-    point: str
-
-    def is_at(self, point: str) -> bool:
-        """Returns whether this is the point's call, if it names one, with at least the point's things unsynced."""
-        call, _, unsynced = self.point.partition(_UNSYNCED)
-        wanted_call, _, wanted = without_numbers(point).partition(_UNSYNCED)
-        if wanted_call and wanted_call.rstrip("; ") != call.rstrip("; "):
-            return False
-        return not wanted or {*wanted.split(", ")} <= {*unsynced.split(", ")}
+    point: Point
 
 
 @lru_cache(maxsize=4096)
@@ -53,22 +66,25 @@ def without_numbers(text: str) -> str:
     return _LONG_WORD.sub(lambda word: word[0] if _READABLE.fullmatch(word[0]) else "#", _NUMBER.sub("#", text))
 
 
+@lru_cache(maxsize=4096)
+def _generalize(thing: Unsynced) -> Unsynced:
+    return Unsynced(thing.kind, without_numbers(thing.path), without_numbers(thing.source))
+
+
 def describe_call(volume: Volume, name: str, path: str) -> Call:
-    point = f"{name} {without_numbers(path)}"
     # Writes are too frequent to examine the volume for each, and a crash at the next sync can lose all that they can.
-    if name != WRITE and (at_risk := sorted(set(map(without_numbers, volume.at_risk())))):
-        point += f"; {_UNSYNCED}{', '.join(at_risk[:MAX_LISTED])}"
-    return Call(name, path, point)
+    at_risk = () if name == WRITE else tuple(sorted(set(map(_generalize, volume.at_risk())))[:MAX_LISTED])
+    return Call(name, path, Point(name, without_numbers(path), at_risk))
 
 
 class Occurrences:
     """How often each crash point has occurred, and when it last did."""
 
     def __init__(self) -> None:
-        self._counts: dict[str, int] = {}
-        self._times: dict[str, deque[float]] = defaultdict(lambda: deque(maxlen=MAX_TIMES))
+        self._counts: dict[Point, int] = {}
+        self._times: dict[Point, deque[float]] = defaultdict(lambda: deque(maxlen=MAX_TIMES))
 
-    def add(self, point: str) -> None:
+    def add(self, point: Point) -> None:
         if point in self._counts or len(self._counts) < MAX_POINTS:
             self._counts[point] = self._counts.get(point, 0) + 1
             self._times[point].append(time.monotonic())
@@ -77,6 +93,6 @@ class Occurrences:
         """Times are given as ages, because the harness may have another clock."""
         now = time.monotonic()
         return [
-            {"point": point, "count": count, "ages_s": [round(now - at, 3) for at in self._times[point]]}
+            {"point": point.to_json(), "count": count, "ages_s": [round(now - at, 3) for at in self._times[point]]}
             for point, count in self._counts.items()
         ]

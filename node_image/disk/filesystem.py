@@ -12,6 +12,7 @@ import errno
 import os
 import stat
 import time
+from collections import deque
 from dataclasses import dataclass, field
 from random import Random
 from typing import Final, NoReturn
@@ -31,6 +32,9 @@ fault without touching the server's data.
 PROBE: Final[Inode] = 1 << 62
 SYNC_JITTER: Final = (0.8, 1.2)
 """The range of the random factor applied to the delay of a slow sync."""
+WRITE_BACK_AGE_S: Final = 30
+"""This is Linux's vm.dirty_expire_centisecs, and the interval at which XFS commits its log."""
+WRITE_BACK_TICKS: Final = 30
 KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE = 1, 2, 16
 RENAME_NOREPLACE, RENAME_EXCHANGE = 1, 2
 WRITE_THROUGH: Final = os.O_DIRECT | os.O_DSYNC
@@ -58,6 +62,9 @@ class PowerCutTrigger:
     rng: Random
     left: int
     tear: bool
+    strict: bool
+    outage: Outage | None = None
+    """It stays None if the trigger is cancelled."""
     fired: Event = field(default_factory=Event)
 
 
@@ -101,18 +108,33 @@ class FileSystem:
         self._unreported: dict[Inode, int] = {}
         """The errors that no descriptor has received yet, and that new descriptors therefore inherit."""
 
-    def lose_power(self, pid: int, rng: Random, *, tear: bool = False) -> Outage:
+    def lose_power(self, pid: int, rng: Random, *, tear: bool, strict: bool) -> Outage:
         """Kills the server, discards unsynced data and switches the disk off."""
         kill_server(pid)
         self.faults.off = True
         self.calls.release_all()
-        trigger, self.trigger = self.trigger, None
         self._handles.clear()
         self._unreported.clear()
-        self.outage = self.volume.lose_power(rng, tear=tear)
-        if trigger is not None:
-            trigger.fired.set()
+        self.outage = self.volume.lose_power(rng, tear=tear, strict=strict)
+        self.end_trigger(self.outage)
         return self.outage
+
+    def end_trigger(self, outage: Outage | None = None) -> None:
+        """Ends the wait of a pending power failure, if there is one."""
+        trigger, self.trigger = self.trigger, None
+        if trigger is not None:
+            trigger.outage = outage
+            trigger.fired.set()
+
+    async def write_back_forever(self, age_s: float = WRITE_BACK_AGE_S) -> None:
+        """Stores old changes as Linux does, but not while a fault or a trigger keeps the disk from writing."""
+        positions: deque[int] = deque(maxlen=WRITE_BACK_TICKS + 1)
+        while True:
+            positions.append(self.volume.position)
+            is_blocked = self.calls.held or self.calls.stalled or self.faults.sync_fails or self.faults.write_fails
+            if len(positions) > WRITE_BACK_TICKS and not is_blocked:
+                self.volume.write_back(positions[0])
+            await sleep(age_s / WRITE_BACK_TICKS)
 
     # Names
 
@@ -207,7 +229,7 @@ class FileSystem:
             _fail_if(self.faults.no_space and self.volume.needs_space(inode, offset, len(data)), errno.ENOSPC)
             self.volume.write(inode, offset, data)
             if flags & WRITE_THROUGH == WRITE_THROUGH:
-                await self.fsync(inode, handle)
+                await self.fsync(inode, handle, 0 if flags & os.O_SYNC == os.O_SYNC else fuse.SYNC_DATA_ONLY)
         return fuse.WRITTEN.pack(len(data))
 
     async def _write_mapped_pages(self, inode: Inode, handle: int, offset: int, data: bytes) -> None:
@@ -247,6 +269,7 @@ class FileSystem:
         self, inode: Inode, fields: int, size: int, seconds: int, nanoseconds: int, mode: int, uid: int, gid: int
     ) -> bytes:
         node = self.volume.node(inode)
+        self.volume.touch(node)
         if fields & fuse.SET_SIZE:
             await self._before_change("truncate", inode)
             self.volume.resize(inode, size)
@@ -271,10 +294,16 @@ class FileSystem:
             return fuse.encode_attributes(inode, Node(stat.S_IFREG | 0o600), 1, as_entry=as_entry)
         return fuse.encode_attributes(inode, self.volume.node(inode), self.volume.links(inode), as_entry=as_entry)
 
+    async def getxattr(self, inode: Inode) -> None:
+        raise OSError(errno.ENODATA, "no file has extended attributes")
+
+    async def listxattr(self, inode: Inode, max_bytes: int) -> bytes:
+        """Returns an empty list, or its size if that is what the caller asks for."""
+        return b"" if max_bytes else fuse.WRITTEN.pack(0)
+
     # Unsupported calls
 
     async def setxattr(self, inode: Inode, name: bytes) -> None:
-        """Refuses extended attributes, because the kernel would then ask for one before every write."""
         _fail_if(name.startswith(b"system."), errno.EOPNOTSUPP)  # `cp -a` tries to set an ACL, and falls back to chmod
         self._refuse("setxattr")
 
@@ -287,17 +316,17 @@ class FileSystem:
 
     # Durability
 
-    async def fsync(self, inode: Inode, handle: int) -> None:
+    async def fsync(self, inode: Inode, handle: int, flags: int) -> None:
         _fail_if(handle not in self._handles, errno.EIO)
         if inode == PROBE:
-            await self._delay_sync(self.faults.sync_s)
+            await self._delay_sync(self.faults.sync_s, can_be_held=False)
             _fail_if(self.faults.sync_fails, errno.EIO)
             return
         opened = self._handles[handle]
         if error := await self._attempt_sync(inode):
             self._fail_writeback(inode, error)
         else:
-            self.volume.sync_file(inode)
+            self.volume.sync_file(inode, data_only=bool(flags & fuse.SYNC_DATA_ONLY))
         if error := opened.error:
             opened.error = None
             self._unreported.pop(inode, None)
@@ -324,9 +353,11 @@ class FileSystem:
         self.syncs.slowest_s = max(self.syncs.slowest_s, time.monotonic() - began)
         return None
 
-    async def _delay_sync(self, delay_s: float) -> None:
+    async def _delay_sync(self, delay_s: float, *, can_be_held: bool = True) -> None:
         outage = self.outage
         await sleep(delay_s * self._rng.uniform(*SYNC_JITTER))
+        if can_be_held:
+            await self.calls.wait_for_turn()
         _fail_if(self.faults.off or self.outage is not outage, errno.EIO)
 
     def _fail_writeback(self, inode: Inode, error: int) -> None:
@@ -370,7 +401,10 @@ class FileSystem:
         if trigger is None or (trigger.tear and not (syncing and self.volume.can_tear())):
             return
         if trigger.left == 0:
-            self.lose_power(trigger.pid, trigger.rng, tear=trigger.tear)
+            try:
+                self.lose_power(trigger.pid, trigger.rng, tear=trigger.tear, strict=trigger.strict)
+            except ProcessLookupError:  # this error is not for the caller
+                self.end_trigger()
         trigger.left -= 1
 
 

@@ -13,22 +13,25 @@ from struct import Struct
 from typing import Final, NamedTuple
 
 from .event_loop import EventLoop
+from .extents import BLOCK_BYTES
 from .namespace import Inode
-from .volume import BLOCK_BYTES, Node
+from .volume import Node
 
 MAX_WRITE_BYTES: Final = 1 << 20
 ATTRIBUTE_TIMEOUT_S: Final = 3600
 """Names are never cached, and each lookup refreshes the attributes, so a restarted server sees none that are stale."""
 WRITE_FROM_CACHE: Final = 1
 OPEN_UNCACHED: Final = 1
+SYNC_DATA_ONLY: Final = 1
 SET_MODE, SET_UID, SET_GID, SET_SIZE, SET_MTIME = 1, 2, 4, 8, 32
 OPENED: Final = Struct("=QI4x")
 WRITTEN: Final = Struct("=I4x")
 STATISTICS: Final = Struct("=5Q3I28x")
 
 _VERSION: Final = (7, 31)
-_FEATURES: Final = 1 | 1 << 5 | 1 << 15 | 1 << 18 | 1 << 22
-"""These bits are ASYNC_READ, BIG_WRITES, ASYNC_DIO, PARALLEL_DIROPS and MAX_PAGES."""
+_FEATURES: Final = 1 | 1 << 5 | 1 << 15 | 1 << 18 | 1 << 22 | 1 << 28
+"""These bits are ASYNC_READ, BIG_WRITES, ASYNC_DIO, PARALLEL_DIROPS, MAX_PAGES and HANDLE_KILLPRIV_V2. Without the
+last, as before Linux 5.11, the kernel asks for a file's capabilities before every write."""
 _INIT: Final = 26
 _WITHOUT_RESPONSE: Final = (2, 36, 42)
 """These opcodes are FORGET, INTERRUPT and BATCH_FORGET."""
@@ -68,8 +71,11 @@ _OPERATIONS: Final = {
     16: _Operation("write", Struct("=QQ4xI8xI4x"), has_data=True),
     17: _Operation("statfs"),
     18: _Operation("release", Struct("=Q")),
-    20: _Operation("fsync", Struct("=Q")),
+    20: _Operation("fsync", Struct("=QI")),
     21: _Operation("setxattr", Struct("=8x"), names=1),
+    22: _Operation("getxattr"),
+    23: _Operation("listxattr", Struct("=I")),
+    24: _Operation("getxattr"),  # removexattr fails in the same way
     27: _Operation("open"),
     28: _Operation("readdir", Struct("=QQI")),
     29: _Operation("release", Struct("=Q")),
@@ -137,7 +143,7 @@ def encode_attributes(inode: Inode, node: Node, links: int, *, as_entry: bool = 
     """Encodes the response to getattr, or with `as_entry` to a request that looks up or creates a name."""
     seconds, nanoseconds = divmod(node.mtime_ns, 10**9)
     times = [seconds] * 3 + [nanoseconds] * 3
-    sectors = node.allocated.bit_count() * BLOCK_BYTES // 512
+    sectors = node.allocated.size_bytes // 512
     prefix = _ENTRY.pack(inode, ATTRIBUTE_TIMEOUT_S) if as_entry else _ATTRIBUTE_TIMEOUT
     return prefix + _ATTRIBUTES.pack(
         inode, node.size, sectors, *times, node.mode, links, node.uid, node.gid, BLOCK_BYTES

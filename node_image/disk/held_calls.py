@@ -15,7 +15,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final
 
-from .crash_points import Call
+from .crash_points import Call, Point
 from .event_loop import Event
 
 MAX_HOLD_S: Final = 20.0
@@ -33,8 +33,8 @@ class Watch:
 
     call: str | None
     path: str | None
-    points: list[str]
-    other_than: list[str]
+    points: list[Point]
+    other_than: set[Point]
     skip: int
     hold: bool
     stop_file: str
@@ -45,7 +45,7 @@ class Watch:
     def matches(self, call: Call) -> bool:
         if self.call not in (None, call.name) or call.point in self.other_than:
             return False
-        if self.points and not any(map(call.is_at, self.points)):
+        if self.points and not any(map(call.point.is_at, self.points)):
             return False
         return self.path is None or fnmatchcase(call.path, self.path) or fnmatchcase(call.path, f"*/{self.path}")
 
@@ -124,6 +124,7 @@ class HeldCalls:
             self.stalled += 1
             await self._stall_ended.wait()
             self.stalled -= 1
+            await self.wait_for_turn()
         return ERRORS.get(disturbance.outcome)
 
     def _fire_watch(self, call: Call) -> Watch | None:

@@ -8,7 +8,6 @@ prefix of the journal.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from random import Random
 
 Inode = int
 Name = tuple[Inode, bytes]
@@ -19,6 +18,8 @@ class Step:
     """An atomic change: each affected name with its new inode, or None if it is removed. A rename affects two names."""
 
     names: tuple[tuple[Name, Inode | None], ...]
+    at: int
+    """Its position in the order of all changes to the volume."""
 
     def touches(self, folder: Inode) -> bool:
         return any(parent == folder for (parent, _), _ in self.names)
@@ -30,15 +31,11 @@ class Namespace:
     durable: dict[Name, Inode] = field(default_factory=dict)
     journal: list[Step] = field(default_factory=list)
     """Applying these steps to `durable` gives `current`."""
-    implied: int = 0
-    """How many of them precede the sync of a new or resized file. ext4 commits its journal then, but POSIX does not
-    require that."""
     links: dict[Inode, list[Name]] = field(default_factory=dict)
     """The inverse of `current`: the names of each inode that has any, oldest first."""
 
-    def change(self, *names: tuple[Name, Inode | None]) -> None:
-        step = Step(names)
-        for name, inode in names:
+    def change(self, step: Step) -> None:
+        for name, inode in step.names:
             if (previous := self.current.get(name)) is not None:
                 self.links[previous].remove(name)
                 if not self.links[previous]:
@@ -60,21 +57,23 @@ class Namespace:
         """Returns the number of journal steps that syncing the given directory makes durable."""
         return max((number for number, step in enumerate(self.journal, 1) if step.touches(folder)), default=0)
 
+    def steps_until(self, at: int) -> int:
+        """Returns the number of journal steps up to a position in the order of all changes."""
+        return sum(step.at <= at for step in self.journal)
+
     def sync(self, steps: int) -> None:
         """Makes the given number of journal steps durable, oldest first."""
         for step in self.journal[:steps]:
             _apply(self.durable, step)
         del self.journal[:steps]
-        self.implied = max(0, self.implied - steps)
 
-    def lose_power(self, rng: Random) -> tuple[list[Step], list[Step]]:
-        """Keeps a random prefix of the journal. Returns the lost steps, and those of them that ext4 would have kept."""
-        self.sync(rng.randint(0, len(self.journal)))
-        lost, implied = self.journal, self.implied
-        self.journal, self.implied = [], 0
+    def lose_power(self, kept: int) -> list[Step]:
+        """Keeps this many steps of the journal, and returns the lost ones."""
+        self.sync(kept)
+        lost, self.journal = self.journal, []
         self.current = dict(self.durable)
         self._rebuild_links()
-        return lost, lost[:implied]
+        return lost
 
     def drop(self, folder: Inode) -> None:
         """Removes all entries of a directory."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from random import Random
 from typing import Final
 
@@ -16,27 +16,64 @@ TORN_WRITE_PROBABILITY: Final = 0.7
 SECTOR_LOSS_PROBABILITY: Final = 0.3
 """The probability that a power failure also drops individual sectors of the surviving writes."""
 PER_SECTOR_LOSS_PROBABILITY: Final = 0.4
+INDEX_UNIT_BYTES: Final = 1 << 16
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Write:
     offset: int
     data: bytes
+    at: int = field(default=0, compare=False)
+    """Its position in the order of all changes to the volume."""
 
     @property
     def end(self) -> int:
         return self.offset + len(self.data)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Resize:
     """Truncates or extends a file. New bytes read as zeros."""
 
     size: int
+    at: int = field(default=0, compare=False)
 
 
-Change = Write | Resize
+@dataclass(slots=True)
+class Hole:
+    """Zeroes a range and frees its blocks, without changing the size."""
+
+    offset: int
+    end: int
+    at: int = field(default=0, compare=False)
+
+
+Change = Write | Resize | Hole
 """Changes are idempotent: applying the same sequence twice equals applying it once."""
+
+
+class ChangeIndex:
+    """Finds the changes that a read meets, in a list that only grows. Only reads extend it, so writes do not pay."""
+
+    def __init__(self) -> None:
+        self._indexed = 0
+        self._writes: dict[int, list[int]] = {}
+        self._others: list[int] = []
+
+    def find(self, changes: Sequence[Change], begin: int, end: int) -> list[Change]:
+        for position in range(self._indexed, len(changes)):
+            if isinstance(change := changes[position], Write):
+                for unit in _units(change.offset, change.end):
+                    self._writes.setdefault(unit, []).append(position)
+            else:
+                self._others.append(position)
+        self._indexed = len(changes)
+        positions = {position for unit in _units(begin, end) for position in self._writes.get(unit, ())}
+        return [changes[position] for position in sorted(positions.union(self._others))]
+
+
+def _units(begin: int, end: int) -> range:
+    return range(begin // INDEX_UNIT_BYTES, (end - 1) // INDEX_UNIT_BYTES + 1)
 
 
 def written_bytes(changes: Iterable[Change]) -> int:
@@ -46,7 +83,10 @@ def written_bytes(changes: Iterable[Change]) -> int:
 def size_after(size: int, changes: Iterable[Change]) -> int:
     """Returns the size of a file of `size` bytes after the changes."""
     for change in changes:
-        size = max(size, change.end if change.data else size) if isinstance(change, Write) else change.size
+        if isinstance(change, Resize):
+            size = change.size
+        elif isinstance(change, Write) and change.data:
+            size = max(size, change.end)
     return size
 
 
@@ -65,7 +105,11 @@ def overlay(content: bytearray, offset: int, changes: Iterable[Change]) -> None:
             content[kept:] = bytes(len(content) - kept)
         else:
             begin, end = max(change.offset, offset), min(change.end, offset + len(content))
-            if begin < end:
+            if begin >= end:
+                continue
+            if isinstance(change, Hole):
+                content[begin - offset : end - offset] = bytes(end - begin)
+            else:
                 content[begin - offset : end - offset] = change.data[begin - change.offset : end - change.offset]
 
 
@@ -119,11 +163,11 @@ class _TearPoints:
     def part(self, rng: Random) -> Write:
         choice = rng.randrange(len(self.sectors) + len(self.grown))
         kept = self.sectors[choice] if choice < len(self.sectors) else self.grown[choice - len(self.sectors)]
-        return Write(self.write.offset, self.write.data[:kept])
+        return Write(self.write.offset, self.write.data[:kept], self.write.at)
 
 
 def _tear_points_of_all(changes: Sequence[Change], size: int) -> list[_TearPoints | None]:
-    """Returns each change's tear points, or None for a resize. `size` is the file's size before the changes."""
+    """Returns each change's tear points, or None if it is no write. `size` is the file's size before the changes."""
     all_points: list[_TearPoints | None] = []
     for change in changes:
         all_points.append(_tear_points(change, size) if isinstance(change, Write) else None)
@@ -153,10 +197,10 @@ def _without_some_sectors(changes: Sequence[Change], size: int, rng: Random) -> 
     surviving: list[Change] = []
     for change in changes:
         size = size_after(size, [change])
-        if isinstance(change, Resize):
+        if not isinstance(change, Write):
             surviving.append(change)
             continue
-        surviving.append(Resize(size))
+        surviving.append(Resize(size, change.at))
         for sector, piece in split(change):
             kept[sector] -= 1
             if kept[sector] >= 0:
@@ -169,5 +213,5 @@ def split(write: Write, unit_bytes: int = SECTOR_BYTES) -> Iterator[tuple[int, W
     begin = write.offset
     while begin < write.end:
         end = min(write.end, (begin // unit_bytes + 1) * unit_bytes)
-        yield begin // unit_bytes, Write(begin, write.data[begin - write.offset : end - write.offset])
+        yield begin // unit_bytes, Write(begin, write.data[begin - write.offset : end - write.offset], write.at)
         begin = end

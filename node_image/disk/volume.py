@@ -1,6 +1,10 @@
 """The file system model: what processes see, what is durable, and what survives a power failure.
 
 It does no I/O except through its store. Errors are OSErrors with the errno that the kernel would return.
+
+Every change gets the next position in one order, which stands for the journal of ext4 or XFS. Those commit their whole
+journal whenever a sync has to store metadata, so `_committed` records how far they would have got. Only a power failure
+asks whether to respect that, and a strict one does not.
 """
 
 from __future__ import annotations
@@ -14,14 +18,18 @@ from random import Random
 from typing import Final, NamedTuple
 
 from .backing_store import Store
-from .namespace import Inode, Namespace, Step
+from .extents import BLOCK_BYTES, Extents
+from .namespace import Inode, Name, Namespace, Step
 from .unsynced_changes import (
     Change,
+    ChangeIndex,
+    Hole,
     Resize,
     Write,
     can_tear,
     overlay,
     settled_after,
+    size_after,
     split,
     survivors,
     torn,
@@ -29,8 +37,14 @@ from .unsynced_changes import (
 )
 
 ROOT: Final[Inode] = 1
-BLOCK_BYTES: Final = 4096
-"""The unit of allocation, and the size of a page in the cache."""
+MAX_FILE_BYTES: Final = (1 << 44) - BLOCK_BYTES
+"""This is the limit of ext4."""
+MAX_DIRTY_BYTES: Final = 64 << 20
+"""When unsynced changes take more memory, the files that have waited longest are written back."""
+CHANGE_OVERHEAD_BYTES: Final = 200
+MAX_JOURNAL_STEPS: Final = 4096
+MAX_REMOVED_BYTES: Final = 256 << 20
+"""Beyond these two limits, old changes of names become durable even for a strict power failure."""
 
 
 @dataclass
@@ -44,17 +58,25 @@ class Node:
     size: int = 0
     """The size including unsynced changes."""
     changes: list[Change] = field(default_factory=list)
-    """The changes since the last sync."""
+    """The changes since the last sync or write-back."""
+    index: ChangeIndex | None = None
+    dirty_bytes: int = 0
+    """The memory that the changes take."""
+    stored_size: int = 0
+    stored: Extents = field(default_factory=Extents)
+    """The blocks that have durable data. The first write to any other changes the file's metadata."""
+    changed_at: int = 0
+    """The position of the latest change that fsync has to store: of data, names or attributes."""
+    allocated_at: int = 0
+    """The position of its creation or of its latest fallocate, which even fdatasync has to store."""
     settled: int = 0
     """The number of bytes that were durable before the last sync that extended the file."""
     opened: int = 0
     """The number of open handles."""
-    resized: bool = False
-    """Whether the size has changed since the last sync."""
     cached_only: dict[int, Write] = field(default_factory=dict)
     """The writes of failed syncs, by page. They are readable, but no sync stores them until their page changes."""
-    allocated: int = 0
-    """The bit set of the blocks that can be written while the disk is full."""
+    allocated: Extents = field(default_factory=Extents)
+    """The blocks that can be written while the disk is full."""
     target: bytes = b""
     """The target of a symbolic link."""
 
@@ -84,14 +106,22 @@ class Loss(NamedTuple):
     kept_bytes: int
 
 
+class Unsynced(NamedTuple):
+    """A change that a power failure may undo. checkers/crash_points.py has the same record, and lists its kinds."""
+
+    kind: str
+    path: str
+    source: str = ""
+
+
 @dataclass(frozen=True)
 class Outage:
     """The file data and directory changes that a power failure lost."""
 
     files: list[Loss]
-    names: list[str]
-    kept_by_ext4: list[str] = field(default_factory=list)
-    """Those of `names` that came before the sync of a new or resized file, which makes them durable on ext4."""
+    names: list[Unsynced]
+    only_under_posix: list[Unsynced]
+    """Those of `names` that ext4 and XFS would have kept."""
 
     @property
     def lost_bytes(self) -> int:
@@ -106,6 +136,12 @@ class Volume:
         self._last: Inode = ROOT
         self._risks: dict[Inode, str] = {}
         """A risk is "new data" if the unsynced changes began with an empty file, or "truncation" if they shrank it."""
+        self.position = 0
+        """The position of the latest change."""
+        self._committed = 0
+        self._dirty: dict[Inode, int] = {}
+        """The position of each file's first unsynced change, in that order."""
+        self._dirty_bytes = 0
 
     # Names
 
@@ -138,19 +174,20 @@ class Volume:
         self._check_free(folder, name)
         self._last += 1
         self._nodes[self._last] = node
-        self._names.change(((folder, name), self._last))
+        self._change_names(((folder, name), self._last))
+        node.allocated_at = node.changed_at
         return self._last
 
     def link(self, inode: Inode, folder: Inode, name: bytes) -> None:
         self._check_free(folder, name)
         if self.node(inode).is_folder:
             raise _error(errno.EPERM)
-        self._names.change(((folder, name), inode))
+        self._change_names(((folder, name), inode))
 
     def unlink(self, folder: Inode, name: bytes) -> None:
         if self.node(self.lookup(folder, name)).is_folder:
             raise _error(errno.EISDIR)
-        self._names.change(((folder, name), None))
+        self._change_names(((folder, name), None))
 
     def rmdir(self, folder: Inode, name: bytes) -> None:
         inode = self.lookup(folder, name)
@@ -158,7 +195,7 @@ class Volume:
             raise _error(errno.ENOTDIR)
         if self._names.entries(inode):
             raise _error(errno.ENOTEMPTY)
-        self._names.change(((folder, name), None))
+        self._change_names(((folder, name), None))
 
     def rename(self, folder: Inode, name: bytes, to_folder: Inode, to_name: bytes) -> None:
         """Renames a file atomically, so that exactly one of the two names exists after a crash."""
@@ -168,12 +205,27 @@ class Volume:
             return
         if target is not None:
             self._check_replaceable(self.node(inode), target)
-        self._names.change(((folder, name), None), ((to_folder, to_name), inode))
+        self._change_names(((folder, name), None), ((to_folder, to_name), inode))
 
     def exchange(self, folder: Inode, name: bytes, to_folder: Inode, to_name: bytes) -> None:
         """Swaps two names atomically."""
         first, second = (folder, name), (to_folder, to_name)
-        self._names.change((first, self.lookup(*second)), (second, self.lookup(*first)))
+        self._change_names((first, self.lookup(*second)), (second, self.lookup(*first)))
+
+    def _change_names(self, *names: tuple[Name, Inode | None]) -> None:
+        self.position += 1
+        for name, inode in names:
+            for touched in (name[0], self._names.current.get(name), inode):
+                if touched is not None:
+                    self._nodes[touched].changed_at = self.position
+        self._names.change(Step(names, self.position))
+        if len(self._names.journal) > MAX_JOURNAL_STEPS:
+            self._sync_names(MAX_JOURNAL_STEPS // 2)
+
+    def touch(self, node: Node) -> int:
+        """Records a change to a file's data or attributes, and returns its position."""
+        self.position = node.changed_at = self.position + 1
+        return self.position
 
     def _check_free(self, folder: Inode, name: bytes) -> None:
         if not self.node(folder).is_folder:
@@ -197,47 +249,60 @@ class Volume:
         content = bytearray(max(0, min(size, node.size - offset)))
         durable = self.store.read(inode, offset, len(content))
         content[: len(durable)] = durable
-        overlay(content, offset, node.changes)
-        overlay(content, offset, node.cached_only.values())
+        if node.changes:
+            node.index = node.index or ChangeIndex()
+            overlay(content, offset, node.index.find(node.changes, offset, offset + len(content)))
+        pages = range(offset // BLOCK_BYTES, (offset + len(content)) // BLOCK_BYTES + 1) if node.cached_only else ()
+        overlay(content, offset, (node.cached_only[page] for page in pages if page in node.cached_only))
         return bytes(content)
 
     def write(self, inode: Inode, offset: int, data: bytes) -> None:
-        node = self.node(inode)
+        node, end = self.node(inode), offset + len(data)
+        _check_size(end)
         if node.cached_only:
             node.mark_dirty(page for page, _ in split(Write(offset, data), BLOCK_BYTES))
-        node.allocated |= _block_set(offset, len(data))
-        self._change(inode, node, Write(offset, data), max(node.size, offset + len(data)))
+        node.allocated.add(offset, end)
+        self._change(inode, node, Write(offset, data, self.touch(node)), max(node.size, end), len(data))
 
     def resize(self, inode: Inode, size: int) -> None:
         node = self.node(inode)
+        _check_size(size)
         if size < node.size:
-            node.allocated &= _block_set(0, size)
+            node.allocated.remove(size, MAX_FILE_BYTES)
             node.mark_dirty([page for page, write in node.cached_only.items() if write.end > size])
-        self._change(inode, node, Resize(size), size)
+        self._change(inode, node, Resize(size, self.touch(node)), size)
 
     def needs_space(self, inode: Inode, offset: int, size: int) -> bool:
-        return bool(_block_set(offset, size) & ~self.node(inode).allocated)
+        return not self.node(inode).allocated.covers(offset, offset + size)
 
     def allocate(self, inode: Inode, offset: int, size: int) -> None:
-        self.node(inode).allocated |= _block_set(offset, size)
+        node = self.node(inode)
+        _check_size(offset + size)
+        if node.allocated.add(offset, offset + size):
+            node.allocated_at = self.touch(node)
 
     def punch_hole(self, inode: Inode, offset: int, size: int) -> None:
         """Zeroes a range without extending the file, and frees the blocks that lie entirely within it."""
-        node = self.node(inode)
+        node, end = self.node(inode), min(offset + size, MAX_FILE_BYTES)
+        node.allocated.remove(offset, end)
         if offset < node.size:
-            self.write(inode, offset, bytes(min(size, node.size - offset)))
-        end = min(offset + size, node.allocated.bit_length() * BLOCK_BYTES)
-        freed = _block_set(0, end - end % BLOCK_BYTES) & ~_block_set(0, offset)
-        node.allocated &= ~freed
+            node.mark_dirty(
+                [page for page, write in node.cached_only.items() if offset < write.end and write.offset < end]
+            )
+            self._change(inode, node, Hole(offset, end, self.touch(node)), node.size)
 
-    def _change(self, inode: Inode, node: Node, change: Change, size: int) -> None:
+    def _change(self, inode: Inode, node: Node, change: Change, size: int, data_bytes: int = 0) -> None:
         if size and not node.size and not node.changes:
             self._risks[inode] = "new data"
         if size < node.size:
             self._risks.setdefault(inode, "truncation")
-        node.resized |= size != node.size
         node.changes.append(change)
         node.size = size
+        self._dirty.setdefault(inode, change.at)
+        node.dirty_bytes += data_bytes + CHANGE_OVERHEAD_BYTES
+        self._dirty_bytes += data_bytes + CHANGE_OVERHEAD_BYTES
+        while self._dirty_bytes > MAX_DIRTY_BYTES:
+            self._flush(next(iter(self._dirty)))
 
     # Durability
 
@@ -245,19 +310,62 @@ class Volume:
         node = self.node(inode)
         return bool(self._names.steps_to_sync(inode) if node.is_folder else node.changes)
 
-    def sync_file(self, inode: Inode) -> None:
-        node = self.node(inode)
-        self.store.apply(inode, node.changes)
-        node.settled = settled_after(node.settled, node.changes)
-        node.changes.clear()
-        if node.resized:
-            self._names.implied = len(self._names.journal)
-        node.resized = False
-        self._risks.pop(inode, None)
+    def sync_file(self, inode: Inode, *, data_only: bool = False) -> None:
+        """Serves fsync, or with `data_only` fdatasync."""
+        node = self._flush(inode)
+        if node.allocated_at > self._committed or (not data_only and node.changed_at > self._committed):
+            self._committed = self.position
 
     def sync_folder(self, folder: Inode) -> None:
-        self._names.sync(self._names.steps_to_sync(folder))
+        if self.node(folder).changed_at > self._committed:
+            self._committed = self.position
+        self._sync_names(self._names.steps_to_sync(folder))
+
+    def write_back(self, until: int) -> None:
+        """Stores the files that have been unsynced since a position, and commits the journal that far."""
+        for inode in [inode for inode, since in self._dirty.items() if since <= until]:
+            self._flush(inode)
+        self._committed = max(self._committed, until)
+        if sum(node.size for inode, node in self._nodes.items() if inode not in self._names.links) > MAX_REMOVED_BYTES:
+            self._sync_names(self._names.steps_until(self._committed))
+
+    def _sync_names(self, steps: int) -> None:
+        if steps:
+            self._committed = max(self._committed, self._names.journal[steps - 1].at)
+        self._names.sync(steps)
         self.collect_garbage()
+
+    def _flush(self, inode: Inode) -> Node:
+        """Stores a file's changes. A new size or block is durable only through a commit of the journal."""
+        node = self.node(inode)
+        if self._store(inode, node, node.changes):
+            self._committed = self.position
+        node.settled = settled_after(node.settled, node.changes)
+        self._forget_changes(inode, node)
+        return node
+
+    def _store(self, inode: Inode, node: Node, changes: Sequence[Change]) -> list[Change]:
+        """Makes changes durable, and returns those that have changed the file's size or blocks."""
+        self.store.apply(inode, changes)
+        layout_changes: list[Change] = []
+        for change in changes:
+            size = size_after(node.stored_size, (change,))
+            if isinstance(change, Write):
+                changes_blocks = node.stored.add(change.offset, change.end)
+            elif changes_blocks := isinstance(change, Hole):
+                node.stored.remove(change.offset, change.end)
+            else:
+                node.stored.remove(size, MAX_FILE_BYTES)
+            if changes_blocks or size != node.stored_size:
+                layout_changes.append(change)
+            node.stored_size = size
+        return layout_changes
+
+    def _forget_changes(self, inode: Inode, node: Node) -> None:
+        self._dirty_bytes -= node.dirty_bytes
+        node.changes, node.index, node.dirty_bytes = [], None, 0
+        self._dirty.pop(inode, None)
+        self._risks.pop(inode, None)
 
     def fail_sync(self, inode: Inode) -> None:
         """Marks a file's unsynced pages as clean without storing them. The next sync stores only the file's size."""
@@ -271,44 +379,53 @@ class Volume:
             begin, end = min(piece.offset for piece in pieces), max(piece.end for piece in pieces)
             if data := self.read(inode, begin, end - begin):
                 node.cached_only[page] = Write(begin, data)
-        node.changes = [change for change in node.changes if isinstance(change, Resize)]
-        if node.resized:
-            node.changes.append(Resize(node.size))
+        node.changes, node.index = [change for change in node.changes if not isinstance(change, Write)], None
+        if size_after(node.stored_size, node.changes) != node.size:
+            node.changes.append(Resize(node.size, self.touch(node)))
 
     def can_tear(self) -> bool:
         """Returns True if some unsynced write can be torn."""
-        return any(
-            node.changes and can_tear(node.changes, self.store.size(inode)) for inode, node in self._nodes.items()
-        )
+        return any(can_tear(self._nodes[inode].changes, self._nodes[inode].stored_size) for inode in self._dirty)
 
-    def lose_power(self, rng: Random, *, tear: bool = False) -> Outage:
-        """Discards a random part of the unsynced data. With `tear`, each file's last write is torn where possible."""
-        paths = self.paths()
-        losses = [
-            self._lose(inode, node, paths.get(inode, f"inode {inode}"), rng, tear)
-            for inode, node in self._nodes.items()
-            if node.changes or node.cached_only
+    def lose_power(self, rng: Random, *, tear: bool = False, strict: bool = False) -> Outage:
+        """Discards a random part of what is unsynced. With `tear`, each file's last write is torn where possible.
+
+        Unless it is `strict`, metadata survives in the order of the journal: whatever change of a size, a block or a
+        name survives, so do all changes of names, truncations and holes before it."""
+        paths, journal = self.paths(), self._names.journal
+        unsynced = {inode: node for inode, node in self._nodes.items() if node.changes or node.cached_only}
+        kept = {inode: _choose_survivors(node, rng, tear) for inode, node in unsynced.items()}
+        layout_changes = [
+            change for inode, node in unsynced.items() for change in self._store(inode, node, kept[inode])
         ]
-        self._risks.clear()
-        names, kept_by_ext4 = ([_describe(step, paths) for step in steps] for steps in self._names.lose_power(rng))
+        horizon = max([self._committed, *(change.at for change in layout_changes)])
+        kept_steps = rng.randint(0 if strict else self._names.steps_until(horizon), len(journal))
+        horizon = 0 if strict else max([horizon, *(step.at for step in journal[:kept_steps])])
+        losses = [
+            self._lose(inode, node, paths.get(inode, f"inode {inode}"), kept[inode], horizon)
+            for inode, node in unsynced.items()
+        ]
+        lost = self._names.lose_power(kept_steps)
+        only_under_posix = [_describe(step, paths) for step in lost if step.at <= self._committed]
+        self._committed = self.position
         for node in self._nodes.values():
             node.opened = 0
         self.collect_garbage()
-        return Outage([loss for loss in losses if loss.lost_bytes or loss.kept_bytes], names, kept_by_ext4)
+        losses = [loss for loss in losses if loss.lost_bytes or loss.kept_bytes]
+        return Outage(losses, [_describe(step, paths) for step in lost], only_under_posix)
 
-    def _lose(self, inode: Inode, node: Node, path: str, rng: Random, tear: bool) -> Loss:
-        surviving: Sequence[Change]
-        size = self.store.size(inode)
-        if tear and can_tear(node.changes, size):
-            surviving = torn(node.changes, size, rng)
-        else:
-            surviving = survivors(node.changes, size, rng)
-        self.store.apply(inode, surviving)
+    def _lose(self, inode: Inode, node: Node, path: str, surviving: Sequence[Change], horizon: int) -> Loss:
+        """Discards a file's other changes, except the truncations and holes that the journal has up to `horizon`."""
+        last = max((change.at for change in surviving), default=0)
+        self._store(
+            inode, node, [each for each in node.changes if last < each.at <= horizon and not isinstance(each, Write)]
+        )
         written, kept = written_bytes([*node.changes, *node.cached_only.values()]), written_bytes(surviving)
         node.cached_only.clear()
-        node.changes.clear()
-        node.size, node.settled = self.store.size(inode), 0
-        node.allocated |= _block_set(0, min(size, node.size))  # a truncation may have been undone
+        self._forget_changes(inode, node)
+        node.size, node.settled = node.stored_size, 0
+        for begin, end in node.stored:  # a truncation may have been undone
+            node.allocated.add(begin, end)
         return Loss(path, written - kept, kept)
 
     # Inspection and cleanup
@@ -323,9 +440,9 @@ class Volume:
             parts.append(part)
         return b"/".join(reversed(parts)).decode(errors="replace") or "."
 
-    def at_risk(self) -> list[str]:
+    def at_risk(self) -> list[Unsynced]:
         """Describes the files whose whole content a power failure may lose, or else the last unsynced name."""
-        risks = [f"{risk} of {self.path(inode)}" for inode, risk in self._risks.items() if inode in self._names.links]
+        risks = [Unsynced(risk, self.path(inode)) for inode, risk in self._risks.items() if inode in self._names.links]
         if risks or not self._names.journal:
             return risks
         step = self._names.journal[-1]
@@ -344,15 +461,16 @@ class Volume:
     def durable_files(self) -> list[DurableFile]:
         """Returns all files, sorted by path. A file with unsynced changes has size 0, as its content is unsettled."""
         return sorted(
-            DurableFile(path, inode, 0 if node.changes or node.cached_only else self.store.size(inode), node.settled)
+            DurableFile(path, inode, 0 if node.changes or node.cached_only else node.stored_size, node.settled)
             for inode, path in self.paths().items()
             if stat.S_ISREG((node := self._nodes[inode]).mode)
         )
 
     def corrupt(self, inode: Inode, changes: Sequence[Change]) -> None:
         """Changes durable data in place, as a failing disk does."""
-        self.store.apply(inode, changes)
-        self.node(inode).size = self.store.size(inode)
+        node = self.node(inode)
+        self._store(inode, node, changes)
+        node.size = node.stored_size
 
     def opened(self, inode: Inode) -> None:
         self.node(inode).opened += 1
@@ -368,32 +486,36 @@ class Volume:
         """Removes inodes that are not open, have no name and cannot regain one."""
         while unused := self._unused():
             for inode in unused:
-                if self._nodes.pop(inode).is_folder:
+                if (node := self._nodes.pop(inode)).is_folder:
                     self._names.drop(inode)
                 else:
                     self.store.remove(inode)
-                    self._risks.pop(inode, None)
+                    self._forget_changes(inode, node)
 
     def _unused(self) -> list[Inode]:
         used = self._names.used() | {ROOT}
         return [inode for inode, node in self._nodes.items() if inode not in used and not node.opened]
 
 
-def _block_set(offset: int, size: int) -> int:
-    """Returns the bit set of the blocks that a range of bytes touches."""
-    first, last = offset // BLOCK_BYTES, (offset + size - 1) // BLOCK_BYTES
-    return ((1 << last - first + 1) - 1) << first
+def _check_size(size: int) -> None:
+    if size > MAX_FILE_BYTES:
+        raise _error(errno.EFBIG)
 
 
-def _describe(step: Step, paths: dict[Inode, str]) -> str:
-    """Describes a lost directory change."""
+def _choose_survivors(node: Node, rng: Random, tear: bool) -> list[Change]:
+    if tear and can_tear(node.changes, node.stored_size):
+        return torn(node.changes, node.stored_size, rng)
+    return survivors(node.changes, node.stored_size, rng)
+
+
+def _describe(step: Step, paths: dict[Inode, str]) -> Unsynced:
     gone = [_name(name, paths) for name, inode in step.names if inode is None]
     new = [_name(name, paths) for name, inode in step.names if inode is not None]
     if len(new) > 1:
-        return f"exchanging {new[0]} and {new[1]}"
+        return Unsynced("exchanging", new[1], new[0])
     if gone and new:
-        return f"renaming {gone[0]} to {new[0]}"
-    return f"removing {gone[0]}" if gone else f"creating {new[0]}"
+        return Unsynced("renaming", new[0], gone[0])
+    return Unsynced("removing", gone[0]) if gone else Unsynced("creating", new[0])
 
 
 def _name(name: tuple[Inode, bytes], paths: dict[Inode, str]) -> str:

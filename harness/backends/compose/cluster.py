@@ -137,6 +137,10 @@ class ComposeCluster(DockerCluster):
             async with self._recreating[name]:
                 if await container.call("inspect", partial(self._container_status, container.name)) is None:
                     raise HelperFailed(f"The container of service {name} was removed, but not by a fault.")
+            if container.log_mirror is not None and not container.log_mirror.is_alive():
+                raise HelperFailed(
+                    f"raftstorm's copy of the log of {name} has stopped, so triggers cannot see its lines."
+                )
 
     async def _up(self) -> None:
         self._describe()

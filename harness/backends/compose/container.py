@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from threading import Thread
 from typing import Any, Final, TypeVar
 
 import docker
@@ -68,6 +69,7 @@ class ServiceContainer:
         self.service = service
         self._api = client.api
         self.image = image
+        self.log_mirror: Thread | None = None
         self._earlier_log = b""
         """The output of the containers that this one has replaced."""
 
@@ -130,7 +132,8 @@ class ServiceContainer:
         return self._earlier_log + await self.call("read the log of", lambda: self._api.logs(self.name))
 
     async def start_log_mirror(self) -> None:
-        await self.call("attach to", partial(start_mirror, self._api, self.name))
+        if self.log_mirror is None:
+            self.log_mirror = await self.call("attach to", partial(start_mirror, self._api, self.name))
 
     async def log_tail(self) -> str:
         tail = await self.call("read the log of", lambda: self._api.logs(self.name, tail=5))

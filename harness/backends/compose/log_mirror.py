@@ -24,7 +24,7 @@ _FRAME_HEADER: Final = struct.Struct(">BxxxL")
 _OUTPUT: Final = {"stdout": 1, "stderr": 1, "stream": 1}
 
 
-def start_mirror(api: docker.APIClient, container: str) -> None:
+def start_mirror(api: docker.APIClient, container: str) -> threading.Thread:
     """Returns once the container's output is being copied to `PATH`. Raises the errors of the Docker library."""
     inspected = api.inspect_container(container)
     holder = inspected["HostConfig"]["PidMode"].removeprefix("container:")
@@ -33,7 +33,9 @@ def start_mirror(api: docker.APIClient, container: str) -> None:
     output = api.attach_socket(container, _OUTPUT)
     is_podman = any("Podman" in each["Name"] for each in api.version().get("Components") or ())
     arguments = (api, container, output, sink, inspected["Config"]["Tty"], is_podman)
-    threading.Thread(target=_mirror, args=arguments, name=f"log-{container}", daemon=True).start()
+    thread = threading.Thread(target=_mirror, args=arguments, name=f"log-{container}", daemon=True)
+    thread.start()
+    return thread
 
 
 def _mirror(api: docker.APIClient, container: str, output: Any, sink: Any, tty: bool, is_podman: bool) -> None:

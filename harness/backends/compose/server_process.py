@@ -83,7 +83,6 @@ class ContainerServer:
         """The times between which the container last started, until its exit is recorded."""
         self._recording = asyncio.Lock()
         self._mirroring = asyncio.Lock()
-        self._mirrored = False
 
     async def start(self, node: Node) -> int:
         if (pid := await server_pid(node)) is not None:
@@ -142,10 +141,8 @@ class ContainerServer:
 
     async def mirror_log(self) -> str:
         async with self._mirroring:
-            if not self._mirrored:
-                with _as_control_error():
-                    await self._container.start_log_mirror()
-                self._mirrored = True
+            with _as_control_error():
+                await self._container.start_log_mirror()
         return log_mirror.PATH
 
     async def exits(self, now: Callable[[], int]) -> list[ServerExit]:

@@ -329,8 +329,10 @@ class Coordinator:
             power_loss = any_declares(self._plan.kinds.values(), Effect.LOSES_UNSYNCED_DATA)
             if traits(self._system).expected_exit_codes and self._capabilities.processes is not None:
                 await self._capabilities.processes.restart(names)  # one may be waiting for the watchdog
+            strict = self._plan.script is not None and self._plan.script.has_strict_power
+            capabilities = self._capabilities.with_power_semantics(strict=strict)
             await final_restart.restart_all(
-                names, self._capabilities, self._recorder, power_loss=power_loss, simulated=self._plan.backend.simulated
+                names, capabilities, self._recorder, power_loss=power_loss, simulated=self._plan.backend.simulated
             )
             self.restarted = self.steps[final_restart.PHASE].done = True
             self._monitor.forget()

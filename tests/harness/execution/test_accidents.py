@@ -42,11 +42,11 @@ def start_run(directory, name, *options, program=MAIN):
     return start(directory, "run", *SYSTEM, f"--name={name}", "--rate=50", "--json", *options, program=program)
 
 
-def kill_helper(name, module):
+def kill_helper(name, module, number=signal.SIGKILL):
     for pid in processes_of(name):
         with suppress(OSError):
             if module in Path(f"/proc/{pid}/cmdline").read_text():
-                os.kill(pid, signal.SIGKILL)
+                os.kill(pid, number)
 
 
 @pytest.mark.parametrize(
@@ -65,6 +65,18 @@ def test_only_violations_before_the_death_of_a_helper_count(tmp_path, name, modu
     code, out, err = finish(process)
     assert (code, reason in json.loads(out)["checkers"][0]["reason"]) == (1 if corrupts else 2, True), err
     assert "node-failed" not in [anomaly["kind"] for anomaly in json.loads(out)["anomalies"]]
+    assert processes_of(name) == {}
+
+
+@pytest.mark.slow
+def test_a_hung_disk_ends_the_run_as_unknown(tmp_path, name):
+    write_system(tmp_path, server=PANICS_WITHOUT_DISK.replace("OFFSET", "0"))
+    program = f"from raftstorm.harness.execution import accidents; accidents.HUNG_AFTER_S = 5; {MAIN}"
+    process = start_run(tmp_path, name, program=program)
+    wait(lambda: lines(tmp_path / f"results/runs/{name}/history.jsonl") > 20, "events", process)
+    kill_helper(name, "node_image.disk", signal.SIGSTOP)
+    code, out, err = finish(process)
+    assert (code, "disk process on n1 did not respond" in json.loads(out)["checkers"][0]["reason"]) == (2, True), err
     assert processes_of(name) == {}
 
 

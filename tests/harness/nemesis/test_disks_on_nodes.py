@@ -130,7 +130,7 @@ for seed in range(30):
                 os.fsync(file.fileno())
                 file.truncate(file.seek(0))
                 file.write(b"x" * 100)
-    ask(do="watch", call="sync", path="0", points=[], other_than=[], skip=1, hold=True, stop_file="none",
+    ask(do="watch", call="sync", path="0", among=[], not_among=[], skip=1, hold=True, stop_file="none",
         pid_file="none", within_s=20)
     ask(do="cut", pid=pid, seed=seed, after=None, tear=False, within_s=1)
     os.waitpid(pid, 0)

@@ -6,15 +6,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from raftstorm.node_image.disk.namespace import Inode
-from raftstorm.node_image.disk.unsynced_changes import Change, Resize
+from raftstorm.node_image.disk.unsynced_changes import Change, Hole, Resize
 
 
 @dataclass
 class MemoryStore:
     files: dict[Inode, bytes] = field(default_factory=dict)
-
-    def size(self, inode: Inode) -> int:
-        return len(self.files.get(inode, b""))
 
     def read(self, inode: Inode, offset: int, size: int) -> bytes:
         return self.files.get(inode, b"")[offset : offset + size]
@@ -30,6 +27,8 @@ def changed(content: bytes, changes: Iterable[Change]) -> bytes:
     for change in changes:
         if isinstance(change, Resize):
             content = content[: change.size].ljust(change.size, b"\0")
+        elif isinstance(change, Hole):
+            content = content[: change.offset] + bytes(len(content[change.offset : change.end])) + content[change.end :]
         elif change.data:
             content = content.ljust(change.offset, b"\0")
             content = content[: change.offset] + change.data + content[change.end :]

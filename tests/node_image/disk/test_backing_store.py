@@ -13,7 +13,7 @@ def test_many_files_hold_few_descriptors(tmp_path: Path) -> None:
     store, before = FolderStore(tmp_path), len(os.listdir("/dev/fd"))
     for inode in range(20):
         store.apply(inode, [Write(0, b"%02d-cut" % inode), Resize(3)])
-    assert [(store.size(inode), store.read(inode, 0, 9)) for inode in (0, 19)] == [(3, b"00-"), (3, b"19-")]
+    assert [store.read(inode, 0, 9) for inode in (0, 19)] == [b"00-", b"19-"]
     assert len(os.listdir("/dev/fd")) <= before + MAX_OPEN_FILES
 
 
@@ -23,4 +23,4 @@ def test_removed_and_unknown_files_are_empty(tmp_path: Path) -> None:
     store.remove(1)
     store.remove(2)
     assert list(tmp_path.iterdir()) == []
-    assert (store.size(1), store.read(2, 0, 4)) == (0, b"")
+    assert (store.read(1, 0, 4), store.read(2, 0, 4)) == (b"", b"")

@@ -1,17 +1,23 @@
-"""How calls are named, and which lost names ext4 would have kept."""
+"""How calls are named."""
 
 import stat
-from random import Random
 
+import msgspec
 import pytest
 
-from raftstorm.node_image.disk.crash_points import Call, describe_call, without_numbers
+from raftstorm.checkers.crash_points import read_crash_point
+from raftstorm.node_image.disk.crash_points import describe_call, read_point, without_numbers
 from raftstorm.node_image.disk.volume import ROOT, Node, Volume
 from tests.node_image.disk.memory_store import MemoryStore
 
 
 def point(volume, inode):
-    return describe_call(volume, "sync", volume.path(inode)).point
+    return str(read_crash_point(describe_call(volume, "sync", volume.path(inode)).point.to_json()))
+
+
+def sent(text):
+    """Returns the point that the disk receives for the text in a schedule."""
+    return read_point(**msgspec.to_builtins(read_crash_point(text)))
 
 
 def test_a_point_names_the_file_and_what_is_at_risk():
@@ -43,20 +49,7 @@ def test_a_point_names_the_file_and_what_is_at_risk():
     ],
 )
 def test_a_call_is_at_a_point_that_lists_less(point, matches):
-    assert Call("sync", "db", "sync db; unsynced: new data of a, removing b").is_at(point) == matches
-
-
-def test_an_outage_tells_which_names_ext4_would_have_kept():
-    outcomes = set()
-    for seed in range(30):
-        volume = Volume(MemoryStore())
-        file = volume.create(ROOT, b"synced", Node(stat.S_IFREG))
-        volume.write(file, 0, b"data")
-        volume.sync_file(file)
-        volume.create(ROOT, b"later", Node(stat.S_IFREG))
-        outage = volume.lose_power(Random(seed))
-        outcomes.add((len(outage.names), *outage.kept_by_ext4))
-    assert outcomes == {(0,), (1,), (2, "creating synced")}
+    assert sent("sync db; unsynced: new data of a, removing b").is_at(sent(point)) == matches
 
 
 @pytest.mark.parametrize(
@@ -75,4 +68,4 @@ def test_random_names_are_left_out_and_words_stay(path, name):
 
 
 def test_a_point_that_an_earlier_release_stored_still_matches():
-    assert Call("sync", "", without_numbers("sync RocksDB/7.log")).is_at("sync RocksDB/#.log")
+    assert describe_call(Volume(MemoryStore()), "sync", "RocksDB/7.log").point.is_at(sent("sync RocksDB/#.log"))

@@ -165,24 +165,27 @@ def test_file_synced_with_its_directory_survives(seed: int, written: bytes) -> N
     assert (outage.lost_bytes, outage.names, content(disk, inode)) == (0, [], written)
 
 
-def outcomes(operations: Callable[[Volume], object], seeds: int = 40) -> set[tuple[tuple[bytes, bytes], ...]]:
+def outcomes(
+    operations: Callable[[Volume], object], seeds: int = 40, strict: bool = False
+) -> set[tuple[tuple[bytes, bytes], ...]]:
     """Returns the trees of names and contents that power failures can leave after the given operations."""
     found = set()
     for seed in range(seeds):
         disk = volume()
         operations(disk)
-        disk.lose_power(Random(seed))
+        disk.lose_power(Random(seed), strict=strict)
         found.add(tuple((name, content(disk, inode)) for name, inode in disk.entries(ROOT)))
     return found
 
 
-def test_synced_file_in_an_unsynced_directory_may_vanish() -> None:
+def test_synced_file_in_an_unsynced_directory_may_vanish_only_under_posix() -> None:
     def create(disk: Volume) -> None:
         inode = make(disk, b"a")
         disk.write(inode, 0, b"x")
         disk.sync_file(inode)
 
-    assert outcomes(create) == {(), ((b"a", b"x"),)}
+    assert outcomes(create, strict=True) == {(), ((b"a", b"x"),)}
+    assert outcomes(create) == {((b"a", b"x"),)}
 
 
 def test_rename_is_atomic() -> None:

@@ -16,7 +16,6 @@ from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.harness.run.driver.final_restart import restart_all
 from raftstorm.harness.systems.custom.session import error_text
-from raftstorm.node_image.disk.control import _most_telling
 from raftstorm.results.analysis.cause.damaged_files import NAMED, Damage
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import with_causes
@@ -205,8 +204,12 @@ def test_of_several_power_failures_the_one_whose_file_the_error_names_is_blamed(
 
 
 def test_a_crash_mentions_a_lost_name_and_reads_a_shortened_json_line():
-    purged = [f"removing data/snap/{number}.snap" for number in range(30)]
-    names = _most_telling(["creating data/wal/.touch", "removing data/wal/.touch", *purged, "creating data/x.snap"])
+    names = [
+        "creating data/x.snap",
+        "creating data/wal/.touch",
+        "removing data/wal/.touch",
+        "removing data/snap/1.snap",
+    ]
     events = fault("power", 5000, 8000, targets=["n1"])
     events[1] = msgspec.structs.replace(events[1], evidence={"n1": {"names": names, "names_kept_by_ext4": names}})
     verdict, _ = crashed(['{"level":"fatal","msg":"bad wal","error":"gap","stacktrace":"main.re'], events=events)

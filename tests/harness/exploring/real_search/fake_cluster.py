@@ -2,6 +2,7 @@
 
 from collections import Counter, defaultdict
 
+from raftstorm.checkers.crash_points import read_crash_point
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.exploring.real_search.reach import (
     CATCH_UP,
@@ -14,7 +15,7 @@ from raftstorm.harness.exploring.real_search.reach import (
 )
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
 from raftstorm.harness.nemesis.commands import Begin
-from raftstorm.node_image.disk.crash_points import Call
+from raftstorm.node_image.disk.crash_points import Point
 
 EVENTS = {
     STEADY: ["disk sync wal", "disk write wal"],
@@ -30,7 +31,8 @@ OVERHEAD_S = 8
 def matches(step, event):
     if "points" not in step:
         return step["on"] == event
-    return event.startswith("disk ") and Call("", "", event.removeprefix("disk ")).is_at(step["points"][0])
+    point = read_crash_point(event.removeprefix("disk "))
+    return event.startswith("disk ") and Point.is_at(point, read_crash_point(step["points"][0]))
 
 
 class FakeRun:
