@@ -121,7 +121,7 @@ class Silences:
     def _observe_completion(self, event: Event, sent_ns: int) -> None:
         code = (event.error or "").partition(":")[0]
         is_served = event.type is EventType.OK or code in REJECTIONS
-        if code == _CLIENT_BUG:
+        if code == _CLIENT_BUG or (event.f == "drain" and not is_served):  # a long queue may outlast any timeout
             return
         self._note(CLUSTER, is_served, event, sent_ns)
         if event.node is None or event.node not in self._nodes:

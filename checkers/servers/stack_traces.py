@@ -45,6 +45,9 @@ _SEVERE: Final = re.compile(
 _VARIABLE: Final = re.compile(r"(?<![\w.])/[\w./-]+|'[^'\s]*'|(?:\b[a-f]{8,}\b|\w*\d\w*)(?:[-+:., ]+\w*\d\w*)*")
 """Absolute paths, quoted names, and runs of numbers, addresses and ids."""
 MAX_QUOTED_CHARACTERS: Final = 500
+MAX_TITLE_CHARACTERS: Final = 100
+MIN_CLAUSE_WORDS: Final = 4
+_CLAUSE_END: Final = re.compile(r"[:;.!] ")
 MAX_FRAMES: Final = 4
 MAX_NATIVE_FRAMES: Final = 10
 """Frames further down are those of the thread's start."""
@@ -122,6 +125,18 @@ def _without_cut_field(line: str) -> str:
     if line.startswith("{") and not line.rstrip().endswith("}"):
         return line.rpartition(',"')[0] + "}"
     return line
+
+
+def short_error(error: str) -> str:
+    """Cuts a long message after its first clause that says something, which drops advice and dumps of data."""
+    if len(error) <= MAX_TITLE_CHARACTERS:
+        return error
+    begin = 0
+    for boundary in _CLAUSE_END.finditer(error):
+        if len(error[begin : boundary.start()].split()) >= MIN_CLAUSE_WORDS:
+            return error[: boundary.start()]
+        begin = boundary.end()
+    return error
 
 
 def bounded(line: str) -> str:

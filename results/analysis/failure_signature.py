@@ -7,6 +7,7 @@ or time, so it can be compared across runs. A `FailureGroup` holds all symptoms 
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -15,7 +16,9 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.raft_invariants import invariant_title
+from raftstorm.checkers.servers.stack_traces import short_error
 from raftstorm.results.analysis.cause.direct_violations import (
+    CANNOT_RESTART,
     CRASH,
     INDEX_CHECKERS,
     NODE_FAILED,
@@ -34,6 +37,9 @@ from raftstorm.results.storage.untrusted_values import listing, mapping, plain, 
 SMALL_QUORUM: Final = "committed-by-a-quorum"
 MISCOUNTS: Final = ("leaders-count-what-is-durable", "only-voters-count")
 """A quorum that is simply too small looks like one of these miscounts in some runs, but not the other way round."""
+_EARLIER_EXIT_SITE: Final = re.compile(r"exited with code [1-9]\d*")
+"""Earlier releases gave this site to crashes whose error they did not recognize."""
+_TRAILING_VARIABLE: Final = re.compile(r" \S*#\S*$")
 
 
 class Failure(msgspec.Struct, frozen=True, order=True):
@@ -51,6 +57,11 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     """Derived: the violated invariant, or else the workload and the kind. Titles may change, but ids do not."""
     site: str = ""
     """The error and the location of a crash. Earlier releases stored none, and such a crash matches any other."""
+    cannot_restart: bool = False
+    """True if the crash kept its server from ever starting again. It does not tell two failures apart."""
+    trigger: str = ""
+    """Tells apart two findings of a search that have the same symptom, such as "failover". Without one, a failure
+    matches both."""
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "id", self.rule or ":".join(filter(None, (self.workload, self.kind))))
@@ -58,13 +69,15 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     def may_be(self, other: Failure) -> bool:
         """Compares two signatures, treating an unknown root cause as compatible with any other."""
         same_symptom = msgspec.structs.astuple(self)[:4] == msgspec.structs.astuple(other)[:4]
-        return same_symptom and _agree(self.rule, other.rule) and _agree(self.site, other.site)
+        return same_symptom and _agree(self.rule, other.rule) and self._details_agree(other)
 
     def has_name_of(self, other: Failure) -> bool:
-        """Compares `name_key`, treating an unknown crash site as compatible with any other."""
-        if self.rule and (self.system, self.rule) == (other.system, other.rule):
-            return _agree(self.site, other.site)
-        return self.name_key == other.name_key
+        """Compares `name_key`, treating an unknown crash site or trigger as compatible with any other."""
+        return self._name == other._name and self._details_agree(other)
+
+    def _details_agree(self, other: Failure) -> bool:
+        sites = ("" if _EARLIER_EXIT_SITE.fullmatch(each.site) else each.site for each in (self, other))
+        return _agree(*sites) and _agree(self.trigger, other.trigger)
 
     def is_related(self, other: Failure) -> bool:
         """Returns True if one bug commonly has both symptoms, such as a counter that is too high and one too low."""
@@ -76,8 +89,10 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     @property
     def name_key(self) -> tuple[str, ...]:
         """The root cause, or else the kind of anomaly, regardless of the checker."""
-        if self.site:
-            return self.system, self.rule, self.site
+        return (*self._name, *filter(None, (self.site, self.trigger)))
+
+    @property
+    def _name(self) -> tuple[str, ...]:
         return (self.system, self.rule) if self.rule else (self.system, self.workload, self.kind)
 
     @property
@@ -162,11 +177,15 @@ class FailureGroup:
 
 
 def failure_title(signature: Failure) -> str:
-    """Returns a short name such as `stale read` or `"Vote persistence" violated`."""
+    """Returns a short name such as `stale read`, `"Vote persistence" violated` or `cannot restart: bad checksum`."""
+    trigger = f" ({plain(signature.trigger, 80)})" if signature.trigger else ""
+    if signature.site:
+        site = plain(signature.site, 400)
+        error = site if (short := short_error(site)) == site else _TRAILING_VARIABLE.sub("", short)
+        return f"{'cannot restart' if signature.cannot_restart else 'crash'}{trigger}: {error}"
     if signature.rule:
-        site = f": {plain(signature.site, 400)}" if signature.site else ""
-        return f'"{plain(invariant_title(signature.rule), 200)}" violated{site}'
-    return plain(signature.kind, 60).replace("-", " ")
+        return f'"{plain(invariant_title(signature.rule), 200)}" violated{trigger}'
+    return plain(signature.kind, 60).replace("-", " ") + trigger
 
 
 def failure(system: str, anomaly: StoredAnomaly, rule: str = "") -> Failure:
@@ -347,8 +366,9 @@ def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anom
         anomaly, cause = verdict.anomalies[index], explained.get(index)
         rule, explanation = ("", "") if cause is None else (cause.rule, _explanation(cause, index))
         signature = failure(system, anomaly, rule)
-        if rule == CRASH and index in sites:
-            signature = msgspec.structs.replace(signature, site=sites[index])
+        if cause is not None and rule == CRASH and index in sites:
+            cannot_restart = cause.circumstance == CANNOT_RESTART
+            signature = msgspec.structs.replace(signature, site=sites[index], cannot_restart=cannot_restart)
         returned = "returned_ns" in anomaly.details and not signature.rule
         events = cause.events if cause and explanation else ()
         observed = ObservedFailure(

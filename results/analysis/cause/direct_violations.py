@@ -15,6 +15,8 @@ SIMULATION: Final = "simulation"
 """The name of the checker that reports the simulator's findings."""
 CRASH: Final = "nodes-keep-running"
 NODE_FAILED: Final = "node-failed"
+CANNOT_RESTART: Final = "cannot-restart"
+"""The circumstance of a crash that recurred at every start."""
 PROBING: Final = "probing"
 """The phase of the simulator's final checks."""
 ROUNDING_NS: Final = 1_000_000
