@@ -1,4 +1,4 @@
-"""The faulty disk and real ext4 behind one interface, each mounted in a private namespace."""
+"""The faulty disk and real ext4 and XFS behind one interface, each mounted in a private namespace."""
 
 from __future__ import annotations
 
@@ -77,13 +77,15 @@ class FaultyDisk(Mounted):
 class Ext4(Mounted):
     """An image on a small tmpfs. A write fails where the image has a hole while the tmpfs is full."""
 
+    program = "mkfs.ext4"
+    preparation = (
+        "mount -t tmpfs -o size=34M,huge=never none store && truncate -s 32M store/image"
+        " && mkfs.ext4 -q -b4096 -Elazy_itable_init=0 store/image && fallocate -l 32M store/image"
+    )
+
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
-        self._run(
-            "mount -t tmpfs -o size=34M,huge=never none store && truncate -s 32M store/image"
-            " && mkfs.ext4 -q -b4096 -Elazy_itable_init=0 store/image && fallocate -l 32M store/image"
-            " && mount -o loop store/image mount"
-        )
+        self._run(f"{self.preparation} && mount -o loop store/image mount")
 
     def _run(self, script: str) -> None:
         subprocess.run([*self.enter, "sh", "-c", script], check=True)
@@ -105,6 +107,13 @@ class Ext4(Mounted):
         logical, physical = struct.unpack_from("QQ", extents, 32)
         self._run(f"fallocate --punch-hole -o {physical + offset - logical} -l {PAGE} store/image")
         return filled(self.root.parent / "store")
+
+
+class Xfs(Ext4):
+    """It is too large to be filled, and serves only for power failures."""
+
+    program = "mkfs.xfs"
+    preparation = "mount -t tmpfs none store && truncate -s 300M store/image && mkfs.xfs -q store/image"
 
 
 @contextmanager

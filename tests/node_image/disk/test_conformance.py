@@ -1,4 +1,6 @@
-"""The faulty disk keeps what Linux keeps, and fails as Linux fails. The slow runs on ext4 prove the expectations."""
+"""The faulty disk keeps what Linux keeps, and fails as Linux fails.
+
+The slow runs on ext4 and XFS prove the expectations."""
 
 from __future__ import annotations
 
@@ -9,6 +11,7 @@ import os
 import shutil
 import subprocess
 import sys
+import time
 from contextlib import closing
 
 import pytest
@@ -16,7 +19,7 @@ import pytest
 from raftstorm.harness.backends.local.faulty_disk import unavailable_reason
 from raftstorm.node_image.runtime.files import Files
 from tests.node_image.disk import writers
-from tests.node_image.disk.mounted import PAGE, Ext4, FaultyDisk
+from tests.node_image.disk.mounted import PAGE, Ext4, FaultyDisk, Xfs
 from tests.node_image.disk.writers import DATA, libc
 
 pytestmark = [
@@ -28,10 +31,15 @@ KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE = 1, 2, 16
 CURRENT_DIRECTORY, NOREPLACE, EXCHANGE = -100, 1, 2
 
 
-@pytest.fixture(params=[FaultyDisk, pytest.param(Ext4, marks=pytest.mark.slow)])
+EXT4, XFS = (pytest.param(each, marks=pytest.mark.slow) for each in (Ext4, Xfs))
+
+
+@pytest.fixture(params=[FaultyDisk, EXT4])
 def disk(request, tmp_path):
-    if request.param is Ext4 and not (shutil.which("mkfs.ext4") and os.path.exists("/dev/loop-control")):
-        pytest.skip("ext4 needs mkfs.ext4 and loop devices")
+    if request.param is not FaultyDisk and not (
+        shutil.which(request.param.program) and os.path.exists("/dev/loop-control")
+    ):
+        pytest.skip(f"this needs {request.param.program} and loop devices")
     with closing(request.param(tmp_path)) as mounted:
         yield mounted
 
@@ -72,6 +80,109 @@ def test_a_power_failure_keeps_only_synced_writes_and_leaves_no_error(disk, writ
     for path in paths:
         sync(path)
     assert all(path.read_bytes() == DATA for path in paths) == (writer in writers.DURABLE)
+
+
+def change(path, offset, then=os.fdatasync, flags=0):
+    file = os.open(path, os.O_CREAT | os.O_WRONLY | flags)
+    os.pwrite(file, DATA, offset)
+    then(file)
+    os.close(file)
+
+
+def unsynced(file):
+    pass
+
+
+def overwrite_later(then, flags=0):
+    """Linux leaves a file's metadata alone if a write comes within the same tick of the clock."""
+    return lambda: (time.sleep(0.02), change("log", 0, then, flags))
+
+
+def move(old="old"):
+    os.rename(old, "new")
+
+
+ALWAYS_KEPT = {
+    "create, fsync": [lambda: change("new", 0, os.fsync)],
+    "create, fdatasync": [lambda: change("new", 0)],
+    "mkdir, create in it, fsync": [lambda: os.mkdir("new"), lambda: change("new/file", 0, os.fsync)],
+    "mkdir, fsync of it": [lambda: os.mkdir("new"), lambda: sync("new")],
+    "rename, fsync of that file": [move, lambda: sync("new")],
+    "rename, append, fdatasync": [move, lambda: change("log", PAGE)],
+    "rename, overwrite, fsync": [move, overwrite_later(os.fsync)],
+    "rename, overwrite with O_SYNC": [move, overwrite_later(unsynced, os.O_SYNC)],
+    "rename, first write to a reserved block, fdatasync": [move, lambda: change("reserved", 0)],
+    "rename, chmod, fsync": [move, lambda: os.chmod("log", 0o600), lambda: sync("log")],
+}
+MAY_BE_LOST = {
+    "create": [lambda: change("new", 0, unsynced)],
+    "rename": [move],
+    "create, fsync, rename": [lambda: change("tmp", 0, os.fsync), lambda: move("tmp")],
+    "rename, fsync of an unchanged file": [move, lambda: sync("log")],
+    "rename, overwrite, fdatasync": [move, overwrite_later(os.fdatasync)],
+    "overwrite, another file's commit, rename, fsync": [
+        overwrite_later(unsynced),
+        lambda: change("tmp", 0),
+        move,
+        lambda: sync("log"),
+    ],
+}
+
+
+def after_power_failures(disk, monkeypatch, name, calls):
+    """Yields a directory after each of several power failures that follow the calls in it."""
+    for attempt in range(8 if isinstance(disk, FaultyDisk) else 2):
+        directory = disk.root / f"{name} {attempt}"
+        directory.mkdir()
+        with monkeypatch.context() as patch, subprocess.Popen(["sleep", "600"], start_new_session=True) as server:
+            patch.chdir(directory)
+            for each in ("old", "log"):
+                change(each, 0, os.fsync)
+            with open("reserved", "wb") as file:
+                os.posix_fallocate(file.fileno(), 0, 4 * PAGE)
+                os.fsync(file)
+            sync(".")
+            for call in calls:
+                call()
+            patch.undo()
+            disk.lose_power(server)
+        yield directory
+
+
+@pytest.mark.parametrize("disk", [FaultyDisk, EXT4, XFS], indirect=True)
+def test_a_sync_that_stores_metadata_keeps_all_earlier_names(disk, monkeypatch):
+    always_kept = {
+        name
+        for name, calls in (ALWAYS_KEPT | MAY_BE_LOST).items()
+        if all((each / "new").exists() for each in after_power_failures(disk, monkeypatch, name, calls))
+    }
+    assert always_kept == set(ALWAYS_KEPT)
+
+
+@pytest.mark.parametrize("disk", [FaultyDisk, EXT4, XFS], indirect=True)
+def test_a_sync_that_stores_metadata_keeps_the_truncation_of_another_file(disk, monkeypatch):
+    calls = [lambda: os.truncate("old", 0), lambda: change("log", PAGE)]
+    assert {(each / "old").stat().st_size for each in after_power_failures(disk, monkeypatch, "truncate", calls)} == {0}
+
+
+def test_a_file_has_no_extended_attributes(disk):
+    path = durable(disk, "file")
+    assert os.listxattr(path) == []
+    for call in (os.getxattr, os.removexattr):
+        with pytest.raises(OSError, match="No data"):
+            call(path, "user.name")
+
+
+def test_a_file_may_be_sparse_but_not_endless(disk):
+    with open(durable(disk, "file", b""), "r+b", buffering=0) as file:
+        os.pwrite(file.fileno(), DATA, 1 << 40)
+        with pytest.raises(OSError, match="too large"):
+            os.pwrite(file.fileno(), DATA, 1 << 50)
+        os.fsync(file)
+        assert (os.pread(file.fileno(), 2 * PAGE, (1 << 40) - PAGE), os.fstat(file.fileno()).st_blocks) == (
+            ZEROS + DATA,
+            8,
+        )
 
 
 def test_no_stale_size_is_cached_after_a_power_failure(disk):

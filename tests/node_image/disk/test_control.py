@@ -1,0 +1,388 @@
+"""Commands and FUSE handlers together, without a mount."""
+
+import errno
+import os
+import stat
+import time
+from types import SimpleNamespace
+
+import pytest
+
+from raftstorm.node_image.disk import event_loop, filesystem, fuse, held_calls
+from raftstorm.node_image.disk.control import Control
+from raftstorm.node_image.disk.event_loop import EventLoop
+from raftstorm.node_image.disk.filesystem import PROBE, PROBE_NAME, FileSystem
+from raftstorm.node_image.disk.volume import ROOT, Volume
+from tests.node_image.disk.memory_store import MemoryStore
+
+WAITING, SERVER, ENDED_SERVER = "waiting", 17, 18
+FILE = stat.S_IFREG | 0o644
+
+
+class Disk:
+    """It has a clock of its own, and one open, durable file, "log"."""
+
+    def __init__(self, monkeypatch, tmp_path):
+        self.now, self.killed, self.stop_file = 0.0, [], tmp_path / "stop"
+        for module in (event_loop, filesystem, held_calls):
+            monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.now, time_ns=time.time_ns))
+        monkeypatch.setattr(filesystem, "kill_server", self._kill)
+        self.loop, self.files = EventLoop(), FileSystem(Volume(MemoryStore()), str(tmp_path))
+        self.volume, self.control = self.files.volume, Control(self.loop, self.files)
+        self.log, self.handle = self.create(b"log")
+        self.write(b"old")
+        self.sync()
+        self.call("fsyncdir", ROOT)
+
+    def _kill(self, pid):
+        if pid == ENDED_SERVER:
+            raise ProcessLookupError
+        self.killed.append(pid)
+
+    def start(self, coroutine):
+        """Returns an object whose `result` becomes the response, or the name of the error."""
+        outcome = SimpleNamespace(result=WAITING)
+
+        async def run():
+            try:
+                outcome.result = await coroutine
+            except (OSError, ValueError) as error:
+                outcome.result = errno.errorcode.get(getattr(error, "errno", None), type(error).__name__)
+
+        self.loop.start(run())
+        self.loop._resume_tasks()
+        return outcome
+
+    def wait(self, seconds):
+        for _ in range(round(seconds * 4)):
+            self.now += 0.25
+            self.loop._resume_tasks()
+
+    def call(self, name, *arguments):
+        return self.start(getattr(self.files, name)(*arguments))
+
+    def do(self, do, **fields):
+        return self.start(self.control._execute({"do": do, **fields}))
+
+    def open(self, inode):
+        return fuse.OPENED.unpack(self.call("open", inode).result)[0]
+
+    def create(self, name):
+        self.call("mknod", ROOT, FILE, name, 0, 0)
+        return self.volume.lookup(ROOT, name), self.open(self.volume.lookup(ROOT, name))
+
+    def write(self, data, offset=0, origin=0, flags=0):
+        return self.call("write", self.log, self.handle, offset, origin, flags, data)
+
+    def sync(self):
+        return self.call("fsync", self.log, self.handle, 0)
+
+    def cut(self, **fields):
+        return self.do("cut", **{"pid": SERVER, "seed": 1, "after": None, "tear": False, "within_s": 2, **fields})
+
+    def watch(self, **fields):
+        defaults = {"call": None, "path": None, "among": [], "not_among": [], "skip": 0, "hold": True, "within_s": 60}
+        return self.do("watch", **{**defaults, "stop_file": str(self.stop_file), "pid_file": "none", **fields})
+
+    @property
+    def stored(self):
+        return self.volume.store.files[self.log]
+
+
+@pytest.fixture
+def disk(monkeypatch, tmp_path):
+    disk = Disk(monkeypatch, tmp_path)
+    yield disk
+    for task in disk.loop._waiting:
+        task.close()
+
+
+def test_without_power_every_call_fails_and_old_handles_stay_dead(disk):
+    disk.write(b"new")
+    outage = disk.cut().result
+    assert outage["lost_bytes"] + outage["kept_bytes"] == 3
+    assert (outage["semantics"], "at_work" in outage, disk.killed) == ("linux", False, [SERVER])
+    assert disk.call("mknod", ROOT, FILE, b"a", 0, 0).result == "EIO"
+    assert disk.call("write", PROBE, 0, 0, 0, 0, b"x").result == "EIO"
+    assert disk.do("set").result["off"]
+    assert disk.do("status").result["off"]
+    assert not disk.do("power").result["off"]
+    calls = [disk.write(b"x"), disk.sync(), disk.call("read", disk.log, disk.handle, 0, 3)]
+    assert [each.result for each in (*calls, disk.call("fallocate", disk.log, disk.handle, 0, 1, 0))] == ["EIO"] * 4
+    disk.write(b"x", origin=fuse.WRITE_FROM_CACHE)
+    assert not disk.volume.is_dirty(disk.log)
+
+
+def test_a_strict_cut_reports_records_and_leaves_out_removed_files_first(disk):
+    for number in range(300):
+        disk.create(b"%d" % number)
+        disk.call("unlink", ROOT, b"%d" % number)
+    disk.call("rename", ROOT, ROOT, b"log", b"new")
+    disk.sync()
+    outage = disk.cut(strict=True).result
+    assert (outage["semantics"], len(outage["lost_names"])) == ("posix", 20)
+    assert outage["lost_names"][0] == {"kind": "renaming", "path": "new", "source": "log"}
+    assert outage["lost_only_under_posix"] == outage["lost_names"]
+
+
+def test_a_deferred_cut_counts_calls(disk):
+    cut = disk.cut(after=2)
+    assert [disk.write(b"x").result == "EIO" for _ in range(3)] == [False, False, True]
+    assert (cut.result["at_work"], disk.killed) == (True, [SERVER])
+
+
+def test_a_deferred_cut_comes_anyway(disk):
+    cut = disk.cut(after=2)
+    disk.wait(2)
+    assert (cut.result["at_work"], disk.killed, disk.files.trigger) == (False, [SERVER], None)
+
+
+def test_a_torn_cut_waits_for_a_sync_that_can_be_torn(disk):
+    cut = disk.cut(tear=True)
+    disk.sync()
+    disk.write(b"x" * 100, 3)
+    disk.write(b"x" * 100, 103)
+    assert cut.result == WAITING
+    assert disk.sync().result == "EIO"
+    assert 103 < len(disk.stored) < 203
+
+
+@pytest.mark.parametrize("cancel", [lambda disk: disk.do("power"), lambda disk: disk.cut(after=9)])
+def test_a_deferred_cut_can_be_cancelled(disk, cancel):
+    cut = disk.cut(after=0)
+    cancel(disk)
+    assert (cut.result, disk.write(b"x").result, disk.killed) == ("ValueError", fuse.WRITTEN.pack(1), [])
+
+
+@pytest.mark.parametrize("wait_s", [0, 2])
+def test_a_deferred_cut_of_a_server_that_has_ended_fails_no_call(disk, wait_s):
+    cut = disk.cut(after=0, pid=ENDED_SERVER)
+    disk.wait(wait_s)
+    assert disk.write(b"x").result == fuse.WRITTEN.pack(1)
+    assert (cut.result, disk.files.trigger) == ("ProcessLookupError" if wait_s else "ValueError", None)
+
+
+def test_a_held_call_stops_a_sync_that_is_already_in_its_delay(disk):
+    disk.do("begin", sync_delay_s=0.5)
+    disk.write(b"new")
+    sync, watch = disk.sync(), disk.watch(call="create")
+    create, probe = disk.call("mknod", ROOT, FILE, b"a", 0, 0), disk.call("fsync", PROBE, disk.open(PROBE), 0)
+    disk.wait(2)
+    assert (sync.result, create.result, probe.result, disk.stored) == (WAITING, WAITING, None, b"old")
+    assert watch.result == {
+        "call": "create",
+        "path": "a",
+        "crash_point": {"call": "create", "path": "a", "unsynced": []},
+    }
+    disk.stop_file.touch()
+    disk.wait(0.25)
+    assert (sync.result, disk.stored) == (None, b"new")
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_calls_that_wait_during_a_power_failure_fail(disk, is_restored):
+    disk.do("set", sync_s=1)
+    calls = [disk.sync()]
+    disk.watch()
+    calls += [disk.call("mknod", ROOT, FILE, name, 0, 0) for name in (b"a", b"b")]
+    disk.files.lose_power(SERVER, disk.files._rng, tear=False, strict=False)
+    disk.files.faults.off = not is_restored
+    disk.wait(2)
+    assert [each.result for each in calls] == ["EIO"] * 3
+
+
+def test_a_cut_names_the_held_call(disk):
+    disk.watch()
+    disk.write(b"x")
+    assert disk.cut().result["crash_point"] == {"call": "write", "path": "log", "unsynced": []}
+
+
+def test_a_call_is_not_held_forever(disk):
+    disk.watch()
+    write = disk.write(b"x")
+    disk.wait(held_calls.MAX_HOLD_S + 1)
+    assert write.result != WAITING
+
+
+@pytest.mark.parametrize(
+    ("fields", "found"),
+    [
+        ({}, "write log"),
+        ({"call": "sync"}, "sync log"),
+        ({"skip": 2}, "create d"),
+        ({"path": "d"}, "create d"),
+        ({"path": "f?"}, "create d/f1"),
+        ({"among": [{"call": "create", "path": "d/f7"}]}, "create d/f1"),
+        ({"among": [{"unsynced": [{"kind": "creating", "path": "d"}]}]}, "create d/f1"),
+        ({"not_among": [{"call": "write", "path": "log"}]}, "sync log"),
+        ({"call": "remove"}, ""),
+    ],
+)
+def test_which_call_a_watch_finds(disk, fields, found):
+    watch = disk.watch(hold=False, within_s=1, **fields)
+    disk.write(b"x")
+    disk.sync()
+    disk.call("mkdir", ROOT, 0o755, b"d", 0, 0)
+    disk.call("mknod", disk.volume.lookup(ROOT, b"d"), FILE, b"f1", 0, 0)
+    disk.wait(1.25)
+    assert " ".join(list(watch.result.values())[:2]) == found
+    assert not disk.files.calls.is_armed
+
+
+def test_a_stopped_watch_finds_nothing(disk):
+    watch = disk.watch()
+    disk.stop_file.touch()
+    assert disk.write(b"x").result != WAITING
+    disk.wait(0.25)
+    assert watch.result == {}
+
+
+@pytest.mark.parametrize("is_held", [False, True])
+@pytest.mark.parametrize(("outcome", "result"), [("eio", "EIO"), ("enospc", "ENOSPC"), ("stall", WAITING)])
+def test_one_call_is_disturbed(disk, outcome, result, is_held):
+    if is_held:
+        disk.watch()
+        write, disturbed = disk.write(b"x"), disk.do("disturb", outcome=outcome, within_s=1)
+    else:
+        disturbed, write = disk.do("disturb", outcome=outcome, within_s=1), disk.write(b"x")
+    assert (write.result, disturbed.result["call"], disk.sync().result) == (result, "write", None)
+    assert disk.do("set").result["stalled"] == (outcome == "stall")
+    assert (write.result != WAITING, disk.do("status").result["stalled"]) == (True, 0)
+
+
+def test_a_stalled_call_does_not_pass_a_held_one(disk):
+    disk.do("disturb", outcome="stall", within_s=1)
+    write = disk.write(b"x")
+    disk.watch()
+    disk.sync()
+    disk.do("set")
+    assert write.result == WAITING
+
+
+def test_invalid_commands_are_refused(disk):
+    assert [disk.do("explode").result, disk.do("disturb", outcome="melt", within_s=1).result] == ["ValueError"] * 2
+
+
+@pytest.mark.parametrize(
+    ("fault", "results"),
+    [
+        ("no_space", [None, "ENOSPC", "ENOSPC", "ENOSPC", None, None, None, "ENOSPC", None]),
+        ("write_fails", ["EIO", "EIO", "EIO", "EIO", "EIO", None, None, "EIO", None]),
+        ("sync_fails", [None, None, None, None, None, "EIO", None, None, "EIO"]),
+        ("read_fails", [None, None, None, None, None, None, "EIO", None, None]),
+    ],
+)
+def test_which_calls_a_fault_fails(disk, fault, results):
+    disk.do("set", **{fault: True})
+    calls = [
+        disk.write(b"x"),
+        disk.write(b"x", 4096),
+        disk.call("mknod", ROOT, FILE, b"a", 0, 0),
+        disk.call("fallocate", disk.log, disk.handle, 8192, 1, 0),
+        disk.call("fallocate", disk.log, disk.handle, 20000, 1, filesystem.PUNCH_HOLE | filesystem.KEEP_SIZE),
+        disk.call("fsyncdir", ROOT),
+        disk.call("read", disk.log, disk.handle, 0, 1),
+        disk.call("write", PROBE, 0, 0, 0, 0, b"x"),
+        disk.call("fsync", PROBE, disk.open(PROBE), 0),
+    ]
+    assert [each.result if isinstance(each.result, str) else None for each in calls] == results
+
+
+def test_a_failed_write_of_a_mapping_is_reported_once_by_a_later_descriptor(disk):
+    disk.do("set", write_fails=True)
+    assert disk.write(b"new", origin=fuse.WRITE_FROM_CACHE).result == fuse.WRITTEN.pack(3)
+    disk.do("set")
+    results = [disk.call("fsync", disk.log, disk.open(disk.log), 0).result for _ in range(2)]
+    assert (results, disk.stored) == (["EIO", None], b"old")
+
+
+def test_syncs_are_delayed_and_counted(disk):
+    disk.do("begin", sync_delay_s=1)
+    assert disk.sync().result is None, "a file without changes takes no time"
+    disk.do("set", sync_s=2)
+    disk.write(b"new")
+    sync = disk.sync()
+    disk.wait(2)
+    assert sync.result == WAITING
+    disk.wait(2)
+    status = disk.do("set", sync_fails=True).result
+    assert (status["syncs"], status["syncs_failed"], 2 < status["slowest_sync_s"] < 4) == (1, 0, True)
+    disk.sync()
+    assert disk.do("status").result["syncs_failed"] == 1
+    assert [
+        (each["point"]["call"], each["count"], len(each["ages_s"])) for each in disk.do("points").result["points"]
+    ] == [
+        ("sync", 3, 3),
+        ("write", 1, 1),
+    ]
+
+
+@pytest.mark.parametrize(
+    "block",
+    [
+        None,
+        lambda disk: disk.do("set", sync_fails=True),
+        lambda disk: disk.do("set", write_fails=True),
+        lambda disk: (disk.watch(), disk.sync()),
+        lambda disk: (disk.do("disturb", outcome="stall", within_s=1), disk.sync()),
+    ],
+)
+def test_old_changes_are_written_back_unless_the_disk_is_blocked(disk, block):
+    disk.write(b"new")
+    disk.start(disk.files.write_back_forever())
+    disk.wait(filesystem.WRITE_BACK_AGE_S - 2)
+    assert disk.stored == b"old"
+    if block:
+        block(disk)
+    disk.wait(4)
+    assert disk.stored == (b"old" if block else b"new")
+
+
+def test_damage_is_listed_and_repaired(disk):
+    assert disk.do("files").result == {"files": [["log", 3, 0]]}
+    for byte in (0, 1):
+        disk.do("damage", path="log", byte=byte, bit=0)
+    assert (disk.stored, disk.do("status").result["damaged"]) == (b"nmd", ["log", "log"])
+    assert (disk.do("repair").result, disk.stored) == ({"repaired": ["log", "log"]}, b"old")
+
+
+def test_names_and_attributes(disk):
+    disk.call("mkdir", ROOT, stat.S_ISGID | 0o755, b"d", 1, 2)
+    folder = disk.volume.lookup(ROOT, b"d")
+    disk.call("mkdir", folder, 0o700, b"e", 3, 4)
+    inner = disk.volume.node(disk.volume.lookup(folder, b"e"))
+    assert (inner.mode, inner.uid, inner.gid) == (stat.S_IFDIR | stat.S_ISGID | 0o700, 3, 2)
+    calls = [
+        disk.call("mknod", ROOT, stat.S_IFCHR, b"c", 0, 0),
+        disk.call("mknod", ROOT, stat.S_IFBLK, b"b", 0, 0),
+        disk.call("link", ROOT, folder, b"other"),
+        disk.call("link", ROOT, disk.log, b"d"),
+        disk.call("mknod", disk.log, FILE, b"a", 0, 0),
+        disk.call("unlink", ROOT, b"d"),
+        disk.call("rmdir", ROOT, b"log"),
+        disk.call("rename", ROOT, ROOT, b"log", b"d"),
+        disk.call("rename", folder, ROOT, b"e", b"d"),
+        disk.call("rename2", ROOT, ROOT, 4, b"log", b"a"),
+        disk.call("tmpfile", ROOT),
+        disk.call("setxattr", ROOT, b"system.acl"),
+        disk.call("rmdir", folder, b"e"),
+        disk.call("lookup", folder, b"e"),
+    ]
+    unsupported = errno.errorcode[errno.EOPNOTSUPP]
+    expected = ["EPERM"] * 3 + ["EEXIST", "ENOTDIR", "EISDIR", "ENOTDIR", "EISDIR", "ENOTEMPTY"]
+    assert [each.result for each in calls] == [*expected, *[unsupported] * 3, None, "ENOENT"]
+    assert list(disk.files.unsupported) == ["RENAME_WHITEOUT", "O_TMPFILE"]
+    assert disk.call("lookup", ROOT, PROBE_NAME).result[:8] == PROBE.to_bytes(8, "little")
+
+
+def test_a_removed_file_is_freed_when_its_handle_is_released(disk):
+    disk.call("unlink", ROOT, b"log")
+    disk.call("fsyncdir", ROOT)
+    assert disk.stored == b"old"
+    disk.call("release", disk.log, disk.handle)
+    assert disk.volume.store.files == {}
+
+
+def test_an_asynchronous_direct_write_syncs_itself(disk):
+    disk.write(b"new", flags=os.O_DIRECT | os.O_DSYNC)
+    assert disk.stored == b"new"
