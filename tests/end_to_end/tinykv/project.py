@@ -11,6 +11,8 @@ BUGS = {
     ),
     # The file is overwritten in place. That shows only if the server crashes while it saves a term or a vote.
     "vote-overwritten": ('replace_file(DATA / "meta", ', 'write_file(DATA / "meta", '),
+    "append-not-synced": ("os.fsync(file.fileno())", 'mode == "wb" and os.fsync(file.fileno())'),
+    "replacement-not-synced": ("os.fsync(file.fileno())", 'mode != "wb" and os.fsync(file.fileno())'),
 }
 
 

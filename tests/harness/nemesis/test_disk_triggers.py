@@ -51,5 +51,7 @@ def test_every_action_meets_the_call_that_the_step_waited_for(tmp_path):
         step = steps[action]
         assert evidence[step["fault"], "begin"][step["node"]]["point"] == step["point"]
     assert evidence[steps["stall"]["fault"], "end"]["n1"]["slowest_sync_s"] >= 0.008
+    assert evidence[steps["power"]["fault"], "begin"]["n2"]["semantics"] == "posix", "the schedule names none"
+    assert {event["value"]["semantics"] for event in faults if "steps" in event["value"]} == {"posix"}
     seen = {(each.node, each.point) for each in read_crash_points(tmp_path / "one")}
     assert {(step["node"], step["point"]) for step in fired} <= seen

@@ -44,6 +44,8 @@ class FaultyDiskMachine(Machine):
     refuses_late: bool = False
     """The server exits only after `start` has returned."""
     no_disk: bool = False
+    is_old: bool = False
+    """The disk is of a release whose power failures were all strict."""
     ignores_corruption: bool = False
     """The server starts despite corrupt files."""
 
@@ -69,8 +71,11 @@ class FaultyDiskMachine(Machine):
                 before, self.settings = self.status(), {} if self.ignores_faults else command
                 return before
             case "cut":
+                if self.is_old and "strict" in command:
+                    raise ValueError("unexpected keyword argument 'strict'")
                 self.pid, self.off = None, True
-                return {"lost_bytes": self.lost_bytes, "kept_bytes": 4, "at_work": self.in_time}
+                semantics = {} if self.is_old else {"semantics": "posix" if command.get("strict") else "linux"}
+                return {"lost_bytes": self.lost_bytes, "kept_bytes": 4, "at_work": self.in_time, **semantics}
             case "power":
                 self.off = False
             case "files":
@@ -143,6 +148,17 @@ def verified(evidence: Evidence) -> dict[str, Any]:
     return evidence.details
 
 
+@pytest.mark.parametrize(
+    ("is_old", "strict", "semantics"),
+    [(False, False, "linux"), (False, True, "posix"), (True, True, "posix"), (True, False, "posix")],
+)
+def test_the_evidence_has_the_semantics_that_the_disk_applied(is_old: bool, strict: bool, semantics: str) -> None:
+    site = FaultyDiskSite()
+    site["n1"].is_old = is_old
+    cut = do(site, lambda capability_set: power(capability_set.with_power_semantics(strict=strict)).cut(["n1"]))
+    assert verified(cut)["n1"]["semantics"] == semantics
+
+
 def test_nodes_with_plain_disks_offer_neither() -> None:
     site = FaultyDiskSite()
     capability_set = capabilities(site.world, site.nodes, site)
@@ -155,7 +171,7 @@ def test_power_is_cut_and_comes_back() -> None:
     async def work(capability_set: Capabilities) -> None:
         cut = verified(await power(capability_set).cut(["n2", "n3"], after_effects=4))
         assert "sync(2)" in cut["n2"].pop("caveat")
-        assert cut["n2"].pop("semantics") == "posix", "a disk that names none is of an earlier release"
+        assert cut["n2"].pop("semantics") == "linux"
         assert cut["n2"] == {"pid": 100, "state": "gone", "lost_bytes": 30, "kept_bytes": 4, "at_work": True}
         assert (await power(capability_set).verify_healed()).reason == "n2 has no power; n3 has no power"
         assert verified(await power(capability_set).restore(["n2", "n3"]))["n3"]["pid"] == 200

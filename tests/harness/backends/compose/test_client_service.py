@@ -104,6 +104,40 @@ def test_firewall_faults_reach_a_client_service_and_leave_no_client_waiting(tmp_
 
 @pytest.mark.slow
 @pytest.mark.docker
+@pytest.mark.parametrize(
+    ("fault", "pattern", "reason"),
+    [
+        (
+            'kind = "client-network"\nshape = "drop-responses"\nnodes = ["db"]\nprobability = 0.1',
+            "reset_forwarder",
+            "resets",
+        ),
+        ('kind = "trigger"\nsteps = [{on = "log never", do = "kill", for = 1}]', "^cat$", "copy of the log"),
+    ],
+    ids=["reset forwarder", "log mirror"],
+)
+def test_the_death_of_a_faults_helper_ends_the_run_as_unknown(
+    tmp_path, init, node_image, name, engine, fault, pattern, reason
+):
+    assert init("driver", node_image) == 0
+    (tmp_path / "long.toml").write_text(f"[[fault]]\nat = 1\nfor = 900\n{fault}\n")
+    process = start(tmp_path, "run", "raftstorm.toml", "--schedule=long.toml", "--time-limit=1000", f"--name={name}")
+    wait(lambda: lines(tmp_path / f"results/runs/{name}/history.jsonl") > 50, "50 events", process)
+    holder = engine.containers.get(f"raftstorm-{name}-db")
+
+    def find():
+        pids = holder.exec_run(["pgrep", "-f", pattern]).output.decode().split()
+        return pids if len(pids) == 1 else None  # more are the shell and the parent that start it
+
+    wait(find, "the helper", process)
+    holder.exec_run(["kill", "-KILL", *find()])
+    code, out, err = finish(process)
+    assert (code, reason in err) == (2, True), out + err
+    assert leftovers(engine, name) == []
+
+
+@pytest.mark.slow
+@pytest.mark.docker
 @pytest.mark.skipif(fuse_check.is_missing(), reason=fuse_check.MISSING)
 @pytest.mark.parametrize(
     ("removed", "reason"),

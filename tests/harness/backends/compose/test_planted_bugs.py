@@ -50,6 +50,19 @@ def test_a_trigger_follows_a_container_through_its_restarts(tmp_path, node_image
     assert (tmp_path / f"results/runs/{name}/nodes/kv2/node.log").read_text().count("started with a log") == 4
 
 
+@pytest.mark.parametrize(
+    ("bug", "failure"), [("append-not-synced", "lost|stale"), ("replacement-not-synced", "node-failed")]
+)
+def test_a_default_power_failure_finds_a_missing_sync_of_data(tmp_path, node_image, name, bug, failure):
+    write_project(tmp_path, node_image, bug)
+    fault = 'for = 0.1\nkind = "power"\nvariant = "all"\nsemantics = "linux"\nbegin_when = {writes = 20}'
+    (tmp_path / "power.toml").write_text("".join(f"[[fault]]\nat = {at}\n{fault}\n" for at in (1, 2, 3)))
+    options = ["--schedule=power.toml", "--time-limit=40", "--rate=50", f"--name={name}", "--json"]
+    code, out, err = run(tmp_path, "run", "raftstorm.toml", *options)
+    assert code == 1, out + err
+    assert any(re.match(failure, each["kind"]) for each in json.loads(out)["anomalies"]), out
+
+
 def explore(directory, monkeypatch, minutes):
     monkeypatch.setattr(processes, "DEADLINE_S", 60 * minutes + 180)
     code, out, err = run(directory, "explore", "raftstorm.toml", f"--minutes={minutes}", "--seed=1", "--json")
