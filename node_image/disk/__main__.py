@@ -23,7 +23,7 @@ def main() -> None:
     loop = EventLoop()
     Mount(loop, filesystem, str(arguments.mount))
     Control(loop, filesystem).listen(arguments.control)
-    loop.start(filesystem.write_back_forever())
+    loop.every(1, filesystem.write_back)
     loop.run()
 
 

@@ -87,7 +87,6 @@ def _punch(file: int, hole: Hole) -> None:
 
 
 def _write_all(file: int, data: bytes, offset: int) -> None:
-    left = memoryview(data)
-    while left:
-        done = os.pwrite(file, left, offset)
-        left, offset = left[done:], offset + done
+    while data:
+        done = os.pwrite(file, data, offset)
+        data, offset = data[done:], offset + done

@@ -12,8 +12,9 @@ from __future__ import annotations
 
 import re
 import time
-from collections import defaultdict, deque
+from collections import deque
 from collections.abc import Iterable
+from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
@@ -66,33 +67,45 @@ def without_numbers(text: str) -> str:
     return _LONG_WORD.sub(lambda word: word[0] if _READABLE.fullmatch(word[0]) else "#", _NUMBER.sub("#", text))
 
 
-@lru_cache(maxsize=4096)
 def _generalize(thing: Unsynced) -> Unsynced:
     return Unsynced(thing.kind, without_numbers(thing.path), without_numbers(thing.source))
 
 
 def describe_call(volume: Volume, name: str, path: str) -> Call:
     # Writes are too frequent to examine the volume for each, and a crash at the next sync can lose all that they can.
-    at_risk = () if name == WRITE else tuple(sorted(set(map(_generalize, volume.at_risk())))[:MAX_LISTED])
-    return Call(name, path, Point(name, without_numbers(path), at_risk))
+    return _describe_call(name, path, () if name == WRITE else tuple(volume.at_risk()))
+
+
+@lru_cache(maxsize=64)
+def _describe_call(name: str, path: str, at_risk: tuple[Unsynced, ...]) -> Call:
+    listed = sorted(set(map(_generalize, at_risk)))[:MAX_LISTED]
+    return Call(name, path, Point(name, without_numbers(path), tuple(listed)))
+
+
+@dataclass
+class _Occurred:
+    count: int = 0
+    times: deque[float] = field(default_factory=lambda: deque(maxlen=MAX_TIMES))
 
 
 class Occurrences:
     """How often each crash point has occurred, and when it last did."""
 
     def __init__(self) -> None:
-        self._counts: dict[Point, int] = {}
-        self._times: dict[Point, deque[float]] = defaultdict(lambda: deque(maxlen=MAX_TIMES))
+        self._points: dict[Point, _Occurred] = {}
 
     def add(self, point: Point) -> None:
-        if point in self._counts or len(self._counts) < MAX_POINTS:
-            self._counts[point] = self._counts.get(point, 0) + 1
-            self._times[point].append(time.monotonic())
+        if (occurred := self._points.get(point)) is None:
+            if len(self._points) == MAX_POINTS:
+                return
+            occurred = self._points[point] = _Occurred()
+        occurred.count += 1
+        occurred.times.append(time.monotonic())
 
     def to_json(self) -> list[dict[str, Any]]:
         """Times are given as ages, because the harness may have another clock."""
         now = time.monotonic()
         return [
-            {"point": point.to_json(), "count": count, "ages_s": [round(now - at, 3) for at in self._times[point]]}
-            for point, count in self._counts.items()
+            {"point": point.to_json(), "count": each.count, "ages_s": [round(now - at, 3) for at in each.times]}
+            for point, each in self._points.items()
         ]

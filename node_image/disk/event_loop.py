@@ -7,7 +7,9 @@ ends the loop.
 from __future__ import annotations
 
 import math
+import os
 import select
+import threading
 import time
 from collections.abc import Callable, Coroutine, Generator
 from dataclasses import dataclass
@@ -56,6 +58,22 @@ class EventLoop:
     def on_ready(self, descriptor: int, callback: Callable[[], None], events: int = select.POLLIN) -> None:
         self._callbacks[descriptor] = callback
         self._poll.register(descriptor, events)
+
+    def every(self, interval_s: float, callback: Callable[[], None]) -> None:
+        """Calls back regularly. A thread keeps the time, because a task that always waits would slow every request."""
+        reader, writer = os.pipe()
+
+        def tick() -> None:
+            while True:
+                time.sleep(interval_s)
+                os.write(writer, b".")
+
+        def on_tick() -> None:
+            os.read(reader, 1)
+            callback()
+
+        self.on_ready(reader, on_tick)
+        threading.Thread(target=tick, daemon=True).start()
 
     async def wait_ready(self, descriptor: int, events: int) -> None:
         ready = Event()

@@ -34,7 +34,6 @@ SYNC_JITTER: Final = (0.8, 1.2)
 """The range of the random factor applied to the delay of a slow sync."""
 WRITE_BACK_AGE_S: Final = 30
 """This is Linux's vm.dirty_expire_centisecs, and the interval at which XFS commits its log."""
-WRITE_BACK_TICKS: Final = 30
 KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE = 1, 2, 16
 RENAME_NOREPLACE, RENAME_EXCHANGE = 1, 2
 WRITE_THROUGH: Final = os.O_DIRECT | os.O_DSYNC
@@ -101,6 +100,8 @@ class FileSystem:
         self.unsupported: dict[str, float] = {}
         """When each call was last refused that a real file system would have served."""
         self._store_path = store_path
+        self._positions: deque[int] = deque(maxlen=WRITE_BACK_AGE_S + 1)
+        """The volume's position in each of the last seconds."""
         self._rng = Random()
         self._handles: dict[int, _Handle] = {}
         self._last_handle = 0
@@ -126,15 +127,12 @@ class FileSystem:
             trigger.outage = outage
             trigger.fired.set()
 
-    async def write_back_forever(self, age_s: float = WRITE_BACK_AGE_S) -> None:
-        """Stores old changes as Linux does, but not while a fault or a trigger keeps the disk from writing."""
-        positions: deque[int] = deque(maxlen=WRITE_BACK_TICKS + 1)
-        while True:
-            positions.append(self.volume.position)
-            is_blocked = self.calls.held or self.calls.stalled or self.faults.sync_fails or self.faults.write_fails
-            if len(positions) > WRITE_BACK_TICKS and not is_blocked:
-                self.volume.write_back(positions[0])
-            await sleep(age_s / WRITE_BACK_TICKS)
+    def write_back(self) -> None:
+        """Stores old changes as Linux does, unless a fault or a trigger blocks the disk. Call it once a second."""
+        self._positions.append(self.volume.position)
+        is_blocked = self.calls.held or self.calls.stalled or self.faults.sync_fails or self.faults.write_fails
+        if len(self._positions) > WRITE_BACK_AGE_S and not is_blocked:
+            self.volume.write_back(self._positions[0])
 
     # Names
 
@@ -385,11 +383,14 @@ class FileSystem:
     async def _admit(self, name: str, inode: Inode, entry: bytes | None = None) -> int | None:
         """Records a call and lets triggers act on it. Returns the errno with which it must fail, if any."""
         outage = self.outage
-        await self.calls.wait_for_turn()
+        if self.calls.held is not None:
+            await self.calls.wait_for_turn()
         _fail_if(self.faults.off or self.outage is not outage, errno.EIO)
         call = describe_call(self.volume, name, self.volume.path(inode, entry))
         self.occurrences.add(call.point)
-        error = await self.calls.admit(call) if self.calls.is_armed else None
+        if self.trigger is None and not self.calls.is_armed:
+            return None
+        error = await self.calls.admit(call)
         if not error:
             self._advance_trigger(syncing=name == "sync")
         _fail_if(self.faults.off or self.outage is not outage, errno.EIO)

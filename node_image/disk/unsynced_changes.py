@@ -94,7 +94,7 @@ def settled_after(settled: int, changes: Sequence[Change]) -> int:
     """Returns the length of the file prefix that the changes leave untouched, or `settled` if there are no changes."""
     if not changes:
         return settled
-    return min(0 if isinstance(change, Resize) else change.offset for change in changes)
+    return min([0 if isinstance(change, Resize) else change.offset for change in changes])
 
 
 def overlay(content: bytearray, offset: int, changes: Iterable[Change]) -> None:

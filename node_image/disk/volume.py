@@ -142,6 +142,8 @@ class Volume:
         self._dirty: dict[Inode, int] = {}
         """The position of each file's first unsynced change, in that order."""
         self._dirty_bytes = 0
+        self._paths: dict[Inode, str] = {}
+        """The paths that were looked up since a name last changed."""
 
     # Names
 
@@ -219,6 +221,7 @@ class Volume:
                 if touched is not None:
                     self._nodes[touched].changed_at = self.position
         self._names.change(Step(names, self.position))
+        self._paths.clear()
         if len(self._names.journal) > MAX_JOURNAL_STEPS:
             self._sync_names(MAX_JOURNAL_STEPS // 2)
 
@@ -349,12 +352,14 @@ class Volume:
         self.store.apply(inode, changes)
         layout_changes: list[Change] = []
         for change in changes:
-            size = size_after(node.stored_size, (change,))
             if isinstance(change, Write):
-                changes_blocks = node.stored.add(change.offset, change.end)
-            elif changes_blocks := isinstance(change, Hole):
+                end = change.end
+                size, changes_blocks = max(node.stored_size, end), node.stored.add(change.offset, end)
+            elif isinstance(change, Hole):
+                size, changes_blocks = node.stored_size, True
                 node.stored.remove(change.offset, change.end)
             else:
+                size, changes_blocks = change.size, False
                 node.stored.remove(size, MAX_FILE_BYTES)
             if changes_blocks or size != node.stored_size:
                 layout_changes.append(change)
@@ -406,6 +411,7 @@ class Volume:
             for inode, node in unsynced.items()
         ]
         lost = self._names.lose_power(kept_steps)
+        self._paths.clear()
         only_under_posix = [_describe(step, paths) for step in lost if step.at <= self._committed]
         self._committed = self.position
         for node in self._nodes.values():
@@ -432,7 +438,13 @@ class Volume:
 
     def path(self, inode: Inode, name: bytes | None = None) -> str:
         """Returns the path of an inode, or of the entry `name` in it."""
-        parts = [] if name is None else [name]
+        if name is not None:
+            return self._find_path(inode, [name])
+        if inode not in self._paths:
+            self._paths[inode] = self._find_path(inode, [])
+        return self._paths[inode]
+
+    def _find_path(self, inode: Inode, parts: list[bytes]) -> str:
         while inode != ROOT:
             if inode not in self._names.links:
                 return "(removed)"
@@ -442,6 +454,8 @@ class Volume:
 
     def at_risk(self) -> list[Unsynced]:
         """Describes the files whose whole content a power failure may lose, or else the last unsynced name."""
+        if not self._risks and not self._names.journal:
+            return []
         risks = [Unsynced(risk, self.path(inode)) for inode, risk in self._risks.items() if inode in self._names.links]
         if risks or not self._names.journal:
             return risks

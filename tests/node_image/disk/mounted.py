@@ -34,11 +34,11 @@ class Mounted:
 
 
 class FaultyDisk(Mounted):
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, program=("-m", "raftstorm.node_image.disk")) -> None:
         super().__init__(directory)
         self._seeds = count()
         arguments = ["--store", "store", "--mount", "mount", "--control", "socket"]
-        self._daemon = subprocess.Popen([*self.enter, sys.executable, "-m", "raftstorm.node_image.disk", *arguments])
+        self._daemon = subprocess.Popen([*self.enter, sys.executable, *program, *arguments])
         while not (directory / "socket").exists():
             assert self._daemon.poll() is None
             time.sleep(0.01)

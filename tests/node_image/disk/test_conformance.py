@@ -165,6 +165,18 @@ def test_a_sync_that_stores_metadata_keeps_the_truncation_of_another_file(disk, 
     assert {(each / "old").stat().st_size for each in after_power_failures(disk, monkeypatch, "truncate", calls)} == {0}
 
 
+def test_a_running_disk_writes_back(tmp_path):
+    program = (
+        "from raftstorm.node_image.disk import __main__, filesystem; filesystem.WRITE_BACK_AGE_S = 1; __main__.main()"
+    )
+    with closing(FaultyDisk(tmp_path, ["-c", program])) as disk:
+        (disk.root / "file").write_bytes(DATA)
+        deadline = time.monotonic() + 20
+        while disk.request(do="files")["files"] != [["file", PAGE, 0]]:
+            assert time.monotonic() < deadline
+            time.sleep(0.1)
+
+
 def test_a_file_has_no_extended_attributes(disk):
     path = durable(disk, "file")
     assert os.listxattr(path) == []

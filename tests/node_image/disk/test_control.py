@@ -329,13 +329,21 @@ def test_syncs_are_delayed_and_counted(disk):
 )
 def test_old_changes_are_written_back_unless_the_disk_is_blocked(disk, block):
     disk.write(b"new")
-    disk.start(disk.files.write_back_forever())
-    disk.wait(filesystem.WRITE_BACK_AGE_S - 2)
+    for _ in range(filesystem.WRITE_BACK_AGE_S):
+        disk.files.write_back()
     assert disk.stored == b"old"
     if block:
         block(disk)
-    disk.wait(4)
+    disk.files.write_back()
     assert disk.stored == (b"old" if block else b"new")
+
+
+def test_a_path_follows_renames_and_power_failures(disk):
+    paths = [disk.volume.path(disk.log)]
+    disk.call("rename", ROOT, ROOT, b"log", b"new")
+    paths.append(disk.volume.path(disk.log))
+    disk.cut()
+    assert [*paths, disk.volume.path(disk.log)] == ["log", "new", "log"]
 
 
 def test_damage_is_listed_and_repaired(disk):
