@@ -11,12 +11,22 @@ from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.checkers.fault_effects import Effects, effects_of
+from raftstorm.checkers.fault_effects import Effect, Effects, declared_effects, effects_of
 
 HEAL: Final = "heal"
 """The nemesis event that heals all faults at the end of the main phase."""
 NEVER_NS: Final = 1 << 62
 """The end of a period that does not end."""
+_NOUNS: Final = {
+    Effect.CHANGES_VERSION: "change of version",
+    Effect.REPLACES_NODE: "replacement",
+    Effect.LOSES_UNSYNCED_DATA: "power failure",
+    Effect.STOPS_PROCESS: "restart",
+    Effect.RESTARTS_PROCESS: "restart",
+    Effect.PAUSES_PROCESS: "pause",
+    Effect.CUTS_LINKS: "partition",
+}
+"""The first of these effects that a fault declares names it."""
 
 
 @dataclass
@@ -83,6 +93,15 @@ class FaultInterval:
     def until_ns(self) -> int:
         """When healing was confirmed, or NEVER_NS."""
         return self.to_ns(NEVER_NS)
+
+    @property
+    def phrase(self) -> str:
+        """Names the fault in a sentence, as in "the power failure at 18.1 s"."""
+        if not self.id:
+            return "the final restart"
+        declared = declared_effects(self.events[0]) or ()
+        noun = next((noun for effect, noun in _NOUNS.items() if effect in declared), f"{self.kind} fault")
+        return f"the {noun} at {self.from_ns / 1e9:.1f} s"
 
     def to_ns(self, end_ns: int) -> int:
         """Returns when healing was confirmed, or `end_ns` if it never was."""

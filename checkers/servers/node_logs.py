@@ -155,7 +155,7 @@ def _finding(node: str, number: int, line: str, pattern: str, crash: Crash | Non
     details: dict[str, Any] = {"node": node, "line": number, "pattern": pattern}
     if pattern != DECLARED:
         crash = crash or last_crash([line]) or logged_error(line)
-        details |= {"site": crash.site if crash else pattern, "frames": [*crash.frames] if crash else []}
+        details |= crash.details if crash else {"site": pattern, "frames": []}
     return Anomaly(kind="node-failed", text=text, details=details)
 
 

@@ -17,7 +17,6 @@ from raftstorm.checkers.cluster.fault_intervals import FaultInterval, fault_inte
 from raftstorm.checkers.cluster.version_changes import version_changes
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects, declaration_advice, declared_effects, effects_of
-from raftstorm.checkers.formatting.operation_text import fault_label
 from raftstorm.checkers.servers.stack_traces import Crash, bounded, last_crash
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -73,6 +72,11 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
         if self.signalled:
             return f"was terminated by signal {self.code - _SIGNALLED} (SIG{_SIGNALS[self.code - _SIGNALLED]})"
         return f"exited with code {self.code}"
+
+    @property
+    def silent_site(self) -> str:
+        """The site of a crash without an error. It differs from that of earlier releases, which recognized fewer."""
+        return f"exit code {self.code} without an error message" if self.code and not self.signalled else self.how
 
     def crash(self, log: Sequence[str] = ()) -> Crash | None:
         """Returns the reason for the exit. `log` is a longer part of the process's log than its last lines."""
@@ -223,7 +227,7 @@ def _circumstance(exited: ServerExit, nemesis: Sequence[Event]) -> str:
     if not recent:
         return ""
     last = max(recent, key=lambda each: (min(each.to_ns(exited.time), exited.time), each.from_ns))
-    name, since_ns = f"{fault_label(last.id)} {last.kind}", exited.time - last.to_ns(exited.time)
+    name, since_ns = last.phrase, exited.time - last.to_ns(exited.time)
     if since_ns > 0:
         return f", {since_ns / 1e9:.1f} s after {name} ended"
     return f" while {name} was being healed" if last.end and last.end.time < exited.time else f" during {name}"
@@ -249,6 +253,11 @@ def _with_logs(exits: Sequence[ServerExit], logs: Mapping[str, str]) -> Iterator
         yield exited, lines[begin : read[exited.node]], begin
 
 
+def process_log(exited: ServerExit, exits: Sequence[ServerExit], log: str) -> list[str]:
+    """Returns the part of a node's log that one of its `exits` ends."""
+    return next((lines for each, lines, _ in _with_logs(exits, {exited.node: log}) if each == exited), [])
+
+
 def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], lines_before: int) -> Anomaly:
     crash = exited.crash(log)
     details = {
@@ -257,14 +266,9 @@ def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], l
         "exit_code": exited.code,
         "log": exited.log,
         "log_range": [lines_before + 1, lines_before + len(log)],
-        "site": crash.site if crash else exited.how,
-        "frames": [*crash.frames] if crash else [],
+        "how": exited.how + _after_upgrade(exited, nemesis),
+        **(crash.details if crash else {"site": exited.silent_site, "frames": []}),
     }
-    if crash:  # the text also names the latest fault, which need not be the guilty one
-        where = f" (at {crash.location})" if crash.location else ""
-        details["brief"] = (
-            f"{exited.node} {exited.how}{_after_upgrade(exited, nemesis)}: {bounded(crash.error.strip())}{where}"
-        )
     return Anomaly(kind="node-failed", text=exited.describe(_circumstance(exited, nemesis), log), details=details)
 
 
@@ -284,7 +288,7 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
         if not is_crash(exited, periods):
             if not any(period.covers(exited) and period.caused(exited) for period in periods):
                 event = "A server exited by design" if exited.expected else "A restart failed and was repeated"
-                warnings.setdefault(exited.node, f"{event} {exited.describe()}")
+                warnings.setdefault(exited.node, f"{event} {exited.describe(log=log)}")
             elif kind := _undeclared_excuse(exited, periods):
                 text = f"An exit of {exited.node} during a {kind} fault was not counted as a crash."
                 warnings.setdefault(kind, f"{text} {declaration_advice(kind)}")

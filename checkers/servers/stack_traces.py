@@ -40,12 +40,20 @@ _REASONS: Final = (
 )
 """What processes write only as they die, most telling first. Long reports follow these lines."""
 _SEVERE: Final = re.compile(
-    r"\[?\b(?:FATAL|CRITICAL|CRIT|FTL|ERROR|ERR)\b[]:]*| [CF] \| |^F\d{4} \S+ +\d+|(?=\b[Ff]atal\b)"
+    r"\[?\b(?:FATAL|CRITICAL|CRIT|FTL|EMER|ERROR|ERR)\b[]:|]*| [CF] \| |^F\d{4} \S+ +\d+|(?=\b[Ff]atal\b)"
+)
+_LINE_PREFIX: Final = re.compile(
+    r"^.{0,60}?\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[-+]\d\d:?\d\d)?[]\s|:]*(?:\d+\|\w+\|[A-Z]+\||(?P<warning>#) )?"
+)
+"""A timestamp, and the fields that Redis and Open vSwitch put around it."""
+_COMPLAINT: Final = re.compile(
+    r"\b(?:error|fail(?:ed|ure|s)?|cannot|can't|could not|couldn't|unable|invalid|corrupt\w*|bad|unexpected|no such"
+    r"|denied|already in use)\b",
+    re.IGNORECASE,
 )
 _VARIABLE: Final = re.compile(r"(?<![\w.])/[\w./-]+|'[^'\s]*'|(?:\b[a-f]{8,}\b|\w*\d\w*)(?:[-+:., ]+\w*\d\w*)*")
 """Absolute paths, quoted names, and runs of numbers, addresses and ids."""
 MAX_QUOTED_CHARACTERS: Final = 500
-MAX_TITLE_CHARACTERS: Final = 100
 MIN_CLAUSE_WORDS: Final = 4
 _CLAUSE_END: Final = re.compile(r"[:;.!] ")
 MAX_FRAMES: Final = 4
@@ -54,6 +62,8 @@ MAX_NATIVE_FRAMES: Final = 10
 MAX_SITE_CHARACTERS: Final = 200
 MAX_REPORT_LINES: Final = 5000
 MAX_SHUTDOWN_LINES: Final = 8
+MAX_FAREWELL_LINES: Final = 2
+"""How many lines such as "shutting down" may follow the error that ended a server."""
 MAX_TRAILING_LINES: Final = 40
 """An exception that is logged earlier than this before the end of a log was probably handled."""
 
@@ -65,6 +75,12 @@ class Crash(NamedTuple):
     """The number of log lines that belong to this crash and need no report of their own."""
     frames: Sequence[str] = ()
     """The top of the stack, innermost first."""
+
+    @property
+    def details(self) -> dict[str, object]:
+        """What an anomaly records about the crash."""
+        error = bounded(self.error.strip())
+        return {"site": self.site, "error": error, "location": self.location, "frames": [*self.frames]}
 
     @property
     def site(self) -> str:
@@ -94,7 +110,18 @@ def last_crash(lines: Sequence[str], *, gave_up: bool = False) -> Crash | None:
         crash = _python(lines[start:]) or _rust(lines[start:]) or _java(lines[start:])
         if crash is not None and len(lines) - start - crash.lines < MAX_TRAILING_LINES:
             return crash
-    return (_logged_exception(lines[-MAX_LINES:]) or logged_error(lines[-1])) if lines and gave_up else None
+    return (_logged_exception(lines[-MAX_LINES:]) or _last_error(lines)) if lines and gave_up else None
+
+
+def _last_error(lines: Sequence[str]) -> Crash | None:
+    """Returns the error in the last line, even if that has no severity, or else one that was logged just before."""
+    if error := logged_error(lines[-1]):
+        return error
+    prefix = _LINE_PREFIX.match(lines[-1])
+    message = lines[-1][prefix.end() if prefix else 0 :].strip()
+    if not message.startswith("{") and (_COMPLAINT.search(message) or (prefix and prefix["warning"])):
+        return Crash(message)
+    return next(filter(None, map(logged_error, reversed(lines[-MAX_FAREWELL_LINES - 1 : -1]))), None)
 
 
 def _logged_exception(lines: Sequence[str]) -> Crash | None:
@@ -127,9 +154,9 @@ def _without_cut_field(line: str) -> str:
     return line
 
 
-def short_error(error: str) -> str:
+def short_error(error: str, limit: int = 120) -> str:
     """Cuts a long message after its first clause that says something, which drops advice and dumps of data."""
-    if len(error) <= MAX_TITLE_CHARACTERS:
+    if len(error) <= limit:
         return error
     begin = 0
     for boundary in _CLAUSE_END.finditer(error):

@@ -20,7 +20,14 @@ import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event
 from raftstorm.checkers.fault_effects import Effect
-from raftstorm.checkers.servers.server_exits import ORDERLY_CODES, Downtime, ServerExit, downtimes, is_crash
+from raftstorm.checkers.servers.server_exits import (
+    ORDERLY_CODES,
+    Downtime,
+    ServerExit,
+    downtimes,
+    is_crash,
+    process_log,
+)
 from raftstorm.harness.errors import CannotRun, ControlError, PluginError, StartFailed
 from raftstorm.harness.execution.accidents import AccidentDetector
 from raftstorm.harness.plugins.node import Node
@@ -72,8 +79,11 @@ class ExitWatcher:
         self._nemesis: list[Event] = []
         self._downtimes: list[Downtime] = []
         self._reported: list[ServerExit] = []
+        self._quoted: set[tuple[str, str]] = set()
         self._failed_restarts: set[tuple[str, int | None]] = set()
-        self.on_failed_restart: Callable[[ServerExit], None] = lambda exited: None
+        self.read_log: Callable[[str], Awaitable[str | None]] | None = None
+        """Returns a node's whole log. An exit has only its last lines, which may be the end of a long stack trace."""
+        self.on_failed_restart: Callable[[str, ServerExit], None] = lambda text, exited: None
         """Handles a fault's first failed attempt to start a server, long before the attempts run out."""
         self._watchdog = Watchdog(world, system, self.is_held, self._follows_disk_fault)
 
@@ -104,7 +114,7 @@ class ExitWatcher:
         """Awaits `work`, and raises CannotRun as soon as a server crashes. Call it before any other method."""
 
         async def abort(crash: ServerExit) -> None:
-            raise StartFailed(f"A server crashed during start-up, {crash.describe()}")
+            raise StartFailed(f"A server crashed during start-up, {await self.describe(crash)}")
 
         await self.inspect_all()
         try:
@@ -134,6 +144,17 @@ class ExitWatcher:
                 task.result()
         return working.result()
 
+    async def describe(self, exited: ServerExit) -> str:
+        """Describes an exit. Its error is quoted only the first time, since a server may repeat it at every start."""
+        whole_log = None if self.read_log is None else await self.read_log(exited.node)
+        lines = process_log(exited, self.exits, whole_log or "")
+        crash = exited.crash(lines)
+        error = exited.node, crash.site if crash else exited.how
+        if error in self._quoted:
+            return f"at {exited.time / 1e9:.3f} s: {exited.node} {exited.how} again, for the same reason"
+        self._quoted.add(error)
+        return exited.describe(log=lines)
+
     async def inspect_all(self) -> None:
         """Brings `exits` up to date."""
         await self._inspect(self._servers)
@@ -147,7 +168,7 @@ class ExitWatcher:
                     self._reported.append(exited)
                     await on_crash(exited)
                 elif exited not in self._reported:
-                    self._notice_failed_restart(exited)
+                    await self._notice_failed_restart(exited)
             for server in self._servers:
                 if server.down and server.exits and not is_crash(server.exits[-1], self._downtimes):
                     self._watchdog.on_down(server.node, server.exits[-1])
@@ -156,13 +177,13 @@ class ExitWatcher:
             await self._world.sleep(TICK_S)
             await self._inspect([server for server in self._servers if self._is_due(server)])
 
-    def _notice_failed_restart(self, exited: ServerExit) -> None:
+    async def _notice_failed_restart(self, exited: ServerExit) -> None:
         covering = [period for period in self._downtimes if period.covers(exited)]
         if covering and not exited.expected and not any(period.caused(exited) for period in covering):
             attempt = exited.node, covering[-1].healing
             if attempt not in self._failed_restarts:
                 self._failed_restarts.add(attempt)
-                self.on_failed_restart(exited)
+                self.on_failed_restart(await self.describe(exited), exited)
 
     async def _panicked(self, exited: ServerExit) -> bool:
         """Returns whether the log has a new anomaly. Each exit is examined once."""

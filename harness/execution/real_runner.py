@@ -228,6 +228,7 @@ class Runner:
         count_failures = partial(self._count_failures, cluster)
         watcher = ExitWatcher(world, self._system, cluster.nodes, monitor, count_failures, self._accidents)
         watcher.on_failed_restart = self._on_failed_restart
+        watcher.read_log = partial(self._read_log, cluster)
         monitor.start()
         try:
             await self._start_up(world, cluster, monitor, watcher)
@@ -371,8 +372,8 @@ class Runner:
             return None
         return output.decode(errors="replace")
 
-    def _on_failed_restart(self, exited: ServerExit) -> None:
-        text = f"{exited.describe()} (a restart failed, and will be tried again)"
+    def _on_failed_restart(self, description: str, exited: ServerExit) -> None:
+        text = f"{description} (a restart failed, and will be tried again)"
         self._display.echo(f"server exited {text}")
         self._control.publish({"event": "crash", "at_s": round(exited.time / 1e9, 3), "text": text})
 
@@ -382,7 +383,7 @@ class Runner:
         await self._accidents.check()
         if self._plan.faulty_disks:
             await self._accidents.check_unsupported_calls(crash, await self._read_log(cluster, crash.node) or "")
-        text = crash.describe()
+        text = await watcher.describe(crash)
         log.error("%s", text)
         self._display.echo(f"server crashed {text}")
         self._control.publish({"event": "crash", "at_s": round(crash.time / 1e9, 3), "text": text})

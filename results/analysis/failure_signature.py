@@ -23,6 +23,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     INDEX_CHECKERS,
     NODE_FAILED,
     SIMULATION,
+    crash_error,
     first_words,
 )
 from raftstorm.results.storage.claims import Cause, Claim
@@ -34,6 +35,8 @@ from raftstorm.results.storage.stored_verdict import (
 )
 from raftstorm.results.storage.untrusted_values import listing, mapping, plain, whole
 
+MAX_TITLE_CHARACTERS: Final = 80
+QUEUE_CHECKER: Final = "total-queue"
 SMALL_QUORUM: Final = "committed-by-a-quorum"
 MISCOUNTS: Final = ("leaders-count-what-is-durable", "only-voters-count")
 """A quorum that is simply too small looks like one of these miscounts in some runs, but not the other way round."""
@@ -180,8 +183,10 @@ def failure_title(signature: Failure) -> str:
     """Returns a short name such as `stale read`, `"Vote persistence" violated` or `cannot restart: bad checksum`."""
     trigger = f" ({plain(signature.trigger, 80)})" if signature.trigger else ""
     if signature.site:
-        site = plain(signature.site, 400)
-        error = site if (short := short_error(site)) == site else _TRAILING_VARIABLE.sub("", short)
+        site = plain(signature.site, 400).removeprefix("was ")
+        error = (
+            site if (short := short_error(site, MAX_TITLE_CHARACTERS)) == site else _TRAILING_VARIABLE.sub("", short)
+        )
         return f"{'cannot restart' if signature.cannot_restart else 'crash'}{trigger}: {error}"
     if signature.rule:
         return f'"{plain(invariant_title(signature.rule), 200)}" violated{trigger}'
@@ -381,6 +386,8 @@ def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anom
 
 def brief_text(anomaly: StoredAnomaly) -> str:
     """Returns what broke, without the latest fault before a crash or the listing of a cycle's transactions."""
+    if how := anomaly.details.get("how"):
+        return plain(": ".join(filter(None, (f"{anomaly.details.get('node')} {how}", crash_error(anomaly)))), 1200)
     return plain(anomaly.details.get("brief") or anomaly.text.partition(". T1 (process ")[0], 1200)
 
 
@@ -388,7 +395,8 @@ def amount_of(anomaly: StoredAnomaly, verdict: StoredVerdict, cause: Cause | Non
     """A verdict lists only the first few anomalies, so the amount comes from a count by the checker or the cause."""
     for result in verdict.checkers:
         if result.checker == anomaly.checker and (count := result.counts.get(anomaly.kind, 0)) > 1:
-            return "" if f"; {count:,} of " in anomaly.text else f" (one of {count:,})"
+            states_it = result.checker.endswith(QUEUE_CHECKER) and anomaly.kind == "lost"
+            return "" if states_it else f" (one of {count:,})"
     burst = next((claim for claim in cause.claims if claim.count), None) if cause else None
     return f" (at least {burst.count:,} {plain(burst.fact, 40).replace('-', ' ')})" if burst else ""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import pairwise
 
 import msgspec
 
@@ -10,6 +11,8 @@ UNKNOWN = ""
 """The rule id of an unexplained anomaly."""
 FAILURE = "failure"
 CAVEAT = "caveat"
+LIMITATION = "limitation"
+"""A caveat that applies to every fault of a kind. Only the report and `--verbose` show it."""
 FRAME = "frame"
 MAX_EVENTS = 5
 MAX_SENTENCES = 2
@@ -82,10 +85,15 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
         return bool(self.rule or self.circumstance)
 
     @property
+    def sentences(self) -> list[tuple[Claim, ...]]:
+        """In the stored format, a claim that begins a further sentence also holds the full stop of the last."""
+        begins = [position for position, claim in enumerate(self.claims) if claim.text.startswith(". ")]
+        return [self.claims[begin:end] for begin, end in pairwise([0, *begins, len(self.claims)])]
+
+    @property
     def brief(self) -> tuple[Claim, ...]:
         """The claims of the first sentences. The others are details."""
-        ends = [position for position, claim in enumerate(self.claims) if claim.text.startswith(". ")]
-        return self.claims[: ends[MAX_SENTENCES - 1]] if len(ends) >= MAX_SENTENCES else self.claims
+        return tuple(claim for sentence in self.sentences[:MAX_SENTENCES] for claim in sentence)
 
     @property
     def events(self) -> tuple[Claim, ...]:

@@ -6,9 +6,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from raftstorm.results.analysis.cause.direct_violations import SIMULATION, is_declared_failure
+from raftstorm.checkers.servers.stack_traces import short_error
+from raftstorm.results.analysis.cause.direct_violations import (
+    CANNOT_RESTART,
+    SIMULATION,
+    crash_error,
+    is_declared_failure,
+)
 from raftstorm.results.analysis.failure_signature import amount_of, brief_text, failure, failure_groups, failure_title
-from raftstorm.results.storage.claims import CAVEAT, FRAME, Cause, Claim
+from raftstorm.results.storage.claims import CAVEAT, FRAME, LIMITATION, Cause, Claim
 from raftstorm.results.storage.stored_verdict import (
     AnyVerdict,
     StoredAnomaly,
@@ -42,6 +48,7 @@ class Headline:
     details: Sequence[Claim] = ()
     """The further sentences of the cause."""
     caveats: Sequence[str] = ()
+    limitations: Sequence[str] = ()
     frames: Sequence[str] = ()
     amount: str = ""
     """How often it happened, such as " (one of 226)"."""
@@ -73,16 +80,38 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
     expected = " (expected)" if anomaly.expected else ""
     text = plain(anomaly.text, 1200) if verdict.source else brief_text(anomaly)
     cause = next((cause for cause in causes if position in cause.anomalies), None)
-    bare = Headline(_headline_title(anomaly) + key + expected, text, amount=amount_of(anomaly, verdict, cause))
+    title, text = _crash_headline(anomaly, cause) or (_headline_title(anomaly), text)
+    bare = Headline(title + key + expected, text, amount=amount_of(anomaly, verdict, cause))
     if cause is None or cause.text == anomaly.text:
         return replace(bare, events=cause.events if cause else ())
     # An unknown cause gives its reason first, and then the circumstances of its clearest anomaly.
     if not cause.is_known and position != cause.anomalies[0]:
         has_reason = not cause.account and not is_declared_failure(anomaly)
         return replace(bare, cause=cause.claims[:1] if has_reason else ())
-    caveats, frames = ([plain(note.text, 600) for note in cause.notes if note.fact == fact] for fact in (CAVEAT, FRAME))
-    details = cause.claims[len(cause.brief) :]
-    return replace(bare, cause=cause.brief, events=cause.events, details=details, caveats=caveats, frames=frames)
+    return replace(
+        bare,
+        cause=cause.brief,
+        events=cause.events,
+        details=cause.claims[len(cause.brief) :],
+        caveats=_notes(cause, CAVEAT),
+        limitations=_notes(cause, LIMITATION),
+        frames=_notes(cause, FRAME),
+    )
+
+
+def _notes(cause: Cause, fact: str) -> list[str]:
+    return [plain(note.text, 600) for note in cause.notes if note.fact == fact]
+
+
+def _crash_headline(anomaly: StoredAnomaly, cause: Cause | None) -> tuple[str, str] | None:
+    """Returns a title such as "n1 cannot restart" and the error, if the anomaly is a crash that was recorded so."""
+    error, how = crash_error(anomaly, short_error), plain(anomaly.details.get("how") or "", 400)
+    if "site" not in anomaly.details or not (error or how):
+        return None
+    verb = "crashed" if how else "failed"
+    if cause is not None and cause.circumstance == CANNOT_RESTART:
+        verb = "cannot restart"
+    return f"{plain(anomaly.details.get('node'), 200)} {verb}", error or f"it {how}"
 
 
 def _headline_title(anomaly: StoredAnomaly) -> str:

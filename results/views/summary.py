@@ -96,7 +96,7 @@ def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Fiel
             yield from (Field("Caveat", f"{caveat}.") for caveat in failure.caveats)
             yield from _list("Events", [plain(event.as_event(), 4000) for event in failure.events])
         if verbose:
-            yield from _list("Details", [*filter(None, (failure.details_text, *failure.frames))])
+            yield from _list("Details", [*filter(None, (failure.details_text, *failure.limitations, *failure.frames))])
     if len(failures) > MAX_FAILURES:
         yield Field("", f"and {plural(len(failures) - MAX_FAILURES, 'more failure')}")
     labels = {Verdict.INVALID.value: "Failed", Verdict.UNKNOWN.value: "Inconclusive", NOT_PROVEN: "Not proven"}

@@ -156,7 +156,7 @@ def test_a_crash_quotes_its_reason_and_names_the_fault_before_it(log, reason):
     first, second = check_exits(
         [exited(3020, log), exited(30_000, later)], nemesis, {"n1": "\n".join(log + later)}
     ).anomalies
-    assert "(SIGSEGV), 1.0 s after #1 power ended. It logged: " in first.text
+    assert "(SIGSEGV), 1.0 s after the power failure at 1.0 s ended. It logged: " in first.text
     assert first.text.partition(" (at ")[0].endswith(reason)
     assert second.text.endswith("(SIGSEGV). Its log ends with: starting / out of luck")
 

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from enum import IntEnum
 from typing import Final
 
 import msgspec
 
+from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.invariants.final_recovery import NAME as RECOVERY
 from raftstorm.checkers.operations.operation import OBSERVING
-from raftstorm.results.analysis.cause.account import Suspects, Tie, relevant_events, victims, with_account
+from raftstorm.results.analysis.cause.account import relevant_events, with_account
 from raftstorm.results.analysis.cause.circumstances import (
     DEPOSED_LEADER,
     DUPLICATES,
@@ -30,7 +33,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     is_about_indexes,
     is_final_check,
 )
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS, cited_faults, fault_claim, servers_of
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, cited_faults, fault_claim, servers_of, victims
 from raftstorm.results.analysis.cause.elections import Elections
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_duration, format_time
@@ -58,15 +61,17 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
     response_of_another_command,
 )
 from raftstorm.results.analysis.cause.missed_writes import disappearance, find_miss, lost_additions
+from raftstorm.results.analysis.cause.node_failures import crash_cause, crash_time, outage_cause
 from raftstorm.results.analysis.cause.stale_reads import HOLDS_ALL, deposed_leader, new_leader
-from raftstorm.results.analysis.cause.suspects import crash_cause, crash_time, wrong_result
+from raftstorm.results.analysis.cause.suspects import wrong_result
+from raftstorm.results.analysis.cause.ties import Suspects, Tie
 from raftstorm.results.analysis.failure_signature import crash_sites
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import (
     StoredAnomaly,
 )
-from raftstorm.results.storage.untrusted_values import mapping
+from raftstorm.results.storage.untrusted_values import mapping, plain
 
 Rule = Callable[[Operation, Evidence], Cause | None]
 
@@ -95,24 +100,37 @@ Explained = Sequence[tuple[int, Circumstance]]
 """Positions of anomalies, each with its circumstance."""
 
 
+class _Rank(IntEnum):
+    """The order of violations. A safety violation explains why a node crashes, and a crash why a cluster stalls."""
+
+    SAFETY, CRASH, STALL, INFERRED, FINAL_CHECK = range(5)
+
+
 def causes(records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int] = frozenset()) -> list[Cause]:
     """Returns the root causes of a verdict's anomalies: simulator findings first, then other violated invariants by
     frequency, then failed final checks, circumstances and unknown causes. `stale` has the stale reads.
     """
     found, search = Found(), _Search(evidence)
-    remaining: Sequence[int] = range(len(records))
+    outages = [position for position, each in enumerate(records) if each.checker == RECOVERY and "time" in each.details]
+    remaining: Sequence[int] = [position for position in range(len(records)) if position not in outages]
     for explain in (from_simulator, search.why, from_node_checkers):
         remaining = _attribute_remaining(_explain_each(remaining, explain, records, found), records, found)
-    # A crash explains why a cluster stalls, and a violated safety rule explains why a node crashes.
-    ranks: dict[str, int] = {}
+    ranks = _ranks(records, evidence)
+    ordered = sorted(found, key=lambda rule: (ranks.get(rule, _Rank.INFERRED), -len(found[rule])))
+    violations = [each for rule in ordered for each in _violations(found[rule], records, evidence)]
+    unrecovered = [outage_cause(position, records[position], evidence) for position in outages]
+    return [*violations, *_by_circumstance(remaining, records, evidence, stale), *unrecovered]
+
+
+def _ranks(records: Sequence[StoredAnomaly], evidence: Evidence) -> dict[str, _Rank]:
+    """Ranks the invariants that the simulator found violated."""
+    ranks: dict[str, _Rank] = {}
     for record in records:
         if (observed := from_simulator(record)) is not None:
-            rank = 4 if is_final_check(record, evidence) else 2 if record.kind == "liveness" else 0
+            rank = _Rank.STALL if record.kind == "liveness" else _Rank.SAFETY
+            rank = _Rank.FINAL_CHECK if is_final_check(record, evidence) else rank
             ranks[observed.rule] = min(rank, ranks.get(observed.rule, rank))
-    ranks |= {CRASH: 1} if ranks else {}
-    ordered = sorted(found, key=lambda rule: (ranks.get(rule, 3), -len(found[rule])))
-    violations = [each for rule in ordered for each in _violations(found[rule], records, evidence)]
-    return [*violations, *_by_circumstance(remaining, records, evidence, stale)]
+    return ranks | {CRASH: _Rank.CRASH} if ranks else {}
 
 
 def _violations(
@@ -272,7 +290,9 @@ def unknown(
         return cause(UNKNOWN, [*claims, Claim(text=". The "), *hypothesis_claims(hypothesis)])
     if not operations:
         return cause(UNKNOWN, claims)
-    strongest = next((event for tie, event in relevant_events(suspects, evidence) if tie <= Tie.DATA), None)
+    strongest = next(
+        (event for tie, event in relevant_events(suspects, evidence) if tie <= Tie.DATA and tie is not Tie.CLOCK), None
+    )
     if strongest and strongest.log_line and not evidence.traces:
         claims.append(msgspec.structs.replace(strongest, text=f". {strongest.as_sentence()}"))
     # An anomaly may consist of reads alone, though what went wrong is the write that they disagree about.
@@ -296,7 +316,7 @@ def _fault_claims(operations: Sequence[Operation], suspects: Suspects, evidence:
             yield _last_fault(evidence.during(0, begin), begin, evidence)
         return
     for tie, event in relevant_events(suspects, evidence):
-        if event.fact == "fault" and event.span_ns[1] >= begin and (tie < Tie.NODE or len(active) == 1):
+        if event.fact == "fault" and event.span_ns[1] >= begin and (not tie.is_weak or len(active) == 1):
             among = f", one of {len(active)} faults meanwhile" if len(active) > 1 else ""
             yield msgspec.structs.replace(event, text=f". {event.as_sentence()}{among}")
             return
@@ -306,9 +326,9 @@ def _last_fault(earlier: Sequence[Fault], time: int, evidence: Evidence) -> Clai
     if not earlier:
         return Claim(text=", and none had been injected")
     last = max(earlier, key=lambda fault: fault.to_ns(time))
-    return fault_claim(
-        f"; the last, {last.name}, ended {format_duration(time - last.to_ns(time))} earlier", last, evidence
-    )
+    where = f" on {plain(join_and(victims(last)), 200)}" if victims(last) else ""
+    text = f"; the last, {last.phrase}{where}, ended {format_duration(time - last.to_ns(time))} earlier"
+    return fault_claim(text, last, evidence)
 
 
 def summarize(
@@ -377,7 +397,7 @@ def _outlasted(found: Circumstance, stale: Sequence[Operation], evidence: Eviden
         healed = fault.to_ns(evidence.end_ns)
         if fault.id and late and (last := late[-1]).invoke.time > healed:
             delay = format_duration(last.done_ns - healed)
-            text = f". The last came {delay} after {fault.label} {fault.kind} had ended, when no fault was active"
+            text = f". The last came {delay} after {fault.phrase} had ended, when no fault was active"
             return [Claim(text=text, fact="no-fault", time=last.invoke.time, until=last.done_ns, node=last.node)]
     return []
 

@@ -34,7 +34,6 @@ from raftstorm.results.analysis.cause.disruptions import (
     crash_effect,
     crashes,
     fault_claim,
-    fault_label,
     first_isolation,
     last_leaders,
     pauses,
@@ -254,7 +253,7 @@ def _may_have_diverged(crash: Fault, miss: Miss, read: Operation, evidence: Evid
 def _describe_crash(fault: Fault) -> str:
     nodes = fault.names("targets")
     verb = CRASH_VERBS[crash_effect(fault) or Effect.STOPS_PROCESS][len(nodes) > 1]
-    return f"{join_and(nodes)} {verb} ({fault_label(fault)})"
+    return f"{join_and(nodes)} {verb}{'' if fault.id else ' in the final restart'}"
 
 
 def _isolated_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
@@ -295,7 +294,7 @@ def _after_fault(name: str, verb: str, faults: Sequence[Fault], miss: Miss, evid
         healing, healed = fault.surely_ns(evidence.end_ns)[1], fault.to_ns(evidence.end_ns)
         if healing <= end and begin <= healed + NEAR_NS and miss.write.invoke.time <= healed + REPLICATION_NS:
             when = "around the time" if end < healed else f"{format_duration(end - healing)} after"
-            text = f", {when} it {verb} ({fault_label(fault)})"
+            text = f", {when} it {verb}"
             return _behind(name, fault_claim(text, fault, evidence), miss, evidence)
     return None
 

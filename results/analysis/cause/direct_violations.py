@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from typing import Final
 
 from raftstorm.checkers.servers.node_logs import DECLARED
@@ -68,6 +69,12 @@ def is_about_indexes(anomaly: StoredAnomaly) -> bool:
 def is_declared_failure(anomaly: StoredAnomaly) -> bool:
     """Returns True for a log line that matched `failure_log_patterns`. The server may well be running."""
     return anomaly.kind == NODE_FAILED and anomaly.details.get("pattern") == DECLARED
+
+
+def crash_error(anomaly: StoredAnomaly, shorten: Callable[[str], str] = str) -> str:
+    """Returns the error of a crash with its location, or "" if none was recognized."""
+    error, location = (plain(anomaly.details.get(name) or "", MAX_CHARACTERS) for name in ("error", "location"))
+    return f"{shorten(error)} (at {location})" if location else shorten(error)
 
 
 def from_node_checkers(anomaly: StoredAnomaly) -> Cause | None:

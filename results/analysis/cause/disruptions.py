@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
 
@@ -37,6 +38,16 @@ def crash_effect(fault: Fault) -> Effect | None:
     return next((effect for effect in CRASH_VERBS if effect in fault.effects), None)
 
 
+def victims(fault: Fault) -> list[str]:
+    """Returns the nodes that a fault hit. For a network fault, those are the ones with the most affected links."""
+    ends = Counter(node for link in links_of(fault) for node in link)
+    return [node for node in sorted(ends) if ends[node] == max(ends.values())] or fault.names("targets")
+
+
+def links_of(fault: Fault) -> list[tuple[str, str]]:
+    return [link.partition("->")[::2] for link in fault.names("cut") or fault.names("links")]
+
+
 def crashes(evidence: Evidence) -> list[Fault]:
     """Returns the faults that stopped processes or changed their data, and the final restart, in order."""
     return [fault for fault in evidence.disruptions if fault.effective and crash_effect(fault) is not None]
@@ -62,10 +73,6 @@ def first_isolation(node: str, begin: int, end: int, evidence: Evidence) -> Isol
 def cited_faults(claims: Sequence[Claim], evidence: Evidence) -> list[Fault]:
     cited = {claim.fault or "" for claim in claims if claim.fault or claim.fact == "fault"}
     return [fault for fault in evidence.disruptions if fault.id in cited]  # the final restart has an empty id
-
-
-def fault_label(fault: Fault) -> str:
-    return f"{fault.label} {fault.kind}" if fault.id else "the final restart"
 
 
 def fault_claim(text: str, fault: Fault, evidence: Evidence) -> Claim:

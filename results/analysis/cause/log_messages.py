@@ -8,7 +8,7 @@ to within a second are ignored.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
@@ -16,6 +16,7 @@ import msgspec
 from raftstorm.checkers.cluster.node_timelines import Leadership
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS, POLL_NS
 from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.ties import mention_of
 from raftstorm.results.model.logs.lines import WARNING, find_timestamp
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.untrusted_values import mapping, plain
@@ -25,11 +26,11 @@ BEFORE_NS: Final = 500_000_000
 MAX_CHARACTERS: Final = 120
 MAX_UNCERTAINTY_NS: Final = 1_000_000_000
 _LEVEL: Final = re.compile(
-    r"^(?:<\d+\.\d+\.\d+>|(?![-+][a-z])\W|UTC\b|\d+\]|INFO\b"
+    r"^(?:<\d+\.\d+\.\d+>|\d+\|\w+\|[A-Z]+\||(?![-+][a-z])\W|UTC\b|\d+\]|INFO\b"
     r"|(?i:INFO?|LOG|NOTICE|DEBUG|WRN|ERR|FTL|WARN(?:ING)?|ERROR|FATAL)\b(?=[]:]))*"
 )
 REPLACED_DATA: Final = re.compile(
-    r"roll(?:ing|ed)? ?back(?!:| manager)|(?<!to )truncat|diverg|rewinding|_rewind|flushing old|repair"
+    r"roll(?:ing|ed)? ?back(?!:| manager| segment)|(?<!to )truncat|diverg|rewinding|_rewind|flushing old|repair"
     r"|(?:install|restor|appl|load)(?:ed|ied) .*snapshot",
     re.I,
 )
@@ -48,20 +49,13 @@ _NETWORK_ERROR: Final = re.compile(
     r"connection (?:refused|reset)|broken pipe|i/o timeout|deadline exceeded|no route|\bEOF\b|dial tcp|closed network",
     re.I,
 )
-_JSON_METADATA: Final = (
-    "level",
-    "ts",
-    "time",
-    "timestamp",
-    "msg",
-    "stacktrace",
-    "caller",
-    "logger",
-    "s",
-    "c",
-    "ctx",
-    "svc",
+_DENIAL_BEFORE: Final = re.compile(
+    r"(?:\b(?:no|not|never|cannot|without|nothing to|skip\w*|(?:fail|refus|unable)\w* to)|n't) (?:\w+ ){0,2}\w*$", re.I
 )
+_DENIAL_AFTER: Final = re.compile(
+    r"\w*(?: \w+){0,2}:? (?:not (?:needed|required|necessary)|unnecessary|skipped|failed|aborted|disabled)\b", re.I
+)
+_JSON_METADATA: Final = re.compile("level|ts|time|timestamp|msg|stacktrace|caller|logger|s|c|ctx|svc")
 _ATTRIBUTE: Final = re.compile(r" (?=[\w.-]+=)|(?<=[.;]) ")
 
 
@@ -97,10 +91,6 @@ def warning_about(events: Sequence[Claim], evidence: Evidence) -> Claim | None:
     return found[-1].claim() if found else None
 
 
-def mention_of(names: Iterable[str]) -> re.Pattern[str]:
-    return re.compile(rf"(?<![^\W_])(?:{'|'.join(map(re.escape, names))})(?![^\W_])")
-
-
 def lines_between(log: str, topic: re.Pattern[str], begin: int, end: int, evidence: Evidence) -> list[LogLine]:
     """Returns the lines on a topic in a period, without network errors, which every fault causes."""
     lines = (line for line in _timed_lines(log, evidence) if begin <= line.time <= end)
@@ -116,9 +106,17 @@ def last_line(logs: Sequence[str], topic: re.Pattern[str], begin: int, end: int,
         # A node of several groups must say which one it means.
         is_shared = sum(line.log in group.timelines for group in evidence.groups.values()) > 1
         is_own = not is_shared or (evidence.group_name and mention_of([evidence.group_name]).search(line.text))
-        if is_own and topic.search(log_message(line.text)):
+        if is_own and affirms(log_message(line.text), topic):
             return line.claim()
     return None
+
+
+def affirms(message: str, topic: re.Pattern[str]) -> bool:
+    """Returns True if a message says that something happened, unlike "no repair needed" or "not becoming leader"."""
+    return any(
+        not _DENIAL_BEFORE.search(message, 0, found.start()) and not _DENIAL_AFTER.match(message, found.end())
+        for found in topic.finditer(message)
+    )
 
 
 def logs_of(node: str, evidence: Evidence) -> list[str]:
@@ -170,7 +168,8 @@ def _structured_message(line: str) -> str:
         record = msgspec.json.decode(line, type=dict[str, object])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return ""
-    fields = mapping(record.get("attr")) or {name: each for name, each in record.items() if name not in _JSON_METADATA}
+    own = {name: each for name, each in record.items() if not _JSON_METADATA.fullmatch(name)}
+    fields = mapping(record.get("attr")) or own
     names = sorted(fields, key=lambda name: name != "error")
     attributes = [f"{name}={fields[name]}" for name in names if isinstance(fields[name], str | int)]
     return " ".join([str(record["msg"]), *attributes]) if "msg" in record else ""

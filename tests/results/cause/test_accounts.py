@@ -16,7 +16,6 @@ from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.harness.run.driver.final_restart import restart_all
 from raftstorm.harness.systems.custom.session import error_text
-from raftstorm.results.analysis.cause.damaged_files import NAMED, Damage
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure, failure_groups
@@ -142,13 +141,13 @@ def test_a_crash_is_traced_to_the_file_that_a_power_failure_tore():
     events[1] = msgspec.structs.replace(events[1], evidence=torn)
     verdict, _ = crashed(["12:00:01 [ERROR] read state: bad JSON"], events=events)
     assert verdict["failures"][0]["site"] == "read state: bad JSON"
-    assert "In #1 power on n1, data/state.json kept 12 of its 64 unsynced bytes" in verdict["cause"]["text"]
+    assert "at 5.0 s on n1, data/state.json kept 12 of its 64 unsynced bytes" in verdict["cause"]["text"]
 
 
 def test_a_crash_after_a_restart_names_the_disk_error_before_that():
     events = [fault("disk", 8000, None, targets=["n1"], shape="eio"), fault("kill", 8100, None, "f2", targets=["n1"])]
     text = crashed(["panic: log not found"], events=events)[0]["cause"]["text"]
-    assert text.startswith("At 8.0 s, n1 got the error EIO (#1 disk), and then was stopped (#2 kill).")
+    assert text.startswith("At 8.1 s, n1 was stopped; earlier, at 8.0 s, n1 got the error EIO.")
 
 
 def test_an_assertion_has_no_time_so_no_fault_is_listed_before_it():
@@ -167,7 +166,7 @@ def test_a_crash_loop_is_dated_by_its_first_exit():
     verdict, evidence = crashed(["panic: log not found"])
     exits = [{"node": "n1", "code": code, "time": time * MS} for code, time in ((137, 900), (1, 2000), (1, 9000))]
     verdict = with_causes(verdict, replace(evidence, run={**evidence.run, "exits": exits}))
-    assert headlines(verdict)[0].events[-1].as_event() == "2.00 s n1 crashed for the first of at least 2 times"
+    assert headlines(verdict)[0].events[-1].as_event() == "2.00 s n1 crashed, the first of at least 2 times"
 
 
 def test_a_servers_message_is_masked_and_bounded():
@@ -199,7 +198,7 @@ def test_of_several_power_failures_the_one_whose_file_the_error_names_is_blamed(
     [found] = headlines(crashed([f"[ERROR] {error}"], events=events)[0])
     assert [claim.fault for claim in found.cause if claim.fault] == [blamed]
     assert file in found.cause_text if file else "bytes" not in found.cause_text
-    assert bool(found.caveats) == bool(file)
+    assert bool(found.limitations) == bool(file)
     assert "f4" not in [event.fault for event in found.events]
 
 
@@ -216,11 +215,6 @@ def test_a_crash_mentions_a_lost_name_and_reads_a_shortened_json_line():
     assert verdict["failures"][0]["site"] == "bad wal: gap"
     assert "touch" not in verdict["cause"]["text"]
     assert "creating data/x.snap was undone" in headlines(verdict)[0].caveats[0]
-
-
-def test_an_error_names_a_file_by_the_words_of_its_name():
-    damage = Damage(None, "data/currentEpoch", "")
-    assert damage.score("The current epoch, 1, is older") == damage.score("no currentEpoch") == NAMED
 
 
 def test_a_loss_in_the_final_restart_says_that_ext4_would_have_kept_the_name():

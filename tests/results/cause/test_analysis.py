@@ -125,7 +125,7 @@ def test_wrong_states_explain_the_rest() -> None:
 def test_unknown_cause_lists_active_faults() -> None:
     cut = story([done(100, 120, "read", 7, index=12), isolated("n1", 40, None)], {"n1": [was(0, "follower", 1, 9)]})
     text = "n1 served the read of r1 at 0.1 s. At 0.0 s, n1 was cut off from n2, n3, n4 and n5"
-    text += " for the rest of the run (#1 partition)"
+    text += " for the rest of the run"
     assert find_causes(verdict_with({"kind": "odd", "operations": [2]}), cut)[0].text == text
     alone = Evidence.of(History([]))
     text = "not known: the history alone does not show what the nodes did"

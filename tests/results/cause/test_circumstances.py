@@ -77,11 +77,17 @@ CASES = [
     ("duplicated", [ADD, TWICE, hit("kill", 1500, 2000, "n1")], STEADY, "applied-twice-after-crash", "sent once"),
     # Faults that merely coincide explain nothing, but they are never denied.
     ("lost", [ADD, MISSED], STEADY, "", "No fault was active, and none had been injected"),
-    ("lost", [ADD, MISSED, hit("kill", 100, 200, "n1")], STEADY, "", "the last, #1 kill n1, ended 880 ms earlier"),
-    ("lost", [ADD, MISSED, hit("kill", 1000, 2000, "n4")], STEADY, "", "n4 was stopped (#1 kill)"),
+    (
+        "lost",
+        [ADD, MISSED, hit("kill", 100, 200, "n1")],
+        STEADY,
+        "",
+        "the restart at 0.1 s on n1, ended 880 ms earlier",
+    ),
+    ("lost", [ADD, MISSED, hit("kill", 1000, 2000, "n4")], STEADY, "", "n4 was stopped"),
     ("lost", [ADD, MISSED, isolated("n1", 1000, 5000)], STEADY, "", "At 1.0 s, n1 was cut off"),
-    ("lost-element", [ADD, MISSED, hit("kill", 8000, 8500, "n2")], STEADY, "", "n2 was stopped (#1 kill)"),
-    ("stale-read", [WRITE, STALE, hit("kill", 1500, 5000, "n1")], STEADY, "", "n1 was stopped (#1 kill)"),
+    ("lost-element", [ADD, MISSED, hit("kill", 8000, 8500, "n2")], STEADY, "", "n2 was stopped"),
+    ("stale-read", [WRITE, STALE, hit("kill", 1500, 5000, "n1")], STEADY, "", "n1 was stopped"),
 ]
 
 

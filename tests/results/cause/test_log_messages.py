@@ -75,8 +75,7 @@ def test_an_election_takes_its_time_from_the_log_where_polls_lag() -> None:
     logs = {"n1": "2023-11-14 22:13:21.980 [INFO] entering leader state"}
     evidence = replace(evidence, run={**evidence.run, "wall_base_ns": BASE_NS}, logs=logs, statuses=polls)
     assert unknown(evidence.operations, evidence).text == (
-        "n1 served the read of r1 at 2.0 s, 20 ms after it became leader. "
-        "At 1.0 s, n2 was paused until 3.0 s (#1 pause)"
+        "n1 served the read of r1 at 2.0 s, 20 ms after it became leader. At 1.0 s, n2 was paused until 3.0 s"
     )
 
 

@@ -1,0 +1,213 @@
+"""What is said of a crash or an outage, compared with the scripted life of a server."""
+
+from dataclasses import replace
+from random import Random
+
+import msgspec
+import pytest
+
+from raftstorm.checkers.history import History
+from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
+from raftstorm.checkers.servers.stack_traces import last_crash
+from raftstorm.harness.run.checking.verdict_json import verdict_object
+from raftstorm.results.analysis.cause.log_messages import _ELECTED, REPLACED_DATA, ROLE_CHANGE, affirms
+from raftstorm.results.analysis.cause.ties import Tie, tie_of_file
+from raftstorm.results.analysis.cause.verdict_json import with_causes
+from raftstorm.results.analysis.failure_signature import Failure, failure_groups, failure_title
+from raftstorm.results.views.headline import headlines
+from raftstorm.results.views.summary import summary
+from tests.results.cause.story import MS, done, fault, isolated, story
+
+ERROR = (
+    "Bad file format reading the append only file a.2.aof: make a backup of your AOF file, then use ./check-aof --fix"
+)
+ERROR += " <filename.manifest>"
+
+
+def read(at, node="n1", **more):
+    return done(at, at + 5, "read", 1, index=None, process=at, node=node, **more)
+
+
+def with_evidence(events, **report):
+    return [events[0], msgspec.structs.replace(events[1], evidence={"n1": report}), *events[2:]]
+
+
+def explain(lives, events, *, polls=(), reported=-1, log=None):
+    """`lives` has the start, the end and the exit code of each process of n1. Only one exit is an anomaly."""
+    log = log or [f"7:S 28 Dec 2026 23:28:02.270 # {ERROR}"]
+    exits = [
+        ServerExit(node="n1", code=code, started=start * MS, earliest=end * MS, time=end * MS, log=log)
+        for start, end, code in lives
+    ]
+    evidence = story(events)
+    statuses = [{"time": time * MS, "node": "n1", "role": "follower"} for time in polls]
+    evidence = replace(evidence, run={**evidence.run, "exits": msgspec.to_builtins(exits)}, statuses=statuses)
+    return with_causes(verdict_object([check_exits([exits[reported]], [])], History([]), ()), evidence)
+
+
+@pytest.mark.parametrize("redirects", ["none", "recorded", "unnoticed", "polls too"])
+@pytest.mark.parametrize("seed", range(10))
+def test_the_last_response_and_the_first_crash_are_the_true_ones(seed, redirects):
+    rng = Random(seed)
+    stopped, starts = rng.randrange(2000, 9000), rng.randrange(2, 9)
+    lives = [(0, stopped, 137)] + [(stopped + 2000 * k, stopped + 2000 * k + 500, 1) for k in range(1, starts + 1)]
+    times = range(100, lives[-1][1], 300)
+    up, down = [time for time in times if time + 5 < stopped], [time for time in times if time > stopped]
+    redirected = {"none": [], "recorded": [read(time, served_by="n2") for time in down]}
+    events = [*map(read, up), *redirected.get(redirects, map(read, down))]
+    events.append(fault("power", stopped, None, targets=["n1"]))
+    verdict = explain(lives, events, polls=times if redirects == "polls too" else up, reported=rng.randrange(1, starts))
+
+    [found] = headlines(verdict)
+    assert found.title == "n1 cannot restart"
+    failure = found.events[-1]
+    assert (failure.time, failure.text) == (lives[1][1] * MS, f"failed to start, the first of at least {starts} times")
+    claimed = [claim.time for claim in found.cause if claim.fact == "last-response"]
+    truth = {"unnoticed": [up[-1] * MS], "polls too": []}.get(redirects, [(up[-1] + 5) * MS])
+    assert claimed == truth
+
+
+@pytest.mark.parametrize(
+    ("lives", "reads", "title", "event"),
+    [
+        ([(0, 1000, 1)], [500], "n1 crashed", "1.00 s n1 crashed"),
+        ([(0, 1000, 137), (2000, 2500, 1)], [500], "n1 crashed", "2.50 s n1 crashed"),
+        ([(0, 1000, 1), (2000, 2500, 1)], [500], "n1 cannot restart", "1.00 s n1 crashed, the first of at least 2"),
+        ([(0, 1000, 1), (2000, 2500, 1)], [500, 4000], "n1 crashed", "1.00 s n1 crashed, the first of at least 2"),
+        ([(0, 1000, 1), (2000, 9000, 1)], [500, 8000], "n1 crashed", "9.00 s n1 crashed"),
+    ],
+)
+def test_a_server_cannot_restart_only_if_it_never_served_again(lives, reads, title, event):
+    verdict = explain(lives, [*map(read, reads)])
+    [found], [group] = headlines(verdict), failure_groups({}, verdict)
+    assert (found.title, group.primary.cannot_restart) == (title, "cannot" in title)
+    assert found.events[-1].as_event().startswith(event)
+
+
+def test_a_failed_restart_is_told_with_its_file_and_the_earlier_disk_error():
+    torn = {"files": [{"path": "0-data/a.2.aof", "lost_bytes": 257}], "caveat": "It may have called syncfs."}
+    events = [fault("disk", 1000, 2000, targets=["n1"], shape="sync-fails"), read(9000)]
+    events.append(with_evidence(fault("power", 9100, None, "f2", targets=["n1"]), **torn))
+    verdict = explain([(0, 1500, 74), (2000, 9100, 137), (10_000, 10_500, 1), (12_000, 12_500, 1)], events)
+    [found] = headlines(verdict)
+    assert found.sentence == "n1 cannot restart: Bad file format reading the append only file a.2.aof"
+    assert verdict["failures"][0]["title"] == "cannot restart: Bad file format reading the append only file"
+    assert found.cause_text == (
+        "In the power failure at 9.1 s on n1, data/a.2.aof lost its 257 unsynced bytes; earlier, at 1.0 s, n1 got EIO "
+        "from its syncs until 2.0 s. n1 last responded at 9.0 s, and has failed at every start since 10.5 s"
+    )
+    assert [event.text.split()[0] for event in found.events] == ["got", "exited:", "lost", "failed"]
+    assert ("syncfs" in summary(verdict), "syncfs" in summary(verdict, verbose=True)) == (False, True)
+
+
+@pytest.mark.parametrize(
+    ("log", "site"),
+    [
+        (["29:M 28 Dec 2026 23:27:47.439 # Can't persist AOF 7"], "Can't persist AOF #"),
+        (["2026-12-28T23:30:12Z|00108|raft|EMER|log is short"], "log is short"),
+        (["ovsdb-server: I/O error: open: /data/kv.db failed"], "ovsdb-server: I/O error: open: # failed"),
+        (["2026/12/28 23:30:12 could not bind port 80"], "could not bind port #"),
+        (["12:00:01 ERROR no quorum", "12:00:02 INFO bye"], "no quorum"),
+        (["12:00:01 ERROR handled", "a", "b", "c"], None),
+        (["29:M 28 Dec 2026 23:27:47.439 * Ready to accept connections"], None),
+        (['{"level":"info","msg":"retry failed"}'], None),
+    ],
+)
+def test_the_site_of_an_exit_is_its_error_without_the_timestamp(log, site):
+    crash = last_crash(log, gave_up=True)
+    assert (crash and crash.site) == site
+    assert last_crash(log) is None
+
+
+def crash(site, **fields):
+    return Failure("redis", "", "server-exits", "node-failed", "nodes-keep-running", site=site, **fields)
+
+
+@pytest.mark.parametrize(
+    ("stored", "tonight", "matches"),
+    [
+        (crash("exited with code 1"), crash("Bad file format", cannot_restart=True), True),
+        (crash(""), crash("Bad file format"), True),
+        (crash("Bad file format"), crash("Bad file format", cannot_restart=True, trigger="power"), True),
+        (crash("Bad file format", trigger="kill"), crash("Bad file format", trigger="power"), False),
+        (crash("exit code 1 without an error message"), crash("Bad file format"), False),
+    ],
+)
+def test_stored_crashes_match_those_of_this_release(stored, tonight, matches):
+    assert stored.may_be(tonight) == tonight.has_name_of(stored) == matches
+
+
+def test_the_title_of_a_crash_without_an_error_says_how_it_ended():
+    assert failure_title(crash("was terminated by signal 11 (SIGSEGV)")) == "crash: terminated by signal 11 (SIGSEGV)"
+    [found] = headlines(explain([(0, 1000, 7)], [read(500)], log=["serving"]))
+    assert found.sentence == "n1 crashed: it exited with code 7"
+
+
+@pytest.mark.parametrize(
+    ("path", "error", "tie"),
+    [
+        ("data/wal", "the wall clock went back", None),
+        ("data/raft.log", "login failed", None),
+        ("data/log.db", "index out of range in data", None),
+        ("data/wal", "wal: slice bounds out of range", Tie.WORD),
+        ("data/snapshots/state.bin", "no usable snapshot", Tie.WORD),
+        ("data/nodes.conf", "corrupted cluster config file", Tie.WORD),
+        ("data/currentEpoch", "The current epoch, 1, is older", Tie.CITED),
+        ("data/vote.json", "vote.json is empty", Tie.CITED),
+        ("data/7-12/state.bin", "cannot open id=7-12", Tie.CITED),
+        ("data/7-12/state.bin", "cannot open id=7-123", None),
+    ],
+)
+def test_an_error_refers_to_a_file_only_by_whole_words(path, error, tie):
+    assert tie_of_file(path, error) is tie
+
+
+@pytest.mark.parametrize(
+    ("topic", "message", "expected"),
+    [
+        (REPLACED_DATA, "repairing the log", True),
+        (REPLACED_DATA, "the logs do not match, truncating at 7", True),
+        (REPLACED_DATA, "no repair needed", False),
+        (REPLACED_DATA, "repair is not needed", False),
+        (REPLACED_DATA, "skipping the log repair", False),
+        (REPLACED_DATA, "truncation failed", False),
+        (REPLACED_DATA, "Created 128 new rollback segment(s)", False),
+        (_ELECTED, "becoming leader", True),
+        (_ELECTED, "not becoming leader", False),
+        (ROLE_CHANGE, "failed to contact quorum of nodes, stepping down", True),
+        (ROLE_CHANGE, "refusing to step down", False),
+        (ROLE_CHANGE, "can't promote: lagging", False),
+    ],
+)
+def test_a_denial_is_no_event(topic, message, expected):
+    assert affirms(message, topic) == expected
+
+
+def explained(kind, events, checker="register: linearizable", operations=(), **details):
+    evidence = story(events)
+    cited = [evidence.operations[position].invoked for position in operations]
+    anomaly = {"kind": kind, "text": "", "checker": checker, "operations": cited, "details": details}
+    return headlines(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence))[0]
+
+
+@pytest.mark.parametrize(("node", "end", "named"), [("n1", 9000, True), ("n5", 9000, False), ("n1", 3000, False)])
+def test_a_stale_read_names_the_wrong_clock_of_its_server(node, end, named):
+    events = [isolated("n1", 1000, 9000), fault("clock", 1500, end, "f2", targets=[node], offset_s=-9.0)]
+    events += [done(5000, 5010, "write", 2, index=None, node="n2"), read(6000)]
+    text = explained("stale-read", events, operations=[0, 1]).cause_text
+    assert "cut off" in text
+    assert ("had its clock 9.0 s behind" in text) == named
+
+
+@pytest.mark.parametrize(
+    ("details", "text"),
+    [
+        ({"node": "n1"}, "n1 last served a request at 1.0 s. At 3.0 s, n1 was stopped"),
+        ({}, "The cluster last served a request at 2.0 s. At 5.0 s, n2 was stopped"),
+        ({"node": "n3"}, "n3 last served a request at 1.5 s"),
+    ],
+)
+def test_an_outage_is_traced_to_the_last_restart_since_the_node_served(details, text):
+    events = [read(1000), read(1500, "n3"), read(2000, "n2"), fault("kill", 3000, 3500, targets=["n1"])]
+    events += [fault("pause", 4000, 4500, "f2", targets=["n1"]), fault("kill", 5000, 5500, "f3", targets=["n2"])]
+    assert explained("stuck-node", events, "recovery", time=6000 * MS, **details).cause_text == text
