@@ -21,6 +21,9 @@ from raftstorm.checkers.operations.operation import REJECTIONS
 
 CLUSTER: Final = ""
 """Takes the place of a node's name for the cluster as a whole."""
+NO_RECOVERY: Final = "no-recovery"
+STUCK_NODE: Final = "stuck-node"
+"""The kinds of anomaly for a silence of the cluster, and of one node, that outlasts the limit."""
 _CLIENT_BUG: Final = "exception"
 
 

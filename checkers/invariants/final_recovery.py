@@ -18,6 +18,8 @@ from raftstorm.checkers.cluster.leadership import polled_groups
 from raftstorm.checkers.cluster.node_timelines import LEADER
 from raftstorm.checkers.cluster.replication_groups import operations_by_group, polls_by_group
 from raftstorm.checkers.cluster.silences import CLUSTER, Silence, Silences
+from raftstorm.checkers.cluster.silences import NO_RECOVERY as NO_RECOVERY
+from raftstorm.checkers.cluster.silences import STUCK_NODE as STUCK_NODE
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
@@ -29,8 +31,6 @@ from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 Polls = Sequence[Mapping[str, Any]]
 
 NAME: Final = "recovery"
-NO_RECOVERY: Final = "no-recovery"
-STUCK_NODE: Final = "stuck-node"
 SERVING_ROLES: Final = (LEADER, "ready")
 SEVERAL_LEADERS_S: Final = 20.0
 """Several leaders count after this long even if the limit is higher, because a run does not wait much longer."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from urllib.parse import urlencode
 
 import msgspec
@@ -108,7 +108,8 @@ def _search_failures(store: RunStore) -> Iterator[tuple[str, int, SearchFailure]
 def failure_page(request: Request) -> Response:
     store: RunStore = request.app.state.store
     query = request.query_params
-    failure = Failure(*(query.get(name, "") for name in Failure.__struct_fields__))
+    fields: dict[str, Any] = {name: query.get(name, "") for name in Failure.__struct_fields__}
+    failure = Failure(**fields | {"cannot_restart": fields["cannot_restart"] == "True"})
     filters = Filters(system=failure.system, rule=failure.rule or failure.kind)
     with store.index() as index:
         in_runs = [one for one in index.failures(Filters(system=failure.system)) if one.failure == failure]

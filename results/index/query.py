@@ -125,15 +125,16 @@ def find_failures(connection: sqlite3.Connection, filters: Filters) -> list[Fail
     runs, failures = _runs(filters), _failures(filters)
     runs.add(_NOT_NIGHTLY)
     found = connection.execute(
-        f"""SELECT failures.system, workload, checker, kind, rule, site, text, why, name, created, seed, commit_id
+        f"""SELECT failures.system, workload, checker, kind, rule, site, cannot_restart,
+                text, why, name, created, seed, commit_id
             FROM failures JOIN runs ON runs.id = run WHERE {failures} AND run IN (SELECT id FROM runs WHERE {runs})
-            ORDER BY 1, 2, 3, 4, 5, 6, created, seed, name""",
+            ORDER BY 1, 2, 3, 4, 5, 6, 7, created, seed, name""",
         [*failures.values, *runs.values],
     )
     conclusive = _conclusive_counts(connection, filters)
     stats = [
-        _failure_stats(Failure(system, workload, checker, kind, rule, site=site), list(rows), conclusive)
-        for (system, workload, checker, kind, rule, site), rows in groupby(found, lambda row: row[:6])
+        _failure_stats(Failure(*key[:5], site=key[5], cannot_restart=bool(key[6])), list(rows), conclusive)
+        for key, rows in groupby(found, lambda row: row[:7])
     ]
     return sorted(stats, key=lambda one: one.last_seen, reverse=True)
 

@@ -113,10 +113,11 @@ def _add(connection: sqlite3.Connection, name: str, changed_ns: int, run: Indexe
             failure.kind,
             failure.rule,
             failure.site,
+            failure.cannot_restart,
             observed.text,
             run.causes.get(failure, ""),
         )
-        failure_id = connection.execute("INSERT INTO failures VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?)", row).lastrowid
+        failure_id = connection.execute(f"INSERT INTO failures VALUES (NULL{', ?' * len(row)})", row).lastrowid
         connection.execute(
             "INSERT INTO anomaly_text (rowid, text) VALUES (?, ?)", (failure_id, run.anomaly_text[failure].lower())
         )

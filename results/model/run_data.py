@@ -12,6 +12,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+from raftstorm.checkers.cluster.silences import NO_RECOVERY
 from raftstorm.checkers.formatting.operation_text import with_sorted_set
 from raftstorm.checkers.history import History, HistoryError, decode
 from raftstorm.results.model.logs.files import log_files
@@ -147,7 +148,8 @@ def _note_absent(data: RunData, path: Path, missing: list[str]) -> None:
         missing[:] = [f"The system did not start. {plain(data.model.run.get('trouble'), 1200)}"]
         return
     if error := plain(data.model.run.get("trouble") or "", 600):
-        missing.append(error if data.model.run.get("crash_loop") else f"Harness error: {error}")
+        unrecovered = data.verdict is not None and any(each.kind == NO_RECOVERY for each in data.verdict.anomalies)
+        missing.append(error if unrecovered or data.model.run.get("crash_loop") else f"Harness error: {error}")
     if not data.model.statuses:
         missing.append("There is no status.jsonl, so the monitor's polls of the nodes are missing.")
     if data.verdict is not None:

@@ -8,10 +8,10 @@ from typing import Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.final_recovery import NAME as RECOVERY
 from raftstorm.checkers.operations.operation import OBSERVING
 from raftstorm.results.analysis.cause.account import relevant_events, with_account
 from raftstorm.results.analysis.cause.circumstances import (
@@ -111,7 +111,7 @@ def causes(records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
     frequency, then failed final checks, circumstances and unknown causes. `stale` has the stale reads.
     """
     found, search = Found(), _Search(evidence)
-    outages = [position for position, each in enumerate(records) if each.checker == RECOVERY and "time" in each.details]
+    outages = [position for position, each in enumerate(records) if each.kind in (NO_RECOVERY, STUCK_NODE)]
     remaining: Sequence[int] = [position for position in range(len(records)) if position not in outages]
     for explain in (from_simulator, search.why, from_node_checkers):
         remaining = _attribute_remaining(_explain_each(remaining, explain, records, found), records, found)

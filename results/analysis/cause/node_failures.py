@@ -96,7 +96,7 @@ def crash_cause(found: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evid
 
 def outage_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
     """Explains a node or a cluster that did not recover by the last fault since it served a request."""
-    time, node = whole(anomaly.details.get("time")) or 0, anomaly.details.get("node")
+    time, node = whole(anomaly.details.get("time")) or evidence.end_ns, anomaly.details.get("node")
     nodes = [node] if isinstance(node, str) else evidence.nodes
     served = [op.done_ns for op in evidence.operations if op.outcome is EventType.OK and op.node in nodes]
     since = max((each for each in served if each <= time), default=0)
