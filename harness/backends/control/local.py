@@ -83,8 +83,10 @@ class LocalControl:
             raise self._error(f"could not write {path}: {error.strerror}") from error
 
     def has_mounts(self) -> bool:
-        """Returns False once the process that serves one of its mounts has exited."""
-        return all(map(os.path.exists, self._mounts.values()))
+        """Returns False once the process that serves one of its mounts has exited.
+
+        It looks at each mount's parent, because the mount itself would block if that process hangs."""
+        return all(os.path.exists(os.path.dirname(outside)) for outside in self._mounts.values())
 
     def _locate(self, path: str) -> Path:
         for directory, outside in self._mounts.items():

@@ -143,6 +143,7 @@ def test_the_death_of_a_faults_helper_ends_the_run_as_unknown(
     ("removed", "reason"),
     [
         (None, "disk process on db exited with code 137"),
+        (None, "disk process on db did not respond"),
         ("db", "of node db was stopped or removed"),
         ("db.service", "service db was removed"),
         ("driver.client", "service driver"),
@@ -158,7 +159,7 @@ def test_an_accident_ends_the_run_as_unknown(tmp_path, init, node_image, name, e
     else:
         holder = engine.containers.get(f"raftstorm-{name}-db")
         [pid] = holder.exec_run(["pgrep", "-f", "node_image.disk"]).output.decode().split()
-        holder.exec_run(["kill", "-KILL", pid])
+        holder.exec_run(["kill", "-KILL" if "exited" in reason else "-STOP", pid])
     code, out, err = finish(process)
     assert (code, reason in err, "server crashed" in err) == (2, True, False), out + err
     assert leftovers(engine, name) == []
