@@ -227,7 +227,10 @@ async def check_leadership(system: System, leadership: Leadership) -> AsyncItera
         return
     await leadership.locate([PROBE_KEY])
     found = leadership.key_groups.get(PROBE_KEY)
-    text = f"gave no group for the key {PROBE_KEY}" if found is None else f"the key {PROBE_KEY} is in group {found}"
+    if found is None:  # a broker creates a queue's group on first use
+        yield Check("group_of", None, f"gave no group for the unused key {PROBE_KEY}; a run warns if it places no key")
+        return
+    text = f"the key {PROBE_KEY} is in group {found}"
     yield Check("group_of", found in groups, text, "it must return one of the names that status() reports")
 
 

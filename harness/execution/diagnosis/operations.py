@@ -171,7 +171,7 @@ async def _run_script(world: World, system: System, client: Any, script: list[St
             if keywords.get("mode") in ("sequential", "stale", "eventual"):
                 await world.sleep(WEAK_READ_DELAY_S)
             mode = [f"mode={keywords['mode']!r}"] if "mode" in keywords and len(system.read_modes) > 1 else []
-            item = f"{step.method}({', '.join([*map(_show_argument, arguments), *mode])})"
+            item = _describe_call(system, step.method, ", ".join([*map(_show_argument, arguments), *mode]))
             try:
                 response = await getattr(client, step.method)(*arguments, **keywords)
                 value = response.value if response.matched else REFUSED
@@ -185,6 +185,17 @@ async def _run_script(world: World, system: System, client: Any, script: list[St
                 yield Check(item, False, f"returned {_show(value)}", f"expected {expected}")
                 return
             yield Check(item, True, "succeeded" if step.expected == ANY else f"returned {_show(value)}")
+
+
+def _describe_call(system: System, method: str, arguments: str) -> str:
+    """Names the methods that the user's client has, if the harness builds the operation from them."""
+    client = getattr(system, "client", None)
+    is_derived = isinstance(client, type) and not hasattr(client, method)
+    if method == "dequeue" and is_derived:
+        return f"receive({arguments}) and acknowledge"
+    if method == "drain" and is_derived:
+        return f"{_describe_call(system, 'dequeue', arguments)} until empty"
+    return f"poll({arguments}) to the end" if method == "published" and is_derived else f"{method}({arguments})"
 
 
 def _keywords(method: str, system: System) -> list[dict[str, Any]]:
