@@ -92,6 +92,8 @@ class History:
     """The recorded timestamp of each event, if they contradict the order of the events (see timestamp_order.py)."""
     split_clients: Mapping[int, int] = field(default_factory=dict)
     """Process -> the client that it continues, if equal timestamps hide a client's order (timestamp_order.py)."""
+    clients: Mapping[int, int] = field(default_factory=dict)
+    """Process -> the client that it continues, for that reason or because the client's operations overlap."""
     mapping: Mapping[str, list[str]] = field(default_factory=dict)
     """The entries of --map that describe how the file was read. Empty for history.jsonl."""
     doubt: str = ""

@@ -51,6 +51,8 @@ from raftstorm.checkers.formats.field_map import MapOption
 from raftstorm.checkers.formats.layouts import Converter
 from raftstorm.checkers.history import READS, History, HistoryError
 from raftstorm.checkers.isolation_levels import ALIASES, WEAKER_LEVELS, canonical_model
+from raftstorm.checkers.operations.operation import REMOVALS
+from raftstorm.checkers.operations.timestamp_order import Check
 from raftstorm.checkers.readings import WAY_OUT, check_every_reading, describe_checked
 from raftstorm.checkers.runner import run_checker
 from raftstorm.checkers.verdict import Result, Verdict, merge
@@ -166,13 +168,29 @@ def check_all(
 
     register_initial = initial if model.ignore_nil_reads else None
     check_order = partial(check_both_meanings, initial=register_initial, check=check_once)
-    results = check_every_reading(history, check_order if _has_reads(model) else check_once)
+    check_reading: Check = check_order if _has_reads(model) else check_once
+    if any(f in REMOVALS for f in model.functions):
+        check_reading = partial(_check_container, model, initial, check_once)
+    results = check_every_reading(history, check_reading)
     remarks = unused_input_remarks(history) if model.functions else []
     if zero is not None:
         remarks.append(f"Nothing wrote {zero!r}, so a read of it counts as a read of a missing key.")
     if remarks:
         results[0].details["remark"] = " ".join([results[0].details.get("remark", ""), *remarks]).strip()
     return results
+
+
+def _check_container(model: Model, initial: Any, check: Check, history: History) -> list[Result]:
+    """Checks a queue or a stack. As after a run, a history in which timeouts excuse many losses is no pass."""
+    from raftstorm.checkers.catalog.empty_results import check_empty_results
+    from raftstorm.checkers.invariants.total_queue import doubt_excuses  # slow to import
+
+    def check_with_excuses(candidate: History) -> list[Result]:
+        first, *others = check(candidate)
+        return [doubt_excuses(first, candidate), *others]
+
+    redelivers = "abandon-delivery" in model.functions
+    return check_empty_results(history, initial, check if redelivers else check_with_excuses, redelivers=redelivers)
 
 
 def _zero_as_nil(history: History, zero: Any) -> History:
@@ -209,9 +227,11 @@ def _normalize(history: History, model: Model, booleans: bool) -> History:
 
 def _reject_unsupported(history: History, model: Model) -> None:
     if model.functions and (unknown := history.functions.difference(model.functions, model.rewrites)):
+        unknown = unknown.intersection(model.unsupported) or unknown
         first = next(operation for operation in history.operations if operation.f in unknown)
         why = f"the {model.name} model has no operation {first.f!r}, only {', '.join(model.functions)}"
-        raise HistoryError(history.line_of(first.invoked), f"{why}: rename it with --map f.OPERATION=NAME")
+        advice = model.unsupported.get(first.f, "if it is one of those, rename it with --map f.OPERATION=NAME")
+        raise HistoryError(history.line_of(first.invoked), f"{why}: {advice}")
     if model.ordered_results and history.unordered_line:
         why = f"the result is a set, which has no order, but the {model.name} model needs a list"
         raise HistoryError(history.unordered_line, why)

@@ -66,7 +66,7 @@ def implausibility(history: History, verdict: Verdict) -> str:
     for f, outcomes in count(history.operations).items():
         if f in ("write", "put") and outcomes["fail"] == sum(outcomes.values()) > 1:
             return f"every {f} failed"
-        if verdict is Verdict.VALID and not outcomes["ok"] and sum(outcomes.values()) >= MIN_EVIDENCE:
+        if verdict is Verdict.VALID and f != "crash" and not outcomes["ok"] and sum(outcomes.values()) >= MIN_EVIDENCE:
             return f"no {f} succeeded"
     return ""
 

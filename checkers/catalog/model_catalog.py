@@ -60,6 +60,8 @@ class Model:
     boolean_checker: Callable[[Any], Checker] | None = None
     ordered_results: bool = False
     """True if the order of the elements that a read or drain returns is checked."""
+    unsupported: Mapping[str, str] = field(default_factory=dict)
+    """Operations that belong to such a system but cannot be checked, with the reason."""
     raw_responses: bool = False
     """True if the checker interprets all responses itself, so that response_validation.py must not touch them."""
 
@@ -98,7 +100,7 @@ def rw_register(level: str = "strict-serializable", initial: Any = None) -> Chec
 
 
 def _invariant_checker(name: str, initial: Any) -> Checker:
-    from raftstorm.checkers.invariants import CausalReverse, LongFork, Monotonic, UniqueIds
+    from raftstorm.checkers.invariants import CausalReverse, LongFork, Monotonic, TotalQueue, UniqueIds
     from raftstorm.checkers.invariants.convergence import ConvergentCounter, ConvergentSet
     from raftstorm.checkers.invariants.imported_bank import BankFromFile
     from raftstorm.checkers.invariants.imported_kafka import KafkaFromFile
@@ -115,6 +117,7 @@ def _invariant_checker(name: str, initial: Any) -> Checker:
         "g-set": ConvergentSet,
         "broadcast": ConvergentSet,
         "kafka": KafkaFromFile,
+        "total-queue": lambda: TotalQueue(at_least_once=True, last_dequeue_drains=True),
     }
     return checkers[name]()
 
@@ -177,6 +180,8 @@ def object_model(name: str, about: str, *functions: str, **fields: Any) -> Model
 
 
 _COUNTER: Final[Mapping[str, Any]] = {"initial": 0, "empty": 0, "accept": _accept_integer}
+_QUEUE: Final = ("enqueue", "dequeue", "drain")
+_NO_REDELIVERY: Final = {"abandon-delivery": "if the queue may redeliver and reorder, pass --model total-queue"}
 _ENTRIES: Final = (
     _register("register", "one value per key", "read", "write", ignore_nil_reads=True),
     _register(
@@ -215,8 +220,11 @@ _ENTRIES: Final = (
     object_model("owner-mutex", "a lock that only its holder may release", "acquire", "release"),
     object_model("reentrant-mutex", "a lock that its holder may acquire again", "acquire", "release"),
     object_model("fenced-mutex", "a lock with increasing fencing tokens", "acquire", "release"),
-    object_model("fifo-queue", "a first-in, first-out queue", "enqueue", "dequeue", "drain", ordered_results=True),
-    object_model("unordered-queue", "a queue that delivers in any order", "enqueue", "dequeue", "drain"),
+    object_model(
+        "fifo-queue", "a first-in, first-out queue", *_QUEUE, ordered_results=True, unsupported=_NO_REDELIVERY
+    ),
+    object_model("unordered-queue", "a queue that delivers in any order", *_QUEUE, unsupported=_NO_REDELIVERY),
+    _invariant("total-queue", "a queue that may redeliver and reorder", *_QUEUE, "abandon-delivery"),
     object_model("stack", "a last-in, first-out stack", "push", "pop"),
     object_model(
         "set",
@@ -241,7 +249,13 @@ _ENTRIES: Final = (
     _invariant(
         "broadcast", "messages reach every node", "broadcast", "read", empty=[], rewrites={"broadcast": {"f": "add"}}
     ),
-    _invariant("kafka", "logs with offsets", "send", "poll", "assign", "crash", raw_responses=True),
+    _invariant(
+        "kafka",
+        "logs with offsets",
+        *("send", "poll", "assign", "subscribe", "crash", "commit-offset", "fetch-offset", "debug-topic-partitions"),
+        unsupported={"txn": "Kafka's transactions are not supported"},
+        raw_responses=True,
+    ),
     _step_function("echo", "each response repeats its request", "echo"),
     _step_function(
         "etcd", "etcd's key-value API", "range", "txn", "leaseGrant", "leaseRevoke", "compact", "defragment"
@@ -287,14 +301,18 @@ def infer_model(history: History) -> str:
     if candidates:
         raise UnknownModel(f"Several models have the operations {functions}: pass --model {' or '.join(candidates)}.")
     raise UnknownModel(
-        f"No built-in model has the operations {functions}: rename them, as in --map f.read=NAME,f.write=NAME, or pass "
-        "a custom model with --model FILE.py."
+        f"No built-in model has the operations {functions}: if they are a model's operations under other names, pass "
+        "--map f.OPERATION=NAME for each; otherwise pass a custom model with --model FILE.py."
     )
 
 
 def _candidates(history: History) -> Sequence[str]:
     functions = history.functions
-    if functions == {"txn"} and (models := _transaction_models(history)):
+    if (
+        "txn" in functions
+        and functions <= {"txn", *MODELS["kafka"].functions}
+        and (models := _transaction_models(history))
+    ):
         return models
     if functions == {"txn"} and isinstance(history.operations[0].invoke.value, dict):
         return ("etcd",)
@@ -305,6 +323,8 @@ def _candidates(history: History) -> Sequence[str]:
     if functions == {"add", "read"} and (models := _counter_or_set_models(history)):
         return models
     models = [name for name, model in MODELS.items() if functions <= {*model.functions}]
+    if not models and {"send", "poll"} <= functions:  # the model names the operation that it lacks
+        return ("kafka",)
     return ("set",) if "remove" in functions and "set" in models else models
 
 
@@ -346,4 +366,6 @@ def _transaction_models(history: History) -> Sequence[str]:
                         return ("rw-register",)
                     case ["write" | "read", _, _]:
                         return ("multi-register",)
+                    case ["send" | "poll", *_]:
+                        return ("kafka",)
     return ()

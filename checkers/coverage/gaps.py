@@ -15,6 +15,8 @@ Finding = str | Gap
 
 def assess_file(history: History) -> Iterator[Finding]:
     """Another tool decided what to read, so its unread writes are only counted."""
+    if history.functions >= {"send", "poll"} and "read" not in history.functions:
+        return  # the offset checks count the messages that nobody saw
     if unread := unread_writes(history):
         yield unread_gap(unread, "no later read saw", "so a loss would not show.", harmless=True)
 

@@ -288,10 +288,10 @@ class Choices(Columns):
             for each in found
             if each == -1 or (isinstance(each, str) and (each[0] not in "[{" or each in objects))
         }
-        shapes, longest = {*map(_shape, written)}, max(map(len, written), default=0)
+        shapes, longest = {*map(shape, written)}, max(map(len, written), default=0)
         if len(texts) <= MAX_OUTCOMES:
             for text in sorted(filter(partial(self._is_open, role), texts)):
-                is_odd = _shape(texts[text]) not in shapes or len(text) > 2 * longest + 1
+                is_odd = shape(texts[text]) not in shapes or len(text) > 2 * longest + 1
                 likely = likely_meaning(text) if not text.isdecimal() else None
                 if likely in ("info", "absent"):
                     yield self._choice(role, text, [likely])
@@ -355,6 +355,6 @@ class Choices(Columns):
         return next((each for each in (0, "") if each in unwritten and self.is_register), None)
 
 
-def _shape(text: str) -> str:
+def shape(text: str) -> str:
     """Returns a value's pattern of letters and digits: both v12 and k3 have the shape a0."""
     return re.sub("[0-9]+", "0", re.sub("[A-Z]+", "A", re.sub("[a-z]+", "a", text)))

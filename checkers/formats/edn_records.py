@@ -19,6 +19,7 @@ from raftstorm.checkers.formats.file_decoding import MAX_EVENT_BYTES, reject_lar
 MIN_TRANSCODED_BYTES: Final = 1 << 23
 """Below this size, loading the compiled loop costs more than it saves."""
 _ORDERED_RESULT: Final = re.compile(rb":drain|[\[(]:r\s")
+_SEEK: Final = re.compile(rb'"seek-to-beginning\?"[\s:]+true')
 _FIRST_LINE: Final = re.compile(rb"(\[?)[{#][^\n]*\}\r?\n")
 
 
@@ -47,7 +48,9 @@ def transcode_large(data: bytes) -> bytes | None:
                 return None
             pieces.append(line)
             begin = line_end
-    return b"".join(pieces)
+    lines = b"".join(pieces)
+    del pieces, target
+    return _SEEK.sub(b'"log_index":0', lines)  # as records.py would, which takes three times the memory
 
 
 def _transcode_in_python(line: bytes) -> bytes | None:

@@ -89,6 +89,8 @@ def _fields(event: Event, keyed: bool, mismatched: bool) -> dict[str, Any]:
         fields["read"] = _name(event.read)
     if event.final:
         fields["final?"] = True
+    if event.log_index is not None and f in ("send", "poll", "assign"):
+        fields["offset"] = event.log_index
     if f != event.f:
         fields["cas"] = event.value
     for name in ("error", "node", "evidence"):

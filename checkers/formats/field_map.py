@@ -53,6 +53,8 @@ ROLES: Final = {
     "duration": "(?!)",  # never by default: it may have another unit, or measure only part of an operation
     "read": "read",
     "final": "final",
+    "offset": "(?:output)?offset",
+    "rewind": "seektobeginning",
 }
 """The field names that have each role by default, ignoring case and punctuation."""
 OUTCOMES: Final = {
@@ -69,7 +71,7 @@ VOCABULARY: Final[Mapping[str, Mapping[str, str]]] = {
     "type": {"invoke": "invoke", **OUTCOMES},
     "status": OUTCOMES,
     "success": {**FLAGS, "unknown": "unknown"},
-    **dict.fromkeys(("unknown", "final"), FLAGS),
+    **dict.fromkeys(("unknown", "final", "rewind"), FLAGS),
     "read": {mode: mode for mode in READ_MODES},
 }
 """For roles with a fixed set of meanings, the spellings that are recognized."""
@@ -344,7 +346,7 @@ def role_of(name: str) -> str | None:
         return side if side in ("input", "output") else None
     if role in ("f", "type", "key", "expected", "new"):
         return None if side == "output" else role
-    if role in ("status", "success", "error"):
+    if role in ("status", "success", "error", "offset"):
         return None if side == "input" else role
     return role if role in ("process", "start", "end") and side is None else None
 
@@ -387,6 +389,8 @@ def infer_map(table: Table, given: FieldMap) -> FieldMap:
     ):
         fields.pop("read", None)  # other tools use this name for other things
     _settle_ambiguous_names(table, given, fields, rows=rows)
+    if "offset" in fields and "offset" not in given.fields and "poll" not in deepcopy(mapping).column(table, "f"):
+        del fields["offset"]  # only a log has offsets
     for role in {scope.rpartition(":")[2] for scope in given.values} - fields.keys():
         raise BadOption(f"--map translates values of {role}, but no field has that role: add {role}=FIELD.")
     if fields.keys() >= {"start", "end", "duration"}:

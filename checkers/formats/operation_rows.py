@@ -53,13 +53,15 @@ def row_records(
 
 def _split_off_invocation(row: Record, argument: Any, start: int, keyed: bool, has_output: bool) -> Record:
     """Returns a row's invocation, and leaves its completion in the row."""
-    if argument is None and row.f not in RETURNING:
+    is_record = row.f == "poll" and "log_index" in (row.extra or ())  # its value and offset are the result
+    if argument is None and row.f not in RETURNING and not is_record:
         argument, row.value = row.value, None if has_output else row.value
     elif argument is None and keyed and isinstance(row.value, list) and len(row.value) == 2:
         argument = [row.value[0], None]
     if row.value is None:
         row.value, row.output = row.output, None
     row.error, extra = row.error or None, row.extra
-    if extra and row.f == "cas":  # on other operations, `actual` can only be null padding, which the builder rejects
-        extra = {name: value for name, value in extra.items() if name != "actual"}
+    # On operations other than cas, `actual` can only be null padding, which the builder rejects.
+    if extra and (is_record or row.f == "cas"):
+        extra = {name: value for name, value in extra.items() if name != ("log_index" if is_record else "actual")}
     return Record(row.line, row.process, "invoke", row.f, argument, row.key, time=start, extra=extra)

@@ -28,6 +28,7 @@ from raftstorm.checkers.formats.table import MAX_FIELDS
 from raftstorm.checkers.formats.timestamps import epoch_unit
 from raftstorm.checkers.formats.unused_fields import may_matter
 from raftstorm.checkers.history import History, HistoryError, as_lazy_events, complete_lines, decode
+from raftstorm.checkers.operations.canonical_json import has_log_steps
 from raftstorm.checkers.operations.timestamp_order import note_backward_times
 
 SAMPLE_SIZE: Final = 100
@@ -116,6 +117,8 @@ def _may_need_unpacking(event: Event) -> bool:
     """Returns True if an invocation's value may contain a key, or be a transaction in a non-standard form."""
     value = event.value
     if event.type is not EventType.INVOKE or not isinstance(value, list | dict):
+        return False
+    if event.f in ("assign", "subscribe") or (event.f in ("send", "poll") and has_log_steps(value)):
         return False
     if event.f == TRANSACTION:
         return not is_transaction(value) or expand_reads([*value]) != value

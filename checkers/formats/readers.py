@@ -189,7 +189,6 @@ class _Interpretation:
         keys = self._home_made or "key" not in mapping.fields
         if not self._home_made:
             unused = [name for name in unused if name not in OWN_FIELDS - NATIVE_FIELDS.keys()]
-            unused = [name for name in unused if name != "seek-to-beginning?"]  # any Kafka assignment may rewind
             unused = [name for name in unused if may_matter(clients.values(name), keyed=not keys or name in OWN_FIELDS)]
         if self._format == CONVERTED or not (
             self._home_made or unused or mapping.fields.keys() & {"status", "success"}
@@ -258,9 +257,10 @@ class _Interpretation:
         if holders and (option := self._suggestion()):
             ignore = self._given.option(*(f"ignore={name}" for name in holders))
             return history.annotated(doubt=f"{why}: try {option}, or pass {ignore} if that field is not the result")
-        reads = [op for op in history.operations if op.f in READS and op.outcome is EventType.OK and op.value]
+        operations = history.operations if data.is_register else ()
+        reads = [op for op in operations if op.f in READS and op.outcome is EventType.OK and op.value]
         role, types = data.result_role or "value", {*map(type, data.written)}
-        if not (data.is_register and data.written and reads) or "ok" in self._given.values.get(role, {}).values():
+        if not (data.written and reads) or "ok" in self._given.values.get(role, {}).values():
             return history
         if self._has_jepsen_names and all(type(op.value) in types and str(op.value).isalnum() for op in reads):
             return history

@@ -65,6 +65,9 @@ def to_records(table: Table, mapping: FieldMap) -> list[Record]:
     unmapped = table.columns.keys() & NATIVE_FIELDS.keys() - {*mapping.fields.values()}
     extras = {name: table.columns[name] for name in unmapped}
     extras |= {role: [each or UNSET for each in column(role)] for role in mapping.fields.keys() & {"read", "final"}}
+    if mapping.fields.keys() & {"offset", "rewind"}:
+        rows = zip(_identifiers(column("offset")), column("rewind"), strict=True)
+        extras["log_index"] = [0 if rewinds == "true" else offset for offset, rewinds in rows]
     extras["actual"] = table.columns.get(mapping.fields.get("actual", ""), [])  # here null is a value
     for name, found in extras.items():
         shared: dict[str, dict[str, Any]] = {}  # a dictionary for each record would double its size

@@ -1,6 +1,6 @@
 """Finds what a field without a role may be: an outcome, a part of the key, the client or the clock.
 
-A field's name plays no part. If the file states no outcomes, a possibility is left out only if the data contradicts it.
+If the file states no outcomes, a possibility is left out only if the data contradicts it.
 If it does, a possibility needs evidence: a word for a failure, or anomalies that all disappear under that reading.
 """
 
@@ -14,7 +14,7 @@ from operator import gt
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.formats.choices import MAX_OUTCOMES, SAMPLE_SIZE, Choices, as_pattern
-from raftstorm.checkers.formats.field_map import FLAGS, likely_meaning, spelling
+from raftstorm.checkers.formats.field_map import FLAGS, likely_meaning, normal_name, spelling
 from raftstorm.checkers.formats.map_hints import REGISTER, alternates, as_times
 from raftstorm.checkers.formats.records import CONDITIONAL, RETURNING, row_times
 from raftstorm.checkers.formats.table import short_repr
@@ -22,6 +22,9 @@ from raftstorm.checkers.history import Choice, Option
 from raftstorm.checkers.readings import MIN_EVIDENCE
 
 _NOT_OK: Final = ("fail", "info")
+_PLACES: Final = frozenset(
+    ("node", "host", "hostname", "server", "replica", "endpoint", "addr", "zone", "region", "dc")
+)
 
 
 class Group(NamedTuple):
@@ -209,7 +212,7 @@ class UnusedFields(Choices):
         if crossed >= (2 if is_counter else MIN_EVIDENCE) and crossed > 2 * stayed:
             return []
         needs_evidence = self._states_outcomes and not is_short  # a short file has no room for any
-        if needs_evidence and self._rarely_collides(texts, order):
+        if needs_evidence and self._rarely_collides(name, order):
             return []
         parts = (*self.mapping.key_fields, name)
         # Well-mixed groups that pass as one object are one object. Of a register, reads must show the mixing.
@@ -239,18 +242,20 @@ class UnusedFields(Choices):
                 crossed += repr(self.arguments[latest[key]]) in elements[1:-1].split(", ")
         return mixed, crossed, stayed
 
-    def _rarely_collides(self, texts: Sequence[str], order: Sequence[int]) -> bool:
+    def _rarely_collides(self, name: str, order: Sequence[int]) -> bool:
         """Returns True if groups share a lock, a source of ids or a rising number. Separate ones would often collide.
 
-        Splitting such an object can hide any anomaly, so a pass after the split is no evidence."""
+        Splitting such an object can hide any anomaly, so a pass after the split is no evidence. Clients with a lock
+        each may take turns too, so there only a field that is named after a place is ruled out."""
         rows = [row for row in order if self._succeeded[row]]
         results = [self.results[row] for row in rows if self.informative[row]]
-        clients = self.role("process")
+        clients, texts = self.role("process"), self.texts(name)
+        is_place = not _PLACES.isdisjoint(normal_name(name).split("_")) and "lock" not in normal_name(name)
         if self.counts.keys() == {"generate"}:
             total, collisions = len(results), len(results) - len({*results})
         elif self.counts.keys() == {"inc", "read"} and {*map(type, results)} == {int}:
             total, collisions = len(results), sum(map(gt, results, results[1:]))
-        elif "acquire" in self.counts and len({*zip(clients, texts, strict=True)}) == len({*clients}):
+        elif "acquire" in self.counts and is_place and len({*zip(clients, texts, strict=True)}) == len({*clients}):
             holders: defaultdict[Any, set[str]] = defaultdict(set)
             total = collisions = 0
             for row in rows:

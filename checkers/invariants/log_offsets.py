@@ -4,7 +4,8 @@ A send may return its offset as `log_index`. A poll returns `[offset, message]` 
 stop anywhere. Offsets may have gaps, so an offset is known to exist only once a send or a poll has returned it.
 
 - conflicting-offset: two messages have the same offset.
-- duplicate-message: one message has two offsets. `at_least_once` allows that.
+- duplicate-message: one message has two offsets. `at_least_once` allows that, and so does sending it twice to a log
+  that does not deduplicate.
 - failed-send-read, never-sent: a poll returns a message whose sends all failed, or had not begun.
 - poll-went-back, send-went-back: the offsets of a poll, or of one process's sends, do not increase.
 - poll-skipped: a poll passes over a message that another one returns.
@@ -16,11 +17,14 @@ An acknowledged message beyond all polls may be lost or merely late, so it makes
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from sys import intern
+from typing import Any, Final, cast
+
+import msgspec
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
@@ -64,16 +68,12 @@ class LogOffsets:
             for op in operations:
                 if op.f == "send":
                     log.add_send(op, op.invoke.value, op.log_index)
-                elif op.f == "commit-offset" and op.outcome is not _FAIL:
-                    log.commits.append(op)
-                elif op.outcome is not _OK:
-                    continue
-                elif op.f == "poll":
+                elif op.f == "poll" and op.outcome is _OK:
                     log.add_poll(op, op.invoke.value, op.value)
-                elif op.f == "read":
+                elif op.f == "read" and op.outcome is _OK:
                     log.seen.update(canonical_list(op.value))
-                elif op.f == "fetch-offset":
-                    log.fetches.append(op)
+                else:
+                    log.add_commit_or_fetch(op)
             yield log
 
 
@@ -83,34 +83,64 @@ def _unknown_reason(tally: Counter[str]) -> str | None:
     return None if tally["offsets"] else "no send or poll returned an offset"
 
 
+class _Call(msgspec.Struct, frozen=True, gc=False):
+    """As much of an operation as the checks need. The rest is most of a long history's memory."""
+
+    process: int
+    f: str
+    outcome: EventType
+    invoked: int
+    returned: int
+    done_ns: int
+    value: Any
+
+    @classmethod
+    def of(cls, op: Operation, value: Any = None) -> _Call:
+        return cls(op.process, intern(op.f), op.outcome, op.invoked, op.returned, op.done_ns, value)
+
+
 class Log:
     """What clients observed of one log. Operations are added in order of invocation."""
 
-    def __init__(self, key: str | None, findings: Findings) -> None:
+    def __init__(self, key: str | None, findings: Findings, *, deduplicates: bool = True) -> None:
+        """Without `deduplicates`, sends of the same payload are separate messages rather than attempts at one."""
         self._key = key
+        self._deduplicates = deduplicates
         self._findings = findings
-        self._sends: dict[Hashable, list[Operation]] = defaultdict(list)
-        self._acknowledged: list[tuple[Operation, Hashable, int | None]] = []
-        self._polls: list[tuple[Operation, int | None, list[int]]] = []
-        self._polled: dict[tuple[int, Hashable], Operation] = {}
+        self._sends: dict[Hashable, list[_Call]] = defaultdict(list)
+        self._failed_sends = Counter[Hashable]()
+        self._acknowledged: list[tuple[_Call, Hashable, int | None]] = []
+        self._polls: list[tuple[_Call, int | None, Sequence[int]]] = []
+        self._polled: dict[tuple[int, Hashable], _Call] = {}
         """The first poll to return each record."""
         self.seen: set[Hashable] = set()
-        self.commits: list[Operation] = []
-        self.fetches: list[Operation] = []
+        self._commits: list[_Call] = []
+        self._fetches: list[_Call] = []
 
-    def add_send(self, op: Operation, message: Any, offset: int | None) -> None:
-        name = canonical(message)
+    def add_send(self, send: Operation, message: Any, offset: int | None) -> None:
+        name, op = canonical(message), _Call.of(send)
         self._sends[name].append(op)
         if op.outcome is _OK:
             self._acknowledged.append((op, name, offset))
+        elif op.outcome is _FAIL:
+            self._failed_sends[name] += 1
 
-    def add_poll(self, op: Operation, start: int | None, records: Sequence[Sequence[Any]]) -> None:
+    def add_poll(self, poll: Operation, start: int | None, records: Sequence[Sequence[Any]]) -> None:
         """Adds a successful poll. `start` is None if it resumed wherever earlier consumers had stopped."""
-        self._polls.append((op, start, [offset for offset, _ in records]))
+        op = _Call.of(poll)
+        offsets = [offset for offset, _ in records]
+        compact = range(offsets[0], offsets[0] + len(offsets)) if offsets else ()
+        self._polls.append((op, start, compact if offsets == [*compact] else offsets))
         for offset, message in records:
             record = offset, canonical(message)
             if self._polled.setdefault(record, op).returned > op.returned:
                 self._polled[record] = op
+
+    def add_commit_or_fetch(self, op: Operation) -> None:
+        if op.f == "commit-offset" and op.outcome is not _FAIL:
+            self._commits.append(_Call.of(op, op.value))
+        elif op.f == "fetch-offset" and op.outcome is _OK:
+            self._fetches.append(_Call.of(op, op.value))
 
     def check(self, *, allow_duplicates: bool) -> dict[str, int]:
         """Reports the anomalies, and returns counts of what was and was not checked."""
@@ -119,32 +149,45 @@ class Log:
         self._check_origins()
         self._check_send_order()
         self._check_polls(records)
-        for fetch in self.fetches:
-            self._check_fetch(fetch)
-        last_fetch = self.fetches[-1].invoked if self.fetches else -1
+        self._check_fetches()
+        last_fetch = self._fetches[-1].invoked if self._fetches else -1
         return {
             "sends": len(self._acknowledged),
             "polls": len(self._polls),
             "offsets": len(records),
-            "unseen": len({message for _, message, _ in self._acknowledged} - self.seen),
-            "unfetched": int(any(op.outcome is _OK and op.returned > last_fetch for op in self.commits)),
+            "unseen": len({(at, message) for _, message, at in self._acknowledged if not self._is_seen(at, message)}),
+            "unfetched": int(any(op.outcome is _OK and op.returned > last_fetch for op in self._commits)),
         }
 
-    def _check_records(self, allow_duplicates: bool) -> dict[int, tuple[Hashable, Operation]]:
+    def _is_seen(self, offset: int | None, message: Hashable) -> bool:
+        if offset is None or self._deduplicates or len(self._sends[message]) < 2:
+            return message in self.seen
+        return (offset, message) in self._polled
+
+    def _check_records(self, allow_duplicates: bool) -> dict[int, tuple[Hashable, _Call]]:
         """Returns the message at each known offset, with the operation that shows it."""
         sent = {(offset, message): op for op, message, offset in self._acknowledged if offset is not None}
-        records: dict[int, tuple[Hashable, Operation]] = {}
-        offsets: dict[Hashable, tuple[int, Operation]] = {}
+        records: dict[int, tuple[Hashable, _Call]] = {}
+        offsets: dict[Hashable, tuple[int, _Call]] = {}
+        copies = Counter[Hashable]()
         for (offset, message), op in (self._polled | sent).items():
             rival, other = records.setdefault(offset, (message, op))
             if rival != message:
                 text = f"offset {offset} holds {_show(rival)} in {_name(other)}, but {_show(message)} in {_name(op)}"
                 self._report("conflicting-offset", text, other, op)
             first, other = offsets.setdefault(message, (offset, op))
-            if first != offset and not allow_duplicates:
+            if first == offset or allow_duplicates:
+                continue
+            copies[message] += 1
+            if copies[message] >= self._max_offsets(message):
                 text = f"message {_show(message)} has offset {first} in {_name(other)}, and {offset} in {_name(op)}"
                 self._report("duplicate-message", text, other, op)
         return records
+
+    def _max_offsets(self, message: Hashable) -> int:
+        if self._deduplicates:
+            return 1
+        return len(self._sends[message]) - self._failed_sends[message]
 
     def _check_origins(self) -> None:
         for (_, message), poll in self._polled.items():
@@ -161,9 +204,10 @@ class Log:
                 self._report(kind, f"{_name(poll)} returned {_show(message)}, {why}", *failed, poll)
 
     def _check_send_order(self) -> None:
-        latest: dict[int, tuple[int, Operation]] = {}
+        latest: dict[int, tuple[int, _Call]] = {}
         for op, message, offset in self._acknowledged:
-            if offset is None or len(self._sends[message]) > 1:  # a deduplicated send returns the original offset
+            is_resent = self._deduplicates and len(self._sends[message]) > 1  # it returns the original offset
+            if offset is None or is_resent:
                 continue
             previous, earlier = latest.get(op.process, (offset, op))
             if offset < previous:
@@ -171,18 +215,20 @@ class Log:
                 self._report("send-went-back", text, earlier, op)
             latest[op.process] = offset, op
 
-    def _check_polls(self, records: dict[int, tuple[Hashable, Operation]]) -> None:
+    def _check_polls(self, records: dict[int, tuple[Hashable, _Call]]) -> None:
         known = sorted(records)
-        unseen = {offset for offset, (message, _) in records.items() if message not in self.seen}
-        skipped: dict[int, Operation] = {}
+        unseen = {offset for offset, (message, _) in records.items() if not self._is_seen(offset, message)}
+        ahead = sorted(unseen, reverse=True)  # no consumer has resumed beyond these
+        skipped: dict[int, _Call] = {}
         for op, start, offsets in self._polls:
             if not offsets:
                 continue
             if start is None:
                 start = offsets[0]
-                skipped.update((offset, op) for offset in unseen if offset < start)
+                while ahead and ahead[-1] < start:
+                    skipped[ahead.pop()] = op
             first = bisect_left(known, start)
-            if offsets != known[first : first + len(offsets)] and self._check_increasing(op, start, offsets):
+            if [*offsets] != known[first : first + len(offsets)] and self._check_increasing(op, start, offsets):
                 expected = known[first : bisect_left(known, offsets[-1])]
                 skipped.update(dict.fromkeys(sorted({*expected} - {*offsets}), op))
         for offset, op in skipped.items():
@@ -193,7 +239,7 @@ class Log:
             else:
                 self._report("poll-skipped", text, witness, op)
 
-    def _check_increasing(self, op: Operation, position: int, offsets: Iterable[int]) -> bool:
+    def _check_increasing(self, op: _Call, position: int, offsets: Iterable[int]) -> bool:
         for offset in offsets:
             if offset < position:
                 self._report("poll-went-back", f"{_name(op)} returned offset {offset}, not {position} or later", op)
@@ -201,26 +247,55 @@ class Log:
             position = offset + 1
         return True
 
-    def _check_fetch(self, fetch: Operation) -> None:
+    def _check_fetches(self) -> None:
         """A broker may keep the highest commit or the latest, so only one that is both must replace another."""
-        sources = [op for op in self.commits if op.value == fetch.value and op.invoked < fetch.returned]
-        if fetch.value is not None and not sources:
-            text = f"{_name(fetch)} returned {value(fetch.value)}, which nobody had committed"
-            self._report("never-committed", text, fetch)
-            return
-        stored = max((op.returned for op in sources), default=-1)
-        for commit in self.commits:
-            is_between = stored < commit.invoked and commit.returned < fetch.invoked
-            if is_between and (fetch.value is None or commit.value > fetch.value):
-                text = f"{_name(fetch)} returned {value(fetch.value)}, after {_name(commit)} had stored {commit.value}"
-                self._report("lost-commit", text, commit, fetch)
-                return
+        sources: dict[int, list[tuple[int, int]]] = defaultdict(list)
+        """For each offset, when its commits began, and by when all of them up to that one had ended."""
+        for commit in self._commits:
+            earlier = sources[commit.value]
+            earlier.append((commit.invoked, max(commit.returned, earlier[-1][1]) if earlier else commit.returned))
+        running, ended = sorted(self._commits, key=lambda op: -op.returned), _HighestCommits()
+        for fetch in self._fetches:
+            while running and running[-1].returned < fetch.invoked:
+                ended.add(running.pop())
+            own = sources[fetch.value]
+            begun = bisect_left(own, (fetch.returned,))
+            returned = f"{_name(fetch)} returned {value(fetch.value)}"
+            if fetch.value is not None and not begun:
+                self._report("never-committed", f"{returned}, which nobody had committed", fetch)
+                continue
+            newer = ended.highest_after(own[begun - 1][1] if begun else -1)
+            if newer is not None and (fetch.value is None or newer.value > fetch.value):
+                self._report("lost-commit", f"{returned}, after {_name(newer)} had stored {newer.value}", newer, fetch)
 
-    def _report(self, kind: str, text: str, *operations: Operation) -> None:
-        self._findings.add(kind, lambda: (text, operations), key=self._key)
+    def _report(self, kind: str, text: str, *operations: _Call) -> None:
+        self._findings.add(kind, lambda: (text, cast("Sequence[Operation]", operations)), key=self._key)
 
 
-def _name(op: Operation) -> str:
+class _HighestCommits:
+    """Finds the highest commit that began after a given event."""
+
+    def __init__(self) -> None:
+        self._commits: list[_Call] = []
+        """Those that are higher than all that began later, in order of invocation."""
+
+    def add(self, commit: _Call) -> None:
+        later = self.highest_after(commit.invoked)
+        if later is None or later.value < commit.value:
+            first = end = self._position(commit.invoked)
+            while first and self._commits[first - 1].value <= commit.value:
+                first -= 1
+            self._commits[first:end] = [commit]
+
+    def highest_after(self, index: int) -> _Call | None:
+        position = self._position(index)
+        return self._commits[position] if position < len(self._commits) else None
+
+    def _position(self, index: int) -> int:
+        return bisect_right(self._commits, index, key=lambda op: op.invoked)
+
+
+def _name(op: _Call) -> str:
     return f"process {op.process}'s {op.f} {at(op.done_ns)}"
 
 

@@ -35,15 +35,17 @@ from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.checker import Budget, ModelMismatch, Recording
+from raftstorm.checkers.coverage.stats import count
 from raftstorm.checkers.events import NOT_LEADER, EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.history import PENDING, Operation
+from raftstorm.checkers.history import PENDING, History, Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns, times
 from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import BATCH, REMOVALS
 from raftstorm.checkers.operations.per_key import by_key
-from raftstorm.checkers.verdict import Result
+from raftstorm.checkers.verdict import Result, Verdict
 
 GUARANTEE: Final = "Every enqueued element is dequeued exactly once, and nothing else is."
 AT_LEAST_ONCE: Final = "Every enqueued element is dequeued at least once, and nothing else is."
@@ -83,6 +85,8 @@ class Queue:
 class TotalQueue:
     name: str = "total-queue"
     at_least_once: bool = False
+    last_dequeue_drains: bool = False
+    """True if a queue without a drain counts as drained when its last operation found it empty."""
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings = Findings()
@@ -97,7 +101,10 @@ class TotalQueue:
             checked += sum(map(len, queue.enqueues.values())) + sum(map(len, queue.taken.values()))
             if self.at_least_once:
                 queue.confirmed_until = _confirmed_until(queue, operations, nodes)
-                queue.empty = [op for op in queue.empty if op.f == "drain"]
+                drains = [op for op in queue.empty if op.f == "drain"]
+                if self.last_dequeue_drains and not drains and not queue.abandoned:
+                    drains = [op for op in queue.empty if op.invoked == operations[-1].invoked]
+                queue.empty = drains
                 tally["again"] = tally.get("again", 0) + sum(len(takers) - 1 for takers in queue.taken.values())
             lost += [(queue, one) for one in _check(key, queue, findings, tally, allow_duplicates=self.at_least_once)]
             if tally["unsettled"] and undecided_key is None:
@@ -112,6 +119,23 @@ class TotalQueue:
         if warnings := [f"{text}." for text in _excuses(tally) if text != result.reason]:
             result.details["warnings"] = warnings
         return result
+
+
+def doubt_excuses(result: Result, history: History) -> Result:
+    """Adds the excused losses to a pass of linearizability, for which any number of timeouts may hide them."""
+    timed_out = {f for f, outcomes in count(history.operations).items() if outcomes["info"]}
+    if result.verdict is not Verdict.VALID or timed_out.isdisjoint((*REMOVALS, "drain")):
+        return result
+    tally = dict.fromkeys(_COUNTS, 0)
+    for key, operations in by_key(history.operations).items():
+        _check(key, read_queue(operations), Findings(), tally, allow_duplicates=False)
+    if "drain" not in timed_out:  # nobody tried to remove the elements that remain
+        tally["unsettled"] = 0
+    if tally["enqueued"] and (reason := _unknown_reason(tally)):
+        result.verdict, result.reason = Verdict.UNKNOWN, reason
+    elif warnings := _excuses(tally):
+        result.details["warnings"] = [f"{text}." for text in warnings]
+    return result
 
 
 def _node(op: Operation) -> str | None:
@@ -134,8 +158,8 @@ def _excuses(tally: dict[str, int]) -> list[str]:
             f"{tally['excused']:,} of {plural(tally['enqueued'], 'acknowledged element')} never came out: either lost, "
             f"or removed by {takers} that got no response"
         )
-    if count := tally["unacknowledged"]:
-        texts.append(f"{plural(count, 'received element')} counted as dequeued after an unanswered acknowledgement")
+    if number := tally["unacknowledged"]:
+        texts.append(f"{plural(number, 'received element')} counted as dequeued after an unanswered acknowledgement")
     return texts
 
 
@@ -143,10 +167,8 @@ def _unknown_reason(tally: dict[str, int]) -> str | None:
     if not tally["enqueued"] + tally["dequeued"]:
         return "no enqueue was acknowledged and nothing was dequeued"
     if tally["unsettled"]:
-        count = tally["unsettled"]
-        return (
-            f"{plural(count, 'acknowledged element')} may remain: the queue was not seen empty through every node since"
-        )
+        remaining = plural(tally["unsettled"], "acknowledged element")
+        return f"{remaining} may remain: the queue was not emptied through every node since"
     if tally["excused_by_drains"] or tally["excused"] > max(FEW_EXCUSED, MAX_EXCUSED_SHARE * tally["enqueued"]):
         return _excuses(tally)[0]
     return None
@@ -157,9 +179,9 @@ def read_queue(operations: Iterable[Operation]) -> Queue:
     for op in operations:
         if op.outcome is EventType.FAIL:
             continue
-        if op.f == "enqueue":
+        if op.f in ("enqueue", "push"):
             queue.enqueues[canonical(op.value)].append(op)
-        elif op.f in ("dequeue", "drain"):
+        elif op.f in (*REMOVALS, BATCH, "drain"):
             _take(queue, op)
         elif op.f == "abandon-delivery" and op.value is not None:
             queue.abandoned[canonical(op.value)].append(op)
@@ -170,14 +192,18 @@ def read_queue(operations: Iterable[Operation]) -> Queue:
 
 def _take(queue: Queue, op: Operation) -> None:
     if op.outcome is EventType.INFO:
-        if op.f == "drain":
+        if op.f not in REMOVALS:
             queue.unknown_drains.append(op)
+            received = op.completion.value if op.completion and isinstance(op.completion.value, list) else []
+            queue.unacknowledged |= dict.fromkeys(map(canonical, received), op)
         elif op.completion is not None and op.completion.value is not None:
             queue.unacknowledged[canonical(op.completion.value)] = op
         else:
             queue.unknown_dequeues.append(op)
         return
-    elements: Sequence[Any] = op.value if op.f == "drain" else [op.value] if op.value is not None else []
+    if op.f == "drain" and not isinstance(op.value, list | tuple):
+        raise ModelMismatch(op.invoked, "a drain must return a list of elements")
+    elements: Sequence[Any] = [] if op.value is None else [op.value] if op.f in REMOVALS else op.value
     for element in elements:
         queue.taken[canonical(element)].append(op)
     if op.f == "drain" or not elements:
@@ -244,8 +270,8 @@ class _EmptyObservations:
             self._first.append(min(best, op, key=lambda one: one.returned))
 
     def first_after(self, index: int) -> Operation | None:
-        count = bisect_left(self._by_start, -index, key=lambda op: -op.invoked)
-        return self._first[count - 1] if count else None
+        later = bisect_left(self._by_start, -index, key=lambda op: -op.invoked)
+        return self._first[later - 1] if later else None
 
 
 def _without_dequeue(missing: Sequence[Missing], queue: Queue) -> list[Missing]:

@@ -47,6 +47,13 @@ def are_offset_records(value: object) -> bool:
     )
 
 
+def has_log_steps(value: Any) -> bool:
+    """Returns True for the micro-operations of Jepsen's Kafka test, [:send k v] and [:poll]."""
+    return isinstance(value, list) and any(
+        isinstance(step, list) and step[:1] in (["send"], ["poll"]) for step in value
+    )
+
+
 def from_canonical(form: Any) -> Any:
     """Converts a canonical form back to its JSON value."""
     match form:

@@ -8,7 +8,8 @@ decoded again from its line when it is accessed.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import chain, count
 from struct import Struct
 from typing import Any, Final, overload
@@ -28,6 +29,8 @@ CHUNK_BYTES: Final = 1 << 17
 INVOKE, OK, FAIL, INFO = range(4)
 NULL, SCALAR, ABSENT, OTHER = range(-(2**63), -(2**63) + 4)
 """Sentinels in `Values`: null; not a pair; the field is missing; the value is stored as an object."""
+_BULKY: Final = ("send", "poll")
+"""The operations whose values are not worth keeping: they are large, and no checker reads them from the columns."""
 
 
 class _StrictEvent(Event, forbid_unknown_fields=True, frozen=True, gc=False):
@@ -87,6 +90,15 @@ class Values:
     def __init__(self, length: int) -> None:
         self.first, self.second = np.full(length, ABSENT), np.full(length, SCALAR)
         self._objects: dict[int, Any] = {}
+        self.load: Callable[[int], Any] = self._objects.__getitem__
+        """Returns the value of a row that was forgotten."""
+
+    def forget(self, rows: Column) -> None:
+        for row in rows.tolist():
+            self._objects.pop(row, None)
+
+    def _object(self, row: int) -> Any:
+        return self._objects[row] if row in self._objects else self.load(row)
 
     def put(self, rows: Column, values: Sequence[Any]) -> None:
         self.first[rows] = scalars = _scalars(values)
@@ -120,7 +132,7 @@ class Values:
         mask: Mask = (first == self.first[right]) & (self.second[left] == self.second[right])
         rest = np.flatnonzero(mask & (first == OTHER))
         pairs = zip(left[rest].tolist(), right[rest].tolist(), strict=True)
-        mask[rest] = [self._objects[one] == self._objects[other] for one, other in pairs]
+        mask[rest] = [self._object(one) == self._object(other) for one, other in pairs]
         return mask
 
     def null_first_pairs(self, rows: Column) -> Mask:
@@ -128,11 +140,11 @@ class Values:
         first = self.first[rows]
         mask: Mask = (first == NULL) & (self.second[rows] != SCALAR)
         for row in np.flatnonzero(first == OTHER).tolist():
-            mask[row] = is_null_first_pair(self._objects[int(rows[row])])
+            mask[row] = is_null_first_pair(self._object(int(rows[row])))
         return mask
 
     def _resolve(self, sentinel: int, row: int) -> Any:
-        return None if sentinel == NULL else msgspec.UNSET if sentinel == ABSENT else self._objects[row]
+        return None if sentinel == NULL else msgspec.UNSET if sentinel == ABSENT else self._object(row)
 
 
 class EventColumns:
@@ -190,6 +202,7 @@ class LazyEvents(Sequence[Event]):
         self._starts = starts
         self._cache: list[Event] | None = None
         self.columns = columns
+        columns.values.load = partial(_decode_value, data, starts)
         self.unknown_fields: set[str] = set()
 
     @classmethod
@@ -210,6 +223,10 @@ class LazyEvents(Sequence[Event]):
             if len(events) != len(lines):
                 return None
             lazy.columns.put(row, events)
+            if bulky := lazy.columns.fs.known(_BULKY):
+                lazy.columns.values.forget(
+                    row + np.flatnonzero(np.isin(lazy.columns.f[row : row + len(events)], bulky))
+                )
             row += len(events)
         return lazy if np.array_equal(lazy.columns.index, np.arange(length)) else None
 
@@ -266,6 +283,10 @@ class LazyEvents(Sequence[Event]):
         return isinstance(other, Sequence) and len(self) == len(other) and self.whole() == list(other)
 
     __hash__ = None  # type: ignore[assignment]
+
+
+def _decode_value(data: bytes, starts: Column, at: int) -> Any:
+    return _decoder.decode(memoryview(data)[starts[at] : starts[at + 1]]).value
 
 
 def _chunks(data: bytes, end: int) -> Iterator[tuple[int, int]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from abc import abstractmethod
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -42,6 +43,10 @@ REMOVALS: Final = ("dequeue", "pop")
 """The operations that take one element out of a queue or a stack."""
 
 
+BATCH: Final = "dequeue-batch"
+"""The name under which a dequeue that returns a list of elements is checked."""
+
+
 BLIND_WRITES: Final = frozenset({"write", "put", "append", "add", "remove", "enqueue", "push", "send", "transfer"})
 """Their response says nothing about the state, so they are worthless without a read."""
 
@@ -55,6 +60,17 @@ REJECTIONS: Final = frozenset(
     {"mismatch", "held", "not-held", "insufficient", "stale-token", "condition-failed", "wrong-type", "out-of-range"}
 )
 """The errors with which a working system rejects a request. These count as served."""
+
+
+_EMPTY: Final = re.compile(
+    r"\W*(|nil|null|none|false|nothing|exhausted|not.?found|(\w+\W+){0,2}\w*empty\w*"
+    r"|no.?(message|msg|element|item|job|data)s?)\W*"
+)
+
+
+def says_empty(response: Any) -> bool:
+    """Returns True for a response that says, in a word or by being blank, that a queue or a log had nothing."""
+    return len(text := str(response).lower()) < 100 and bool(_EMPTY.fullmatch(text))
 
 
 def is_read_only(f: str, value: Any, read: str | None = None) -> bool:

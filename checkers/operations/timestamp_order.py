@@ -67,7 +67,7 @@ class Timeline(NamedTuple):
     """True if every handover is kept."""
 
     def annotate(self, history: History) -> History:
-        history = history.annotated(split_clients={} if self.complete else self.clients)
+        history = history.annotated(clients=self.clients, split_clients={} if self.complete else self.clients)
         return history.with_remark(RENUMBERED if self.clients else "")
 
 

@@ -81,7 +81,8 @@ def _positive(context: click.Context, parameter: click.Parameter, value: float) 
 @click.option(
     "--expect",
     metavar="LEVEL",
-    help="The isolation level that transactions must satisfy.  [default: the run's level, or strict-serializable]",
+    help="The isolation level that transactions must satisfy. For a run's history.jsonl, also at-least-once, "
+    "exactly-once or lease-ttl=SECONDS, separated by commas.  [default: the run's level, or strict-serializable]",
 )
 @click.option(
     "--keyed/--no-keys",

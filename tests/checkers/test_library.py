@@ -71,7 +71,8 @@ def test_no_such_initial_value() -> None:
         (
             "register",
             ("cas", [1, 2], [1, 2]),
-            "the register model has no operation 'cas', only read, write: rename it with --map f.OPERATION=NAME",
+            "the register model has no operation 'cas', only read, write: if it is one of those, "
+            "rename it with --map f.OPERATION=NAME",
         ),
         ("cas-register", ("cas", 1, 1), "a cas needs [expected, new], not 1 (checked as cas-register)"),
     ],
@@ -91,7 +92,7 @@ def test_a_timeout_is_unknown() -> None:
     assert "time" in str(result.reason)
 
 
-NEED_READS = ("long-fork", "causal-reverse", "monotonic", "unique-ids", "g-set", "broadcast", "kafka")
+NEED_READS = ("long-fork", "causal-reverse", "monotonic", "unique-ids", "g-set", "broadcast", "kafka", "total-queue")
 """The models whose verdict is unknown without reads."""
 
 

@@ -32,7 +32,7 @@ from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.plugins.workload import Workload
+from raftstorm.harness.plugins.workload import Workload, WorkloadOptions
 from raftstorm.harness.run.checking.accident import infer_accident
 from raftstorm.harness.run.checking.missing_files import HISTORY, RunMetadata, check_completeness, parse_metadata
 from raftstorm.harness.run.checking.recorded_system import NOT_IMPORTED, with_recorded_system
@@ -168,6 +168,10 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
         # An anomaly may show long after the upgrade that caused it, and the summary then omits what was tested.
         remarks += describe_changes(version_changes(recording.history.nemesis))
         logs |= unchecked_logs(stored.folder.path)
+        if "abandon-delivery" in recording.history.functions:
+            remarks.append(
+                "A dequeue is the client's receive and acknowledge; a drain repeats them until none is left."
+            )
     if unused_level := unused_level_remark(experiment.expect, results):
         remarks.append(unused_level)
     if remarks:
@@ -330,10 +334,16 @@ def workload_results(
         check_isolation_level(experiment.expect)
     options = experiment.workload_options(traits(experiment.select_system()))
     for workload in workloads:
-        own = replace(recording, history=filter_history(recording.history, workload.owns))
-        for result in runner.run_checkers(workload.checkers(options), own, budget, time.monotonic):
-            result.checker = f"{workload.name}: {result.checker}"
-            yield result
+        yield from check_workload(workload, options, recording, budget)
+
+
+def check_workload(workload: Workload, options: WorkloadOptions, recording: Recording, budget: Budgets) -> list[Result]:
+    """Runs a workload's checkers on its own operations. Runs and history files both take this path."""
+    own = replace(recording, history=filter_history(recording.history, workload.owns))
+    results = runner.run_checkers(workload.checkers(options), own, budget, time.monotonic)
+    for result in results:
+        result.checker = f"{workload.name}: {result.checker}"
+    return results
 
 
 def unused_level_remark(expect: str | None, results: Sequence[Result]) -> str | None:

@@ -48,6 +48,7 @@ STEPS = {
     "mutex owner-mutex reentrant-mutex": lock,
     "fenced-mutex": lambda n, seen: [("acquire", None, seen), ("release", None)],
     "fifo-queue unordered-queue": lambda n, seen: [("enqueue", n), ("dequeue", None, seen)],
+    "total-queue": lambda n, seen: [("enqueue", n), ("drain", None, [seen])],
     "stack": lambda n, seen: [("push", n), ("pop", None, seen)],
     "set g-set": lambda n, seen: [("add", n), ("read", None, upto(n if n == seen else 30))],
     "broadcast": lambda n, seen: [("broadcast", n), ("read", None, upto(n if n == seen else 30))],
@@ -124,6 +125,20 @@ def test_separate_locks_are_not_merged():
     steps = [(f, client) for f in ("acquire", "release") for client in (0, 1)] * 6
     text = rows(*({"client": client, "op": f, "status": "ok", "name": "xz"[client]} for f, client in steps))
     assert "key=name if it is the key (valid)" in outcome(text, "mutex")
+
+
+@pytest.mark.parametrize(
+    ("column", "expected"),
+    [
+        *((name, f"key={name} if it is the key (valid)") for name in ("lock", "name", "resource", "node_lock")),
+        *((name, "<invalid>") for name in ("node", "ServerId")),
+    ],
+)
+def test_separate_locks_that_rarely_overlap(column, expected):
+    turns = [(f, client) for client in (0, 1, 2) for f in ("acquire", "release")] * 6
+    steps = [*turns, ("acquire", 0), ("acquire", 1), ("release", 0), ("release", 1)]
+    text = rows(*({"client": client, "op": f, "status": "ok", column: "xyz"[client]} for f, client in steps))
+    assert expected in outcome(text, "mutex")
 
 
 @pytest.mark.parametrize("status", [{}, {"status": "ok"}])

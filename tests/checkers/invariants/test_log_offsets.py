@@ -1,17 +1,18 @@
 """Tests the offset checks on a small history for each anomaly, and against a search over all possible logs."""
 
+from collections import Counter
+from functools import partial
 from itertools import permutations
 from random import Random
 from typing import Any
 
 import pytest
 
-import raftstorm
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants import ExactlyOnce, LogOrder
 from raftstorm.checkers.invariants.log_offsets import LogOffsets
-from tests.checkers.invariants.histories import check, kinds
+from tests.checkers.invariants.histories import call, check, kinds, simulate
 
 
 def step(f: str, argument: Any, result: Any, outcome: str = "ok", offset: int | None = None, process: int = 0) -> Any:
@@ -54,6 +55,14 @@ SEEN = [*SENT, poll(0, A, B)]
         ([send("a", outcome="info"), poll(0, A)], "valid"),
         ([*SEEN, send("a", 0)], "valid"),
         ([*SENT, poll(0, A)], "unknown"),
+        ([*SENT, step("read", None, ["a", "b"])], "valid"),
+        ([*SENT, step("read", None, ["a", "b"], "fail")], "unknown"),
+        ([*SEEN, step("poll", 0, None, "info"), step("fetch-offset", None, 3, "fail")], "valid"),
+        ([send("b", 5), send("a", 0, process=1), poll(0, A, B)], "valid"),
+        ([*SEEN, send("c"), poll(6, (6, "c"))], "valid"),
+        ([*SEEN, send("a", 6)], "duplicate-message"),
+        ([*SEEN, commit(0), fetch(0), commit(5)], "unknown"),
+        ([*SEEN, commit(0, "info")], "valid"),
         ([], "unknown"),
         ([*SEEN, send("c", 5)], "conflicting-offset"),
         ([*SEEN, poll(6, (6, "a"))], "duplicate-message"),
@@ -62,6 +71,7 @@ SEEN = [*SENT, poll(0, A, B)]
         ([*SEEN, poll(1, A, B)], "poll-went-back"),
         ([*SENT, poll(0, B, A)], "poll-went-back"),
         ([send("b", 5), send("a", 0)], "send-went-back"),
+        ([send("a", 0), send("b", 5), send("c", 3)], "send-went-back"),
         ([send("a", outcome="fail"), poll(0, A)], "failed-send-read"),
         ([poll(0, A), send("a", 0)], "never-sent"),
         ([*SEEN, fetch(None), commit(5), commit(0), fetch(0), fetch(5)], "valid"),
@@ -105,25 +115,47 @@ def test_against_brute_force() -> None:
         assert (check(LogOffsets(), history(steps)).verdict != "invalid") == possible, seed
 
 
+class Broker:
+    """Commits offsets, and returns any of them at random."""
+
+    def __init__(self, rng: Random) -> None:
+        self._rng = rng
+
+    def propose(self, rng: Random, process: int) -> Any:
+        return call(process, "commit-offset", rng.randrange(6)) if rng.random() < 0.6 else call(process, "fetch-offset")
+
+    def apply(self, one: Any) -> Any:
+        return self._rng.choice([None, *range(6)]) if one.f == "fetch-offset" else None
+
+
+def test_commits_against_all_pairs() -> None:
+    for seed in range(150):
+        rng = Random(seed)
+        played = simulate(partial(Broker, rng), rng, steps=120, processes=5, unknown=0.05)
+        commits = [op for op in played.operations if op.f == "commit-offset"]
+        expected = Counter[str]()
+        for read in (op for op in played.operations if op.f == "fetch-offset" and op.outcome is EventType.OK):
+            sources = [op for op in commits if op.value == read.value and op.invoked < read.returned]
+            newer = [
+                op for op in commits if op.returned < read.invoked and all(s.returned < op.invoked for s in sources)
+            ]
+            if read.value is not None and not sources:
+                expected["never-committed"] += 1
+            elif any(read.value is None or op.value > read.value for op in newer):
+                expected["lost-commit"] += 1
+        assert check(LogOffsets(), played).details["findings"] == expected, seed
+
+
 @pytest.mark.parametrize(
-    ("polls", "expected"),
-    [
-        (["[0 10]", "[1 11] [2 12]"], "valid"),
-        (["[0 10] [1 11] [2 12]", None, "[1 11]"], "valid"),
-        (["[0 10]"], "unknown"),
-        (["[0 10] [1 11] [2 12]", "[1 11]"], "poll-went-back"),
-        (["[0 10]", "[2 12]", None, "[1 11]"], "poll-skipped"),
-        (["[0 10]", None, "[2 12]"], "lost-message"),
-    ],
+    ("unseen", "verdict", "warns"), [(0, "valid", False), (1, "valid", True), (2, "unknown", False)]
 )
-def test_maelstrom_histories(polls: list[str | None], expected: str) -> None:
-    assign = ("assign", '["k"] :seek-to-beginning? true', '["k"] :seek-to-beginning? true')
-    calls = [("send", f'[[:send "k" {10 + n}]]', f'[[:send "k" [{n} {10 + n}]]]') for n in range(3)]
-    calls += [("poll", "[[:poll]]", f'[[:poll {{"k" [{each}]}}]]') if each else assign for each in polls]
-    text = "".join(
-        f"{{:process 0 :type :{type_} :f :{f} :value {value}}}\n"
-        for f, *values in calls
-        for type_, value in zip(("invoke", "ok"), values, strict=True)
-    )
-    result = raftstorm.check(text.encode(), model="kafka")
-    assert (kinds(result) or [result.verdict]) == [expected]
+def test_a_share_of_the_messages_may_stay_unseen(unseen: int, verdict: str, warns: bool) -> None:
+    records = [(offset, f"m{offset}") for offset in range(4)]
+    steps = [*(send(message, offset) for offset, message in records), poll(0, *records[: 4 - unseen])]
+    result = check(LogOffsets(max_unseen_share=0.25), history(steps))
+    assert (result.verdict, "warnings" in result.details) == (verdict, warns)
+
+
+def test_a_message_must_be_sent_before_the_first_poll_that_returns_it() -> None:
+    slow, fast = (step("poll", 0, [[0, "a"]], process=process) for process in (1, 2))
+    assert kinds(check(LogOffsets(), history([slow[:1], fast, send("a", 0), slow[1:]]))) == ["never-sent"]

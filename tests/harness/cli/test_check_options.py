@@ -42,6 +42,7 @@ CASES: dict[str, tuple[list[Step], Any]] = {
     **dict.fromkeys(("mutex", "owner-mutex", "reentrant-mutex"), ([RELEASE, ACQUIRE], 0)),
     "fenced-mutex": ([query(3, "acquire"), RELEASE], 7),
     **dict.fromkeys(("fifo-queue", "unordered-queue"), ([query(7, "dequeue"), update("enqueue")], [7])),
+    "total-queue": ([query(7, "dequeue"), update("enqueue")], 7),
     "stack": ([query(7, "pop"), update("push")], [7]),
     **dict.fromkeys(("set", "g-set"), ([update("add"), query([1, 7])], [7])),
     **dict.fromkeys(("counter", "g-counter", "pn-counter"), ([update("add"), query(8, "final-read")], 7)),

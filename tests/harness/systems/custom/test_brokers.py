@@ -10,9 +10,11 @@ import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import decode
+from raftstorm.checkers.operations.timestamp_order import verdict_of
 from raftstorm.client import Client, Definite, ProgramClient
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.execution.diagnosis.operations import check_operations
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.experiment import Experiment
@@ -21,6 +23,7 @@ from raftstorm.harness.run.driver.queue_drain import QueueDrain
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.world.real import RealWorld
+from tests.harness.run.checking.test_by_workload import file_verdict
 from tests.workloads.runs import NODES
 
 NAMES = [node.name for node in NODES]
@@ -108,6 +111,22 @@ def test_verdicts(workload, flaw, expected, tmp_path):
     problems = [each.anomalies[0].kind if each.anomalies else "unknown" for each in results if each.verdict != "valid"]
     assert problems == ([expected] if expected else [])
     assert not results[0].details.get("excused")
+    assert file_verdict(tmp_path / "history.jsonl", "at-least-once") == verdict_of(results)
+
+
+def test_doctor_names_the_methods_of_the_client():
+    async def items():
+        return [check.item async for check in check_operations(RealWorld(1), broker(None), NODES[0])]
+
+    assert asyncio.run(items())[:7] == [
+        "receive('queue0') and acknowledge",
+        "enqueue('queue0', 1)",
+        "receive('queue0') and acknowledge",
+        "enqueue('queue0', 2)",
+        "receive('queue0') and acknowledge until empty",
+        "publish('stream0', 1)",
+        "poll('stream0') to the end",
+    ]
 
 
 def test_helpers_with_the_same_names_are_not_operations():
