@@ -344,10 +344,7 @@ def hint(model: Model, op: Operation, operations: Sequence[Operation]) -> str:
     value = _guess_initial(model, op, before)
     if value is None or not _explains(model, value, before, op):
         return ""
-    assumption = (
-        "it was added before the history began" if isinstance(model, Container) else "that is the initial value"
-    )
-    return f" (if {assumption}, use --initial {argument(value)})"
+    return f" (if that is the initial value, use --initial {argument(value)})"
 
 
 def _guess_initial(model: Model, op: Operation, before: Sequence[Operation]) -> Any:
