@@ -1,7 +1,8 @@
 """counter: additions, subtractions and reads.
 
-The amounts are small, positive and negative, so that an addition that was lost, or counted twice, shows in every later
-read.
+On real nodes, the amounts are powers of three, so the digits of a sum show whether each add counted never, once or
+twice. Small amounts would not, because a few timeouts could then account for any difference. A simulation keeps those,
+since its histories must not change, and so does a counter that only converges, whose checker lists all possible sums.
 """
 
 from __future__ import annotations
@@ -23,14 +24,22 @@ from raftstorm.workloads.guarantees import StrongReads
 from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload, half_read, only_converges, read_by_all
 
 AMOUNTS: Final = (1, 2, 3, 5, -1, -2, -3)
+POWERS: Final = 16
+"""The sum stays within 32 bits, because each round of this many powers takes back the one before."""
 
 
 def updates(number: int, context: Context) -> Invocation:
     return Invocation(f="add", value=AMOUNTS[context.rng.below(len(AMOUNTS))])
 
 
+def distinct_updates(number: int, context: Context) -> Invocation:
+    rounds, power = divmod(number, POWERS)
+    return Invocation(f="add", value=-(3**power) if rounds % 2 else 3**power)
+
+
 def operations(options: WorkloadOptions, processes: int) -> Source:
-    return half_read(gen.numbered(updates), options, processes)
+    is_readable = bool(options.nodes) and not only_converges(options)
+    return half_read(gen.numbered(distinct_updates if is_readable else updates), options, processes)
 
 
 async def call(session: Counters, invocation: Invocation, min_index: int) -> Response:

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from itertools import islice
+from itertools import accumulate, islice
 from typing import Final, NamedTuple, TypeAlias, cast
 
 from raftstorm.checkers.checker import Budget
@@ -266,11 +266,13 @@ class _Sweep:
         Ways in which a part sums to zero are not needed, and the obvious ones are skipped.
         """
         todo: list[tuple[int, int, Amounts]] = [(total, 0, ())] if total else []
+        lowest = [*accumulate(min(0, amount * count) for amount, count in reversed(left))][::-1]
+        highest = [*accumulate(max(0, amount * count) for amount, count in reversed(left))][::-1]
         while todo and self._step():
             missing, start, taken = todo.pop()
             room = most - len(taken)
             for at, (amount, count) in enumerate(islice(left, start, None), start):
-                if abs(missing) > room * abs(amount):
+                if abs(missing) > room * abs(amount) or not lowest[at] <= missing <= highest[at]:
                     break
                 if -amount in taken:
                     continue
