@@ -1,7 +1,8 @@
-"""Patterns for known failures, as given to `--expected`: a name, and optionally a text of the failure's message.
+"""Patterns for known failures, as given to `--expected`: a name, and optionally a circumstance and a text.
 
 votes-are-durable-first
 etcd: lock held twice
+queue: lost after a failover
 Crash freedom containing progress.c:213
 """
 
@@ -15,9 +16,11 @@ from typing import Final
 from raftstorm.checkers.raft_invariants import INVARIANTS, invariant_title
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, SIMULATION
 from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.triggers import FAULT, NO_FAULT, describe
 
 _WORD: Final = re.compile(r"[^\W_]+")
 _CONTAINING: Final = re.compile(r"\s+containing(?:\s+|$)")
+_AFTER: Final = re.compile(r"(.*\S)\s+after\s+(?:an?\s+)?(\S.*)", re.DOTALL)
 
 
 def split_pattern(pattern: str) -> tuple[str, str | None]:
@@ -26,13 +29,42 @@ def split_pattern(pattern: str) -> tuple[str, str | None]:
     return name, " ".join(text[0].split()) if text else None
 
 
-def matching_pattern(failure: Failure, message: str, patterns: Iterable[str]) -> str:
-    """Returns the first pattern that matches a failure with this message, or else an empty string."""
+def split_name(name: str) -> tuple[str, str | None]:
+    """Returns what a pattern's name says about the failure, and the circumstance that it must have (triggers.py)."""
+    found = _AFTER.fullmatch(name.strip())
+    return (found[1], " ".join(found[2].lower().split())) if found else (name, None)
+
+
+def matching_pattern(failure: Failure, message: str, patterns: Iterable[str], after: Collection[str] = ()) -> str:
+    """Returns the first pattern that matches a failure with this message and these circumstances, or else ""."""
     for pattern in patterns:
         name, text = split_pattern(pattern)
-        if is_named(failure, name) and (text is None or _contains(message, text)):
+        symptom, circumstance = split_name(name)
+        # The name of an invariant or of an anomaly may have the word "after" in it.
+        is_meant = is_named(failure, name) or (circumstance in after and is_named(failure, symptom))
+        if is_meant and (text is None or _contains(f"{message} {failure.site}", text)):
             return pattern
     return ""
+
+
+def narrowest_pattern(failure: Failure, circumstance: str) -> str:
+    """Returns a pattern for a failure under a circumstance, which may be empty."""
+    name = f"{failure.workload or failure.checker}: {failure.kind.replace('-', ' ')}"
+    parts = [invariant_title(failure.rule) if failure.rule else name]
+    if circumstance:
+        parts.append(describe(circumstance))
+    if failure.site:
+        parts.append(f"containing {failure.site}")
+    return " ".join(parts)
+
+
+def no_fault_warning(pattern: str, circumstances: Collection[str], label: str = "warning") -> str | None:
+    """Warns if a pattern that names no circumstance has covered a failure that came after no fault."""
+    name, text = split_pattern(pattern)
+    if NO_FAULT not in circumstances or split_name(name)[1] == NO_FAULT:
+        return None
+    narrower = f"{name} {describe(FAULT)}" + (f" containing {text}" if text else "")
+    return f"{label}: {pattern!r} also hides a failure without any fault. {narrower!r} would not."
 
 
 def is_named(failure: Failure, name: str) -> bool:
@@ -59,6 +91,8 @@ def simulation_pattern_error(pattern: str, workloads: Collection[str]) -> str | 
     Kinds of anomaly are not checked, because any checker can define its own."""
     name, text = split_pattern(pattern)
     rule = _named_invariant(name)
+    if rule is None and split_name(name)[1] is not None:
+        return f"{pattern!r} has a circumstance, which only failures on real nodes have."
     if text == "":
         return f"{pattern!r} lacks the text after 'containing'."
     if rule == CRASH and text is None:

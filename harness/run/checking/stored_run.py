@@ -44,7 +44,7 @@ from raftstorm.harness.run.config.validation import check_isolation_level
 from raftstorm.harness.run.driver.coordinator import Interrupted
 from raftstorm.harness.run.driver.replica_comparison import compare_states
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.expected import with_expected
+from raftstorm.results.analysis.cause.expected import with_circumstances, with_expected
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.model.logs.files import unchecked_logs
 from raftstorm.results.storage.errors import StoreError
@@ -181,7 +181,10 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
         options = experiment.workload_options(traits(experiment.select_system()))
         workloads = (plugins.load("workload", name) for name in experiment.workload)
         evidence = replace(evidence, checkers={each.name: each.checkers(options) for each in workloads})
-    return with_expected(with_causes(verdict, evidence), experiment.expected, experiment.system, evidence)
+    verdict = with_causes(verdict, evidence)
+    if not experiment.simulated:
+        verdict = with_circumstances(verdict, evidence)
+    return with_expected(verdict, experiment.expected, experiment.system, evidence)
 
 
 def _why_keep_earlier_verdict(folder: RunFolder, results: Sequence[Result], is_other_level: bool) -> str | None:

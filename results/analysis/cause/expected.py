@@ -1,4 +1,4 @@
-"""Marks the anomalies of a run that `--expected` covers: those that a pattern matches, and their consequences.
+"""Records what each anomaly came after, and marks those that `--expected` covers, with their consequences.
 
 Each anomaly is matched on its own, so that a known crash does not cover a different one in the same run. The run stays
 invalid: searches and nightly runs decide what a marked anomaly means for their result.
@@ -8,22 +8,76 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence, Set
 from math import inf
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.fault_effects import CRASHES, Effect
 from raftstorm.checkers.servers.server_exits import QUOTED_LINES
 from raftstorm.checkers.servers.stack_traces import logged_error
+from raftstorm.results.analysis import triggers
+from raftstorm.results.analysis.cause.circumstances import DEPOSED_LEADER, TWO_LEADERS
 from raftstorm.results.analysis.cause.consequences import may_cause, restates
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, ROUNDING_NS, from_simulator
 from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.missed_writes import find_miss
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_failures
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
 from raftstorm.results.storage.claims import Cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
-from raftstorm.results.storage.untrusted_values import listing
+from raftstorm.results.storage.untrusted_values import listing, whole
+
+NEAR_NS: Final = 2_000_000_000
+"""A failover explains a lost write only if it was this close: a write that is older has had time to replicate."""
+_LOSSES: Final = ("lost-write", "lost-element")
+_TERMS: Final = {
+    **dict.fromkeys(CRASHES - {Effect.IMPAIRS_DISK}, triggers.RESTART),
+    **dict.fromkeys((Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES), triggers.DISK_FAULT),
+    Effect.LOSES_UNSYNCED_DATA: triggers.POWER_FAILURE,
+}
+
+
+def with_circumstances(verdict: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
+    """Returns a verdict object with causes, whose anomalies have their circumstances and their likeliest fault."""
+    if not verdict["anomalies"]:
+        return verdict
+    stored = decode_verdict(verdict)
+    causes = {position: cause for cause in stored.causes for position in cause.anomalies}
+    anomalies = [
+        raw | {"details": {**raw.get("details", {}), **_circumstances(anomaly, causes.get(position), evidence)}}
+        for position, (raw, anomaly) in enumerate(zip(verdict["anomalies"], stored.anomalies, strict=True))
+    ]
+    return verdict | {"anomalies": anomalies}
+
+
+def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Evidence) -> dict[str, Any]:
+    end_ns = whole(anomaly.details.get("time")) or _time_ns(anomaly, evidence) or evidence.end_ns
+    faults = evidence.during(0, end_ns)
+    elections_ns = [each.begin for group in evidence.groups.values() for each in group.elections]
+    in_failover = cause is not None and cause.circumstance in (DEPOSED_LEADER, TWO_LEADERS)
+    miss = find_miss(anomaly.kind, evidence.operations_at(anomaly.operations), evidence)
+    if miss is not None and (
+        miss.is_lost or anomaly.kind in _LOSSES
+    ):  # the read that proves a loss may come much later
+        sent_ns, written_ns = miss.write.span_ns
+        near = evidence.during(sent_ns - NEAR_NS, written_ns + NEAR_NS)
+        faults = near if in_failover and near else evidence.during(sent_ns - NEAR_NS, end_ns)
+        in_failover |= any(fault.overlaps(each - NEAR_NS, each) for fault in near for each in elections_ns)
+    else:
+        in_failover |= any(fault.from_ns <= each <= end_ns + NEAR_NS for fault in faults[:1] for each in elections_ns)
+    if not faults:
+        return {triggers.AFTER: [triggers.NO_FAULT]}
+    terms = {_TERMS[effect] for fault in faults for effect in fault.effects & _TERMS.keys()}
+    kinds = {fault.kind for fault in faults if fault.effects or not fault.details.get("steps")}
+    after = {triggers.FAULT, *terms, *kinds, *([triggers.FAILOVER] if in_failover else [])}
+    cited = [claim.fault for claim in cause.claims if claim.fault] if cause else []
+    ids = [fault.id for fault in faults if fault.id]
+    return {
+        triggers.AFTER: sorted(after),
+        triggers.SUSPECT: next((each for each in cited if each in ids), "".join(ids[-1:])),
+    }
 
 
 def with_expected(verdict: dict[str, Any], patterns: Sequence[str], system: str, evidence: Evidence) -> dict[str, Any]:
@@ -69,9 +123,9 @@ def _covered(
     for group in failure_groups(run, verdict):
         # Only the main symptom counts: expecting stale reads must not hide lost writes that also cause one.
         main = {
-            position: matching_pattern(failure, _message(anomalies[position]), patterns)
+            position: matching_pattern(failure, _message(anomaly), patterns, triggers.circumstances_of(anomaly))
             for position, failure in failures.items()
-            if failure == group.primary
+            if failure == group.primary and (anomaly := anomalies[position])
         }
         matched |= {position: pattern for position, pattern in main.items() if pattern}
         if all(main.values()):

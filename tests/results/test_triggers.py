@@ -1,0 +1,116 @@
+"""What an anomaly came after, and the patterns that are narrowed to that."""
+
+import json
+
+import pytest
+
+from raftstorm.checkers.history import decode
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.expected import with_circumstances, with_expected
+from raftstorm.results.analysis.expected_patterns import (
+    matching_pattern,
+    narrowest_pattern,
+    no_fault_warning,
+    simulation_pattern_error,
+)
+from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.triggers import narrowest
+
+NS = 10**9
+EFFECTS = {"partition": ["cuts-links"], "power": ["stops-process", "loses-unsynced-data"], "disk": ["impairs-disk"]}
+
+
+def checked(kind, faults, election_s=None):
+    """An element is added at 10 s, and is missing at 30 s. Each fault lasts for 3 s."""
+    events = [
+        {"time": at_s * NS + offset, "process": 0, "type": type, "f": f, "key": "s", "value": value, "node": "n1"}
+        for at_s, f, value in ((10, "add", 1), (30, "read", []))
+        for offset, type in enumerate(("invoke", "ok"))
+    ]
+    for number, (name, at_s) in enumerate(faults.items(), start=1):
+        common = {"process": "nemesis", "f": name, "fault": f"f{number}", "effects": EFFECTS[name]}
+        events += [
+            {"time": time_s * NS + 5, "type": type, "value": {"action": action}, **common}
+            for time_s, action in ((at_s, "begin"), (at_s + 3, "end"))
+            for type in ("invoke", "ok")
+        ]
+    events.sort(key=lambda event: event["time"])
+    history = decode("".join(json.dumps({"index": at, **each}) + "\n" for at, each in enumerate(events)).encode())
+    statuses = [
+        {"time": at_s * NS, "node": node, "role": "leader" if is_new == (at_s >= (election_s or 99)) else "follower"}
+        for at_s in range(40)
+        for node, is_new in (("n1", False), ("n2", True))
+    ]
+    evidence = Evidence.of(history, {}, {}, statuses)
+    operations = [operation.invoked for operation in history.operations]
+    anomaly = {"checker": "set: set-full", "kind": kind, "text": "", "operations": operations}
+    return with_circumstances({"verdict": "invalid", "anomalies": [anomaly]}, evidence), evidence
+
+
+@pytest.mark.parametrize(
+    ("kind", "faults", "election_s", "after", "suspect"),
+    [
+        ("lost", {}, None, "no fault", None),
+        ("lost", {}, 11, "no fault", None),
+        ("lost", {"partition": 1}, 3, "no fault", None),
+        ("lost", {"partition": 11}, 13, "failover, fault, partition", "f1"),
+        ("lost", {"partition": 11}, None, "fault, partition", "f1"),
+        ("lost", {"partition": 20}, 22, "fault, partition", "f1"),
+        ("lost", {"disk": 15, "power": 20}, None, "disk, disk fault, fault, power, power failure, restart", "f2"),
+        ("lost", {"power": 31}, None, "no fault", None),
+        ("stale-read", {"partition": 1}, 3, "failover, fault, partition", "f1"),
+        ("stale-read", {"partition": 8}, 3, "fault, partition", "f1"),
+        ("stale-read", {"partition": 1, "power": 33}, 35, "fault, partition", "f1"),
+    ],
+)
+def test_a_loss_comes_after_a_failover_only_if_it_was_written_near_one(kind, faults, election_s, after, suspect):
+    [anomaly] = checked(kind, faults, election_s)[0]["anomalies"]
+    assert (", ".join(anomaly["details"]["after"]), anomaly["details"].get("suspect")) == (after, suspect)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "covered"),
+    [
+        ("set: lost", [True, True, True]),
+        ("set: lost after a fault", [False, True, True]),
+        ("set: lost after a failover", [False, True, False]),
+        ("lost  after  Partition", [False, True, False]),
+        ("set: lost after a power failure", [False, False, True]),
+        ("set: lost after no fault", [True, False, False]),
+        ("queue: lost after a failover", [False, False, False]),
+        ("set: lost after a failover containing nothing", [False, False, False]),
+    ],
+)
+def test_a_narrowed_pattern_covers_only_its_circumstance(pattern, covered):
+    runs = [checked("lost", {}), checked("lost", {"partition": 9}, 11), checked("lost", {"power": 20})]
+    marked = [with_expected(verdict, [pattern], "it", evidence)["anomalies"][0] for verdict, evidence in runs]
+    assert ["expected" in anomaly for anomaly in marked] == covered
+
+
+def test_the_word_after_keeps_its_meaning_in_a_name_and_in_a_text():
+    assert matching_pattern(Failure("", "lock", "fencing", "used-after-release"), "", ["used after release"])
+    assert matching_pattern(Failure("", "set", "full", "lost"), "gone after noon", ["lost containing gone after noon"])
+    assert "only failures on real nodes" in simulation_pattern_error("set: lost after a failover", ["set"])
+
+
+@pytest.mark.parametrize(
+    ("failure", "after", "pattern"),
+    [
+        (Failure("", "set", "full", "lost"), ["fault", "kill", "failover", "restart"], "set: lost after a failover"),
+        (Failure("", "", "recovery", "stuck-node"), ["fault", "pause"], "recovery: stuck node after pause"),
+        (Failure("", "set", "full", "lost"), [], "set: lost"),
+        (
+            Failure("", "", "exits", "node-failed", "nodes-keep-running", site="bad record #"),
+            ["disk fault", "power failure"],
+            "Crash freedom after a disk fault containing bad record #",
+        ),
+    ],
+)
+def test_the_narrowest_pattern_covers_its_failure(failure, after, pattern):
+    assert narrowest_pattern(failure, narrowest(after)) == pattern
+    assert matching_pattern(failure, "bad record 7", [pattern], after) == pattern
+
+
+def test_a_pattern_that_hides_a_failure_without_faults_gets_a_warning_unless_it_says_so():
+    assert "'lost after a fault containing x' would not" in no_fault_warning("lost containing x", ["no fault"])
+    assert no_fault_warning("lost", ["failover"]) is no_fault_warning("lost after no fault", ["no fault"]) is None
