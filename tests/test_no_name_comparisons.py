@@ -48,6 +48,9 @@ RULES = {
             # The actions of a trigger's steps:
             "harness/simulation/triggers/": {"kill", "pause", "power", "replace"},
             "harness/exploring/real_search/": {"kill", "pause", "power", "terminate", "membership"},
+            # A circumstance of an anomaly, and a key in the list of a search's bugs:
+            "results/analysis/triggers.py": {"restart"},
+            "harness/exploring/bug": {"restart", "trigger"},
             # Keys in compose files, in evidence and in message traces:
             "harness/backends/compose/service_definition.py": {"memory", "restart"},
             "harness/shell/nfqueue_rules.py": {"packets"},

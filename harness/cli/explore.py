@@ -61,7 +61,11 @@ VARIES: Final = "varies between runs"
 @workers_option
 @click.option("--seed", type=int, help="First seed.  [default: random]")
 @click.option("--learn/--blind", "learns", default=None, hidden=True)
-@click.option("--keep-going", is_flag=True, help="Continue after the first failure.")
+@click.option(
+    "--keep-going",
+    is_flag=True,
+    help="Continue after a failure. On real nodes, reduce each bug to a schedule, and look elsewhere.",
+)
 @click.option("--name", help="Name of the search.  [default: the time and the seed]")
 @click.option("--results", metavar="DIR", help=f"The directory in which searches are stored.  [default: {ROOT}]")
 @click.option("--resume", type=click.Path(path_type=Path), help="Resume the search in this directory.")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -19,20 +19,22 @@ from raftstorm.harness import node_loader
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution.batch.progress import BatchProgress, show_progress
 from raftstorm.harness.execution.batch.runner import Executor
+from raftstorm.harness.exploring.bug_entries import BugEntry, bug_entries
 from raftstorm.harness.exploring.expected_counts import ExpectedCount, count_expected
 from raftstorm.harness.exploring.explorer import Explorer
+from raftstorm.harness.exploring.real_search.reduction import Reducer
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
-from raftstorm.harness.exploring.real_search.summary import add_up, warnings
+from raftstorm.harness.exploring.real_search.summary import add_up, avoided_in, warnings
 from raftstorm.harness.exploring.real_search.trials import RealTrials
-from raftstorm.harness.exploring.search_page import as_stored
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.strategy import with_choices
 from raftstorm.harness.exploring.trial import Outcome, Trial, store_simulation, trial_runner
 from raftstorm.harness.plugins.node.trigger_steps import FOCUSES, PROTOCOLS
 from raftstorm.harness.run.config.experiment import Experiment, run_command
 from raftstorm.harness.run.config.plan import create_plan
-from raftstorm.results.analysis.failure_signature import merge_groups
+from raftstorm.results.analysis.expected_patterns import no_fault_warning
+from raftstorm.results.analysis.triggers import describe
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
 from raftstorm.results.storage.untrusted_values import plain
@@ -60,6 +62,12 @@ class Session(ABC):
 
     @abstractmethod
     def _reached(self) -> list[str]: ...
+
+    @abstractmethod
+    def _failure_summary(self, entries: Sequence[BugEntry], conclusive: str) -> Iterator[str]: ...
+
+    @abstractmethod
+    def _to_shrink(self) -> Path | None: ...
 
     @abstractmethod
     def _hints(self) -> Iterator[str]: ...
@@ -107,7 +115,11 @@ class Session(ABC):
         elif self.verdict is Verdict.UNKNOWN:
             yield self._unknown_summary(f"UNKNOWN: {totals.inconclusive_reason}")
         else:
-            yield from self._failure_summary(conclusive)
+            entries = self._entries()
+            yield f"INVALID: {plural(len(entries), 'failure')}"
+            yield from self._failure_summary(entries, conclusive)
+            if totals.errors:
+                yield f"warning: {totals.inconclusive_reason}"
         yield from self._hints()
         yield from self._expected_summary()
         yield f"{', '.join(self._statistics())}, {self.seconds:.0f} s"
@@ -117,30 +129,13 @@ class Session(ABC):
             units = [unit for unit in ("seconds", "runs") if done[f"of_{unit}"] is not None]
             yield "interrupted: " + " and ".join(f"{done[unit]:.0f} of {done[f'of_{unit}']:g} {unit}" for unit in units)
         named = [word for name, value in self._named_code().items() for word in (f"--{name}", value)]
-        if first := self._first_stored(filter(self._can_shrink, totals.failures)):
+        if first := self._to_shrink():
             yield f"shrink: {shlex.join(['raftstorm', 'shrink', str(first), *named])}"
         yield f"resume: {shlex.join(['raftstorm', 'explore', '--resume', str(self.store.folder), *named])}"
 
-    def _failure_summary(self, conclusive: str) -> Iterator[str]:
+    def _entries(self) -> list[BugEntry]:
         totals = self.explorer.totals
-        groups = merge_groups(group for outcome in totals.failures for group in outcome.groups)
-        yield f"INVALID: {plural(len(groups), 'failure')}"
-        failures = []
-        for group in groups:
-            outcomes = [outcome for outcome in totals.failures if any(map(group.matches, outcome.groups))]
-            path = self._first_stored(outcomes)
-            # The title of a simulated failure is its cause.
-            stored = as_stored(group, path if self.store.settings.real else None)
-            failures.append((stored, group, outcomes, path))
-        # Of a run's unexplained symptoms, only the clearest has events.
-        for stored, group, outcomes, path in sorted(failures, key=lambda failure: not failure[0].events):
-            yield f"  {group.title}, in {len(outcomes)} of {conclusive}: {stored.brief}"
-            if stored.cause not in ("", stored.text):
-                yield f"    cause: {stored.cause}"
-            yield from (f"      {plain(event.as_event(), 400)}" for event in stored.events)
-            yield f"    {replay_command(path) if path else self._run_command(outcomes[0]) or 'its run is gone'}"
-        if totals.errors:
-            yield f"warning: {totals.inconclusive_reason}"
+        return [each._replace(search_runs=totals.runs) for each in bug_entries(self.store, totals.failures)]
 
     def _unknown_summary(self, text: str) -> str:
         return text
@@ -148,9 +143,6 @@ class Session(ABC):
     def _named_code(self) -> Mapping[str, str]:
         """The options that name code or hosts, which no command takes from a stored file."""
         return explicit_options(self.store.settings.options)
-
-    def _can_shrink(self, outcome: Outcome) -> bool:
-        return bool(outcome.faults)  # the others may have no operations
 
     def _expected(self) -> Iterator[ExpectedCount]:
         return count_expected(self.experiment.expected, self.explorer.totals.expected, self.experiment.system)
@@ -177,6 +169,7 @@ class Session(ABC):
             "seconds": self.seconds,
             "interrupted": self.interrupted,
             "faults": dict(sorted(totals.faults.items())),
+            "bugs": [entry.to_json() for entry in self._entries()],
             "findings": [
                 {
                     "seed": outcome.seed,
@@ -195,6 +188,7 @@ class Session(ABC):
                     "seeds": [outcome.seed for outcome in count.outcomes],
                     "run": str(path) if (path := self._first_stored(count.outcomes)) else None,
                     "command": self._run_command(count.outcomes[0]) if count.outcomes else None,
+                    "circumstances": {each: len(runs) for each, runs in count.by_circumstance().items() if each},
                     "failures": [failure._asdict() for failure in count.failures],
                 }
                 for count in self._expected()
@@ -216,6 +210,16 @@ class SimulatedSession(Session):
         with node_loader.use_node_source(self.experiment), self.executor:
             for trial, outcome in explorer.explore(trial_runner(self.executor), progress, max_runs):
                 self._store_failure(trial, outcome, progress)
+
+    def _failure_summary(self, entries: Sequence[BugEntry], conclusive: str) -> Iterator[str]:
+        for entry in entries:
+            outcomes, group = entry.bug.outcomes, entry.bug.group  # the title of a simulated failure is its cause
+            yield f"  {group.title}, in {len(outcomes)} of {conclusive}: {group.brief}"
+            yield f"    {entry.command or self._run_command(outcomes[0])}"
+
+    def _to_shrink(self) -> Path | None:
+        # A run without faults may have no operations.
+        return self._first_stored(outcome for outcome in self.explorer.totals.failures if outcome.faults)
 
     def _store_failure(self, trial: Trial, outcome: Outcome, progress: BatchProgress) -> None:
         progress.echo(f"seed {outcome.seed} failed: {'; '.join(group.title for group in outcome.groups)}")
@@ -286,7 +290,11 @@ class RealSession(Session):
         self.tested = trials.tested
 
     def _search(self, trials: RealTrials, progress: BatchProgress, max_runs: int | None) -> None:
-        strategy = partial(RealStrategy, self.space, time_left_s=progress.time_left_s)
+        reductions = [*self.store.reductions.read()]
+        reducer = Reducer(self.space, self.store, trials, progress, reductions) if self.explorer.keep_going else None
+        strategy = partial(
+            RealStrategy, self.space, time_left_s=progress.time_left_s, reductions=reductions, reducer=reducer
+        )
         try:
             for _, outcome in self.explorer.explore(trials, progress, max_runs, strategy):
                 progress.echo(f"  {'; '.join(group.title for group in outcome.groups)}: {self.store.run_path(outcome)}")
@@ -303,7 +311,14 @@ class RealSession(Session):
     def _reached(self) -> list[str]:
         return add_up(self.explorer.totals.real).facts()
 
+    def _failure_summary(self, entries: Sequence[BugEntry], conclusive: str) -> Iterator[str]:
+        for entry in entries:
+            yield from entry.lines()
+        yield from (f"to pass over {entry.number}: {entry.expected_flags}" for entry in entries)
+
     def _hints(self) -> Iterator[str]:
+        if avoided := avoided_in(self.explorer.totals.real):
+            yield f"avoided, and so hardly tested: {plain('; '.join(avoided), 1200)}"
         if self.verdict is not Verdict.INVALID and (coverage := add_up(self.explorer.totals.real).coverage()):
             yield f"tried: {coverage}"
         if texts := self._warnings():
@@ -315,21 +330,34 @@ class RealSession(Session):
 
     def _expected_summary(self) -> Iterator[str]:
         counts = [*self._expected()]
-        parts = [f"{each.pattern!r} in {plural(len(each.outcomes), 'run')}" for each in counts if each.outcomes]
-        if unmatched := len(counts) - len(parts):
-            parts.append(f"{plural(unmatched, 'pattern')} matched nothing")
-        if parts:
-            yield f"expected: {'; '.join(parts)}"
+        for count in counts:
+            runs = count.by_circumstance()
+            places = {each: self._first_stored(outcomes) for each, outcomes in runs.items()}
+            parts = [
+                f"{describe(each) + ' ' if each else ''}in {plural(len(runs[each]), 'run')}"
+                + (f" ({path})" if path else "")
+                for each, path in places.items()
+            ]
+            if parts:
+                yield f"expected {count.pattern!r}: {', '.join(parts)}"
+            yield from filter(None, [no_fault_warning(count.pattern, runs)])
+        if unmatched := sum(not count.outcomes for count in counts):
+            yield f"expected: {plural(unmatched, 'pattern')} matched nothing"
 
     def _warnings(self) -> list[str]:
         return [] if self.verdict is Verdict.INVALID else [*warnings(self.explorer.totals.real, self.space)]
 
-    def _can_shrink(self, outcome: Outcome) -> bool:
-        return True
+    def _to_shrink(self) -> Path | None:
+        """Returns a run of the worst bug that has no schedule. `shrink` keeps the failure that a run names first."""
+        unreduced = (entry.bug for entry in self._entries() if entry.bug.schedule is None)
+        leading = (each for bug in unreduced for each in bug.occurrences if each.group == each.outcome.groups[0])
+        return self._first_stored(each.outcome for each in leading)
 
     def _run_command(self, outcome: Outcome) -> str | None:
         return replay_command(path) if (path := self._stored_path(outcome)) else None
 
     def to_json(self) -> dict[str, Any]:
         reached = msgspec.to_builtins(add_up(self.explorer.totals.real))
-        return super().to_json() | {"tested": self.tested, "reached": reached, "warnings": self._warnings()}
+        avoided = sorted({label for each in self.explorer.totals.real if each.reach for label in each.reach.avoided})
+        facts = {"tested": self.tested, "reached": reached, "avoided": avoided, "warnings": self._warnings()}
+        return super().to_json() | facts

@@ -25,7 +25,7 @@ from raftstorm.harness.exploring.candidate_runner import candidate_runner
 from raftstorm.harness.exploring.real_shrink.candidate import Schedule
 from raftstorm.harness.exploring.real_shrink.episode_search import EpisodeShrinker
 from raftstorm.harness.exploring.real_shrink.recording import main_failure, read_recording
-from raftstorm.harness.exploring.real_shrink.search import RealShrinker, Shrunk
+from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, RealShrinker, Shrunk
 from raftstorm.harness.exploring.real_shrink.trials import TRIALS, RealTrials
 from raftstorm.harness.exploring.scenario import Scenario
 from raftstorm.harness.exploring.shrink import FailingRun, Shrinker, capture_failing_run
@@ -268,6 +268,8 @@ def _summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: R
         yield f"     with {', '.join(kept)}"
     if shrunk.schedule.removed:
         yield f"     also fails without {', '.join(sorted(each.flags for each in shrunk.schedule.removed))}"
+    if shrunk.needs_strict_power:
+        yield f"     {STRICT_ONLY}"
     if shrinker.caveat:
         yield f"  may not be minimal: {shrinker.caveat}"
     yield f"{shrunk.example.title}: {shrunk.example.text}"

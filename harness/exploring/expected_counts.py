@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import failure_title
+from raftstorm.results.analysis.triggers import narrowest
 
 
 class CoveredFailure(NamedTuple):
@@ -26,6 +27,15 @@ class ExpectedCount(NamedTuple):
     pattern: str
     outcomes: list[Outcome]
     failures: list[CoveredFailure]
+
+    def by_circumstance(self) -> dict[str, list[Outcome]]:
+        """Groups the runs by what their failure came after. That is empty for a simulation or an earlier release."""
+        runs: dict[str, list[Outcome]] = {}
+        for outcome in self.outcomes:
+            afters = (after for each in _main_symptoms(outcome, self.pattern) for after in each.after or [()])
+            for circumstance in dict.fromkeys(map(narrowest, afters)):
+                runs.setdefault(circumstance, []).append(outcome)
+        return runs
 
 
 def count_expected(
@@ -51,4 +61,5 @@ def _main_symptoms(outcome: Outcome, pattern: str) -> list[Finding]:
 
 
 def _is_matched(finding: Finding, pattern: str, system: str) -> bool:
-    return bool(matching_pattern(replace(finding.failure, system=system), finding.text, [pattern]))
+    after = {circumstance for each in finding.after for circumstance in each}
+    return bool(matching_pattern(replace(finding.failure, system=system), finding.text, [pattern], after))

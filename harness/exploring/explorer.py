@@ -128,7 +128,7 @@ class Explorer:
         """Why an outcome could not be journaled, or runs cannot start. No further trials start once this is set."""
         self._experiment = experiment
         self._store = store
-        self._keep_going = keep_going
+        self.keep_going = keep_going
         self._found = False
 
     def explore(
@@ -161,7 +161,7 @@ class Explorer:
 
     @property
     def has_its_result(self) -> bool:
-        return self._found and not self._keep_going
+        return self._found and not self.keep_going
 
     def _should_stop(self, progress: BatchProgress) -> bool:
         return bool(self.journal_error) or progress.should_stop() or self.has_its_result

@@ -6,24 +6,22 @@ It is rendered from the journal, so it also works for a search that is in progre
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.harness.exploring.bug_entries import bug_entries
 from raftstorm.harness.exploring.explorer import SearchTotals
-from raftstorm.harness.exploring.real_search.summary import add_up, item_rows, version_notice
+from raftstorm.harness.exploring.real_search.summary import add_up, avoided_in, item_rows, version_notice
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
-from raftstorm.results.analysis.failure_signature import FailureGroup, failure_groups, merge_groups
-from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.sanitize import printable
-from raftstorm.results.storage.store import RunFolder, write_atomically
+from raftstorm.results.storage.store import write_atomically
 from raftstorm.results.views import report
 from raftstorm.results.views.event_lanes import event_lanes
 from raftstorm.results.views.template_cache import TemplateCache
@@ -33,13 +31,6 @@ WARNINGS: Final = "warnings.json"
 """The warnings need the system's code, which opening a search must not load."""
 MAX_BARS: Final = 40
 MAX_ROWS: Final = 200
-
-
-class SearchFailure(NamedTuple):
-    group: FailureGroup
-    runs: int
-    path: Path | None
-    """Its first run that is still stored."""
 
 
 def write_search_page(store: SearchStore, warnings: Sequence[str] | None = None) -> Path:
@@ -75,10 +66,11 @@ def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
     return environment.get_template("search_page.html.j2").render(
         store=store,
         totals=totals,
-        failures=[*search_failures(store, totals.failures)],
+        entries=bug_entries(store, outcomes),
         expected=Counter(
             title for outcome in totals.expected for title in {each.expected for each in outcome.expected}
         ),
+        avoided=avoided_in(outcomes),
         warnings=_stored_warnings(store),
         reached=add_up(totals.real) if totals.real else None,
         items=item_rows(totals.real),
@@ -92,26 +84,7 @@ def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
         run_page=run_page,
         plural=plural,
         event_lanes=event_lanes,
-        replay_command=replay_command,
     )
-
-
-def search_failures(store: SearchStore, failed: Sequence[Outcome]) -> Iterator[SearchFailure]:
-    for group in merge_groups(group for outcome in failed for group in outcome.groups):
-        outcomes = [outcome for outcome in failed if any(map(group.matches, outcome.groups))]
-        path = next((path for path in map(store.run_path, outcomes) if (path / "verdict.json").exists()), None)
-        yield SearchFailure(as_stored(group, path), len(outcomes), path)
-
-
-def as_stored(group: FailureGroup, path: Path | None) -> FailureGroup:
-    """Returns a failure as a stored run describes it. The journal has neither its cause nor its events."""
-    with suppress(StoreError):
-        stored = failure_groups({}, RunFolder(path).verdict() or {}) if path else []
-        same = [each for each in stored if each.text == group.text] or [
-            each for each in stored if each.title == group.title
-        ]
-        return same[0] if same else group
-    return group
 
 
 def _stored_warnings(store: SearchStore) -> list[str]:

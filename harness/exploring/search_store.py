@@ -1,9 +1,10 @@
 """The directory of a search, from which it can be resumed.
 
-explore.json   the experiment options and the first seed
-trials.jsonl   the outcome of every finished trial
-report.html    the page of the search, and warnings.json for rendering it again
-runs/          the failing runs, and on real nodes the inconclusive ones
+explore.json      the experiment options and the first seed
+trials.jsonl      the outcome of every finished trial
+reductions.jsonl  every attempt to reduce a failure on real nodes; reduced/ has a failing run of each schedule
+report.html       the page of the search, and warnings.json for rendering it again
+runs/             the failing runs, and on real nodes the inconclusive ones
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import msgspec
 
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.journal import Journal, read_settings
+from raftstorm.harness.exploring.bugs import Reduction
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.run.config.loading import normalize
 from raftstorm.harness.run.stored_code import Origin, sign
@@ -49,6 +51,7 @@ class SearchStore:
         self.folder = folder
         self.settings = settings
         self.journal = Journal[Outcome](folder / "trials.jsonl", Outcome)
+        self.reductions = Journal[Reduction](folder / "reductions.jsonl", Reduction)
 
     @property
     def origin(self) -> Origin:

@@ -74,8 +74,15 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     id: str = ""
     site: str = ""
     """The error and the location of a crash."""
+    cannot_restart: bool = False
     returned: bool = False
     """True if the value that the anomaly calls lost was read again."""
+    after: tuple[tuple[str, ...], ...] = ()
+    """On real nodes, the different circumstances of its anomalies (results/analysis/triggers.py)."""
+    episode: int | None = None
+    """The position of the episode that is most likely to have caused it."""
+    spoils: bool = False
+    """True if it kept the run from showing other failures."""
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "id", self.failure.id)
@@ -83,7 +90,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def failure(self) -> Failure:
         signature = failure("", StoredAnomaly(self.kind, self.text, self.checker, expected=self.expected), self.rule)
-        return msgspec.structs.replace(signature, site=self.site)
+        return msgspec.structs.replace(signature, site=self.site, cannot_restart=self.cannot_restart)
 
 
 # Extracts how much a run tested, so that a search can judge its coverage as a whole.
@@ -161,9 +168,17 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def groups(self) -> list[FailureGroup]:
-        return restore_groups(
-            ObservedFailure(each.failure, each.text, each.group, returned=each.returned) for each in self.findings
-        )
+        return _groups_of(self.findings)
+
+    @property
+    def expected_groups(self) -> list[FailureGroup]:
+        return _groups_of(self.expected)
+
+
+def _groups_of(findings: Iterable[Finding]) -> list[FailureGroup]:
+    return restore_groups(
+        ObservedFailure(each.failure, each.text, each.group, returned=each.returned) for each in findings
+    )
 
 
 TrialRunner = BatchRunner[Trial, Outcome]
@@ -245,7 +260,8 @@ def findings_in(verdict: Mapping[str, Any]) -> tuple[Finding, ...]:
         signature = observed.failure
         checker = ": ".join(filter(None, (signature.workload, signature.checker)))
         finding = Finding(checker, signature.kind, observed.text, signature.rule, observed.group, signature.pattern)
-        findings.append(msgspec.structs.replace(finding, site=signature.site, returned=observed.returned))
+        finding = msgspec.structs.replace(finding, site=signature.site, cannot_restart=signature.cannot_restart)
+        findings.append(msgspec.structs.replace(finding, returned=observed.returned))
     return tuple(findings)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
@@ -14,11 +14,20 @@ from raftstorm.harness.execution.batch.machine_load import CpuUse
 from raftstorm.harness.exploring import trial
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.run.config.experiment import run_command
-from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure, failure_groups, flatten_groups
+from raftstorm.results.analysis.failure_signature import (
+    Failure,
+    FailureGroup,
+    ObservedFailure,
+    combine_groups,
+    failure_groups,
+    flatten_groups,
+    signatures,
+)
 from raftstorm.results.analysis.metrics import extract_metrics
-from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome
+from raftstorm.results.analysis.triggers import circumstances_of, narrowest
+from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome, ShortSchedule
 from raftstorm.results.nightly.reproductions import separate_expected
-from raftstorm.results.storage.stored_verdict import AVAILABILITY
+from raftstorm.results.storage.stored_verdict import AVAILABILITY, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 
 STARVED_MS: Final = 100.0
@@ -36,6 +45,8 @@ class RunResult(NamedTuple):
     outcomes: tuple[trial.Outcome, ...] = ()
     """The new runs of a search."""
     search_page: bytes = b""
+    further: tuple[JournalEntry, ...] = ()
+    """The entries of the other runs that a search has kept."""
 
 
 def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float = 0.0, error: str = "") -> JournalEntry:
@@ -46,13 +57,31 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
     if outcome not in (Outcome.VALID, Outcome.INVALID):
         unknown = [each for each in verdict["checkers"] if each.get("reason") and each.get("verdict") != Verdict.VALID]
         reasons += [error] if error else [f"{each['checker']}: {each['reason']}" for each in unknown]
+    metadata, stored = {"options": {"system": run.tested.system}}, decode_verdict(verdict)
+    groups = failure_groups(metadata, stored)
+    after = [
+        (symptom, narrowest(circumstances_of(stored.anomalies[position])))
+        for position, symptom in signatures(metadata, stored).items()
+        if any(group.primary == symptom for group in groups)
+    ]
     entry = msgspec.structs.replace(
         _entry(run, outcome, *reasons),
-        failures=flatten_groups(failure_groups({"options": {"system": run.tested.system}}, verdict)),
+        failures=flatten_groups(_as_one_bug(groups, run.schedule) if run.schedule else groups),
+        circumstances=tuple(dict.fromkeys(each for each in after if each[1])),
         figures={} if starved or run.schedule or run.search else extract_metrics(verdict),
         assertions=next((each["details"]["covered"] for each in verdict["checkers"] if _has_assertions(each)), {}),
     )
     return separate_expected(entry, run.expectation)
+
+
+def _as_one_bug(groups: Sequence[FailureGroup], schedule: ShortSchedule) -> list[FailureGroup]:
+    """A search has established which symptoms of its schedule are one bug. They keep the name that it gave them."""
+    own = [group for group in groups if schedule.share_of(group.primary) and not group.primary.pattern]
+    if not own:
+        return [*groups]
+    own.sort(key=lambda group: not group.primary.has_name_of(schedule.failure))
+    named = FailureGroup((msgspec.structs.replace(own[0].evidence[0], failure=schedule.failure),))
+    return [combine_groups([named, *own]), *(group for group in groups if group not in own)]
 
 
 def _has_assertions(result: Mapping[str, Any]) -> bool:

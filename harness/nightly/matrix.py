@@ -25,6 +25,7 @@ from raftstorm.harness.run.config.experiment import OPTIONS, Experiment
 from raftstorm.harness.run.config.plugin_selection import OWN_PLUGINS
 from raftstorm.harness.run.provenance import repository_root
 from raftstorm.harness.schedules import Script
+from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.nightly.reproductions import Expectation
 
 MATRIX_OPTIONS: Final = ("workload", "nemesis")
@@ -50,6 +51,8 @@ class Search(NamedTuple):
     record: tuple[Outcome, ...] | None = None
     """What earlier nights have learned. With None, the search neither uses nor extends the cell's record."""
     jobs: int | None = None
+    known: tuple[ShortSchedule, ...] = ()
+    """The bugs that earlier nights have reduced, and that are still there."""
 
 
 @dataclass(frozen=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import shutil
@@ -22,6 +23,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.machine_load import CpuMeter
 from raftstorm.harness.execution.batch.runner import IS_CANCELLED
 from raftstorm.harness.exploring import trial
+from raftstorm.harness.exploring.bugs import CARRIED_OVER, Reduction
 from raftstorm.harness.exploring.explorer import SearchTotals
 from raftstorm.harness.exploring.search_page import render_search_page
 from raftstorm.harness.exploring.search_store import SearchSettings, create_search, open_search
@@ -36,6 +38,7 @@ from raftstorm.harness.nightly.journal_entries import (
 )
 from raftstorm.harness.nightly.matrix import Search
 from raftstorm.harness.nightly.plan import PlannedRun
+from raftstorm.harness.nightly.search_entries import FURTHER_RUNS, KeptRun, entry_of, kept_runs
 from raftstorm.harness.plugins.system_loader import is_location
 from raftstorm.harness.run.config.experiment import OPTIONS, option_flags, to_flags
 from raftstorm.python_child import python_argv
@@ -78,15 +81,18 @@ def execute_real_run(run: PlannedRun) -> RunResult:
     child = run_child(arguments, lambda: is_cancelled() or time.monotonic() - started_s > timeout_s)
     outcomes = _new_outcomes(run, run.search) if run.search else ()
     page = _search_page(run) if run.search else b""
+    further: list[JournalEntry] = []
     if child.exit_code is None:
         entry = error_entry(run, f"timed out after {timeout_s:.0f} s")
+    elif run.search:
+        entry, *further = _read_search(run, child, outcomes)
     else:
-        entry = _read_search(run, child, outcomes) if run.search else _read_entry(run, child)
+        entry = _read_entry(run, child)
     if not (run.keep_valid if entry.outcome is Outcome.VALID else run.keep_failing):
         shutil.rmtree(run.folder, ignore_errors=True)
     stored = run.relative_folder if run.folder.exists() else None
     entry = msgspec.structs.replace(entry, run=stored, seconds=round(time.monotonic() - started_s, 3))
-    return RunResult(entry, child.lag_ms, meter.read(), outcomes, page)
+    return RunResult(entry, child.lag_ms, meter.read(), outcomes, page, tuple(further))
 
 
 def _arguments(run: PlannedRun) -> list[str]:
@@ -113,8 +119,12 @@ def _prepare_search(run: PlannedRun, search: Search) -> list[str]:
     with store.journal as journal:
         for outcome in search.record or ():
             journal.append(outcome)
+    with store.reductions as reductions:
+        for schedule in (each.of_system("") for each in search.known):
+            reductions.append(Reduction(source=CARRIED_OVER, failure=schedule.failure, schedule=schedule))
     flags = {"resume": store.folder, "minutes": f"{search.seconds / 60:.3f}", **explicit_options(options)}
-    return ["explore", *(f"--{name}={value}" for name, value in flags.items())]
+    keep_going = [] if search.record is None else ["--keep-going"]  # a bisection needs only one failure
+    return ["explore", *keep_going, *(f"--{name}={value}" for name, value in flags.items())]
 
 
 def _new_outcomes(run: PlannedRun, search: Search) -> tuple[trial.Outcome, ...]:
@@ -132,29 +142,37 @@ def _search_folder(run: PlannedRun) -> Path:
     return run.folder.with_name(f"{run.folder.name}-search")
 
 
-def _read_search(run: PlannedRun, child: ChildResult, outcomes: Sequence[trial.Outcome]) -> JournalEntry:
-    """A search that found something counts as the run that it found, which moves to the planned directory."""
+def _read_search(run: PlannedRun, child: ChildResult, outcomes: Sequence[trial.Outcome]) -> list[JournalEntry]:
+    """A search that found something counts as the runs that it kept, which move to the planned directory."""
     try:
         if child.exit_code not in VERDICT_EXIT_CODES:  # its only run may show why the servers do not start
             for file in sorted(_search_folder(run).glob("**/run.json"))[:1]:
                 file.parent.rename(run.folder)
-            return _read_entry(run, child)
+            return [_read_entry(run, child)]
         search = msgspec.json.decode(child.last_output, type=dict[str, Any])
-        if found := next((each["run"] for each in (*search["findings"], *search["expected"]) if each["run"]), None):
-            folder = RunFolder(Path(found).rename(run.folder))
-            entry = stored_entry(run, folder.verdict() or {}, child.lag_ms)
-            return msgspec.structs.replace(entry, command=replay_command(run.folder))
+        if kept := kept_runs(open_search(_search_folder(run)), outcomes):
+            return _kept_entries(run, kept, child.lag_ms)
         tonight = SearchTotals()  # the runs of earlier nights say nothing about this version
         for outcome in outcomes:
             tonight.add(outcome)
         reasons = [{"checker": "search", "reason": tonight.inconclusive_reason}]
         verdict = {"verdict": tonight.verdict.value, "checkers": reasons, "anomalies": []}
         entry = verdict_entry(_with_recorded_version(run, search), verdict)
-        return msgspec.structs.replace(entry, command=shlex.join(["raftstorm", *_arguments(run)]))
-    except (OSError, msgspec.MsgspecError, StoreError) as error:
-        return error_entry(run, f"the search cannot be read: {error}")
+        return [msgspec.structs.replace(entry, command=shlex.join(["raftstorm", *_arguments(run)]))]
+    except (OSError, msgspec.MsgspecError, StoreError, BadInput) as error:
+        return [error_entry(run, f"the search cannot be read: {error}")]
     finally:
         shutil.rmtree(_search_folder(run), ignore_errors=True)
+
+
+def _kept_entries(run: PlannedRun, kept: Sequence[KeptRun], lag_ms: float) -> list[JournalEntry]:
+    entries = []
+    for position, each in enumerate(kept):
+        folder = run.folder / FURTHER_RUNS / str(position) if position else run.folder
+        shutil.copytree(each.path, folder, copy_function=os.link)
+        stored = stored_entry(run, RunFolder(folder).verdict() or {}, lag_ms)
+        entries.append(msgspec.structs.replace(entry_of(each, stored), command=replay_command(run.folder)))
+    return entries
 
 
 def run_child(arguments: Sequence[str], should_abort: Callable[[], bool]) -> ChildResult:

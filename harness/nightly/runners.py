@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import shutil
 import signal
 import time
 import traceback
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from math import ceil
 from typing import TYPE_CHECKING, Final
@@ -22,12 +24,15 @@ from raftstorm.harness.exploring.trial import store_simulation
 from raftstorm.harness.nightly.journal_entries import RunResult, build_failure_entry, error_entry, verdict_entry
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.real_run import execute_real_run
+from raftstorm.harness.nightly.search_entries import FURTHER_RUNS
 from raftstorm.harness.nightly.search_record import save_record
+from raftstorm.harness.nightly.shrinking import options_of, replay_of
 from raftstorm.harness.run.config.experiment import run_command
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.results.nightly.journal_entry import JournalEntry
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.store import write_atomically
+from raftstorm.results.storage.replay_command import replay_command
+from raftstorm.results.storage.store import RunFolder, write_atomically
 
 if TYPE_CHECKING:
     from raftstorm.harness.execution.batch.dask.executor import DaskCluster
@@ -50,11 +55,15 @@ class Runners:
         self._jobs = jobs
         self._tick = tick
         self._running: list[PlannedRun] = []
+        self.last_numbers: Counter[str] = Counter()
+        """The highest number of a run in each cell. The runs that a search keeps come after it."""
 
     def run(self, runs: Iterable[PlannedRun], *, simulated: bool) -> Iterator[tuple[PlannedRun, JournalEntry]]:
         batch = self._simulated.run(runs, self._tick) if simulated else self._run_real(runs)
         for run, result in batch:
             yield run, with_local_paths(run, result.entry)
+            if result.further and run.search and run.search.record is not None:
+                yield from _further_entries(run, result.further, self.last_numbers)
 
     def _run_real(self, runs: Iterable[PlannedRun]) -> Iterator[tuple[PlannedRun, RunResult]]:
         for run, result in self._real.run(map(self._start, runs), self._tick):
@@ -96,6 +105,23 @@ def with_local_paths(run: PlannedRun, entry: JournalEntry) -> JournalEntry:
         return entry
     reason = "not stored: the run directory is too large to transfer, or could not be written"
     return msgspec.structs.replace(entry, run=None, reason="; ".join(filter(None, (entry.reason, reason))))
+
+
+def _further_entries(
+    search: PlannedRun, entries: Sequence[JournalEntry], last_numbers: Counter[str]
+) -> Iterator[tuple[PlannedRun, JournalEntry]]:
+    """Makes further runs of the cell from those that arrived inside the directory of its search."""
+    for position, entry in enumerate(entries, start=1):
+        last_numbers[search.cell] += 1
+        run = replace(search.variant(str(last_numbers[search.cell])), number=last_numbers[search.cell])
+        with suppress(OSError, StoreError):
+            (search.folder / FURTHER_RUNS / str(position)).rename(run.folder)
+            if schedule := entry.schedule:
+                schedule = msgspec.structs.replace(schedule, options=options_of(RunFolder(run.folder), search))
+                run, entry = replay_of(run, schedule), msgspec.structs.replace(entry, schedule=schedule)
+        stored = {"number": run.number, "run": run.relative_folder, "command": replay_command(run.folder)}
+        yield run, with_local_paths(run, msgspec.structs.replace(entry, **stored))
+    shutil.rmtree(search.folder / FURTHER_RUNS, ignore_errors=True)
 
 
 def _handle_error(run: PlannedRun, error: RaftstormError) -> RunResult:

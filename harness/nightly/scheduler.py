@@ -23,6 +23,7 @@ from raftstorm.harness.nightly.journal_entries import source_error_entry
 from raftstorm.harness.nightly.matrix import min_duration_s
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.runners import Runners
+from raftstorm.harness.nightly.search_entries import still_failing
 from raftstorm.harness.nightly.search_record import load_record
 from raftstorm.harness.nightly.store import NightlyStore
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
@@ -51,7 +52,9 @@ class Scheduler:
 
     def run(self, planned: Iterable[PlannedRun], reserve_s: float = 0.0) -> None:
         """Executes the runs that are not in the journal yet, until only `reserve_s` of the budget is left."""
-        finished = set(map(run_id, self._store.entries))
+        finished, planned = set(map(run_id, self._store.entries)), [*planned]
+        for cell, number in (*finished, *((run.cell, run.number) for run in planned)):
+            self._runners.last_numbers[cell] = max(self._runners.last_numbers[cell], number)
         pending = [run for run in planned if (run.cell, run.number) not in finished]
         self._record_build_failures(pending)
         pending = [run for run in pending if run.source_error is None]
@@ -103,7 +106,8 @@ class Scheduler:
             queue.remove(run)
             if run.search is not None:
                 seconds = min(run.search.seconds, self._progress.time_left_s() - reserve_s)
-                run = replace(run, search=run.search._replace(seconds=seconds, record=load_record(run)))
+                known = still_failing(self._store.entries, run.cell)
+                run = replace(run, search=run.search._replace(seconds=seconds, record=load_record(run), known=known))
             stored = frozenset(self._stored_failures)
             yield (
                 run

@@ -33,22 +33,35 @@ def load_record(run: PlannedRun) -> tuple[Outcome, ...]:
 
 
 def save_record(run: PlannedRun, new: tuple[Outcome, ...]) -> None:
-    """Adds outcomes to the record. Failures are left out, since they would count against every later version."""
-    outcomes = [each for each in (*load_record(run), *new) if each.verdict is not Verdict.INVALID and not each.error]
+    """Adds outcomes to the record, without their failures, which would count against every later version."""
+    outcomes = [_without_failures(each) for each in (*load_record(run), *new) if each.reach or not _has_failed(each)]
     if len(outcomes) > MAX_OUTCOMES:
         outcomes[: 1 - MAX_OUTCOMES] = _folded(outcomes[: 1 - MAX_OUTCOMES])
     kept = (msgspec.structs.replace(each, number=number) for number, each in enumerate(outcomes))
     write_atomically(run.result_folder / _file_name(run), msgspec.json.Encoder().encode_lines(kept))
 
 
+def _has_failed(outcome: Outcome) -> bool:
+    return outcome.verdict is Verdict.INVALID or outcome.error is not None
+
+
+def _without_failures(outcome: Outcome) -> Outcome:
+    """What a failing run has tried still counts. As a verdict, it is no better than unknown."""
+    if not _has_failed(outcome):
+        return outcome
+    return msgspec.structs.replace(outcome, verdict=Verdict.UNKNOWN, findings=(), error=None)
+
+
 def _folded(outcomes: list[Outcome]) -> list[Outcome]:
-    """Returns only the last of these outcomes, with the items that any of them has tried."""
+    """Returns only the last of these outcomes, with the episodes and items that any of them has tried."""
     if not (runs := [each.reach for each in outcomes if each.reach]):
         return outcomes[-1:]
     armed = sorted({pair for run in runs for pair in run.armed})
     interrupted = sorted({pair for run in runs for pair in run.interrupted})
-    reach = msgspec.structs.replace(runs[-1], armed=tuple(armed), interrupted=tuple(interrupted))
-    return [msgspec.structs.replace(outcomes[-1], reach=reach)]
+    episodes = {each.choices: msgspec.structs.replace(each, seconds=0.0) for run in runs for each in run.episodes}
+    tried = {"armed": tuple(armed), "interrupted": tuple(interrupted), "episodes": tuple(episodes.values())}
+    reach = msgspec.structs.replace(runs[-1], **tried)
+    return [msgspec.structs.replace(outcomes[-1], reach=reach, expected=())]
 
 
 def remove_older_records(folder: Path) -> None:

@@ -58,11 +58,15 @@ def run_session(
         progress.echo(f"nightly run with seed {store.manifest.seed}, in {store.folder}")
         scheduler = Scheduler(store, runners, progress, keep_valid=settings.keep.valid != NUMBERS)
         planned = _build_cells(planned, progress)
-        scheduler.run(planned, reserve_s)
-
         earlier = read_results(
             path for path in result_folders(store.folder.parent, store.manifest.file) if path < store.folder
         )
+        # A search leaves alone the bugs that it knows, so it must first learn which of them are still there.
+        searches = [run for run in planned if run.search and run.source_error is None]
+        _replay_short_schedules(store, earlier, searches, scheduler, progress)
+        progress.begin("running")
+        scheduler.run(planned, reserve_s)
+
         scheduler.run(plan_replays(read_result(store.folder), earlier, planned))
         _replay_short_schedules(store, earlier, planned, scheduler, progress)
         _find_short_schedules(store, earlier, planned, settings, progress)

@@ -92,13 +92,11 @@ def find_short_schedule(
         return _why_not_shrunk(child)
     if not response["rate"]["failed"]:
         return f"the shrunk schedule failed in 0 of {plural(response['rate']['runs'], 'run')}"
-    own, after = run.experiment.stored_options(), response["after"]
-    options = msgspec.convert(target.run()["options"], Experiment).stored_options()
+    after = response["after"]
     schedule = ShortSchedule(
         failure=group.primary,
         text=target.schedule() if response["schedule"] else "",
-        options=_schedule_options({name: value for name, value in options.items() if value != own[name]})
-        | {"seed": options["seed"]},
+        options=options_of(target, run),
         size=f"{plural(after['faults'], 'fault')}, {after['time_limit_s']:g} s",
         failed=response["rate"]["failed"],
         runs=response["rate"]["runs"],
@@ -117,6 +115,14 @@ def _why_not_shrunk(child: ChildResult) -> str:
 def record_shrink_error(folder: Path, entry: JournalEntry, reason: str) -> None:
     with Journal[JournalEntry](folder / SHRUNK, JournalEntry) as journal:
         journal.append(msgspec.structs.replace(entry, shrink_error=reason))
+
+
+def options_of(shrunk: RunFolder, run: PlannedRun) -> dict[str, Any]:
+    """Returns the seed of a shrunk run, and its options that differ from those of a cell's run."""
+    own = run.experiment.stored_options()
+    options = msgspec.convert(shrunk.run()["options"], Experiment).stored_options()
+    changed = {name: value for name, value in options.items() if value != own[name]}
+    return _schedule_options(changed) | {"seed": options["seed"]}
 
 
 def _schedule_options(options: dict[str, Any]) -> dict[str, Any]:

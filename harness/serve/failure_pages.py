@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlencode
 
@@ -13,12 +14,18 @@ from starlette.responses import HTMLResponse, Response
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.exploring.search_page import SearchFailure, search_failures, totals_of
+from raftstorm.harness.exploring.bug_entries import BugEntry, bug_entries
 from raftstorm.harness.exploring.search_store import list_searches, open_search
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_list import rows
 from raftstorm.harness.serve.run_store import NotFound, RunStore, read_file
-from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, merge_groups, restore_groups
+from raftstorm.results.analysis.failure_signature import (
+    Failure,
+    FailureGroup,
+    failure_title,
+    merge_groups,
+    restore_groups,
+)
 from raftstorm.results.index import FailureStats, Filters
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.comparison import CurrentFailure, compare_results
@@ -87,22 +94,57 @@ def failure_list(request: Request) -> Response:
         ]
     )
     groups = _group(_merge(in_runs, failure_histories(nightly)), bugs)
+    searched = _searched_bugs(store)
     return render(
         request,
         "failures.html.j2",
-        groups=groups,
-        searched=[*_search_failures(store)],
+        searched=searched,
+        groups=[group for group in groups if not any(bug.absorb(group) for bug in searched)],
         system_names=_system_names(store, nightly),
+        failure_title=failure_title,
     )
 
 
-def _search_failures(store: RunStore) -> Iterator[tuple[str, int, SearchFailure]]:
-    """Yields each failure of the latest searches, after the name of its search and the number of runs in that."""
+@dataclass
+class SearchedBug:
+    """A bug that searches have found, in one row with the other runs that showed it."""
+
+    system: str
+    searches: list[tuple[str, BugEntry]]
+    """The names of the searches, newest first."""
+    elsewhere: list[Occurrences] = field(default_factory=list)
+
+    @property
+    def entry(self) -> BugEntry:
+        """The latest description that has a schedule, if any has."""
+        return min((entry for _, entry in self.searches), key=lambda entry: entry.bug.schedule is None)
+
+    def has(self, system: str, symptom: Failure) -> bool:
+        unnamed = msgspec.structs.replace(symptom, system="")
+        return system == self.system and any(entry.group.includes(unnamed) for _, entry in self.searches)
+
+    def absorb(self, group: Group) -> bool:
+        """Takes a row of other runs if it is about this bug. One that a pattern has set apart is not."""
+        failure = group.clearest.failure
+        if failure.pattern or not self.has(failure.system, failure):
+            return False
+        self.elsewhere.append(group.clearest)
+        return True
+
+
+def _searched_bugs(store: RunStore) -> list[SearchedBug]:
+    """Returns the bugs of the latest searches, worst first. Each is listed once, whichever searches found it."""
+    bugs: list[SearchedBug] = []
     for folder in list_searches(store.searches)[:MAX_RESULTS]:
         with suppress(BadInput):
             search = open_search(folder)
-            totals = totals_of([*search.journal.read()])
-            yield from ((folder.name, totals.runs, failure) for failure in search_failures(search, totals.failures))
+            system, earlier = str(search.settings.options.get("system") or "raft"), [*bugs]
+            for entry in bug_entries(search, [*search.journal.read()]):
+                if same := next((bug for bug in earlier if bug.has(system, entry.group.primary)), None):
+                    same.searches.append((folder.name, entry))
+                else:
+                    bugs.append(SearchedBug(system, [(folder.name, entry)]))
+    return sorted(bugs, key=lambda bug: bug.entry.bug.rank)
 
 
 def failure_page(request: Request) -> Response:

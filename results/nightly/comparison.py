@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.results.analysis.expected_patterns import narrowest_pattern
 from raftstorm.results.analysis.failure_signature import (
     Failure,
     FailureGroup,
@@ -18,6 +19,7 @@ from raftstorm.results.analysis.failure_signature import (
     merge_groups,
     restore_groups,
 )
+from raftstorm.results.analysis.triggers import NO_FAULT, rank
 from raftstorm.results.nightly.fix_detection import Episode, distinct_runs, latest_episode
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.reader import NightlyResult
@@ -73,6 +75,20 @@ class CurrentFailure(msgspec.Struct, frozen=True, kw_only=True):
     """The revision on which `command` shows the failure."""
     shrunk_size: str | None = msgspec.field(default=None, name="story")
     shrink_error: str | None = None
+    trigger: str = ""
+    """What a search has found it to need."""
+    possibly_same_as: str = ""
+    circumstances: dict[str, str | None] = {}
+    """What it came after on real nodes, each with a stored run."""
+    patterns: tuple[str, ...] = ()
+    """The narrowest `expected` patterns that cover it."""
+    needs_strict_power: bool = False
+
+    @property
+    def rank(self) -> tuple[object, ...]:
+        """Its most ordinary circumstance counts."""
+        circumstances = self.circumstances or [""]
+        return min(rank(self.failure, each, needs_strict_power=self.needs_strict_power) for each in circumstances)
 
     @property
     def group(self) -> FailureGroup:
@@ -132,14 +148,37 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
     episodes = absent_episodes(current, earlier, expected)
     absent = [_absent_failure(episode, expected) for episode in episodes if episode.clean]
     return Comparison(
-        sorted(
-            failures, key=lambda each: (each.expected, [*Status].index(each.status), -each.seen / each.of, each.failure)
-        ),
+        sorted(failures, key=_urgency),
         sorted(absent, key=lambda each: (each.more, each.failure)),
         confirmed_regressions(current, earlier),
         [pattern for pattern in expected if not expected_groups([*groups, *of_cells], [pattern])],
         display_names((run.tested.system, run.tested.name) for run in [*past, *current.runs]),
     )
+
+
+def _urgency(failure: CurrentFailure) -> tuple[object, ...]:
+    """A search has ranked its bugs already. A simulation's failures all count as equally harmful."""
+    harm = failure.rank if failure.circumstances else ()
+    order = (0.0,) if failure.trigger else (-failure.seen / failure.of, failure.failure)
+    return failure.expected, [*Status].index(failure.status), harm, order
+
+
+def _circumstances(group: FailureGroup, failing: Sequence[JournalEntry]) -> dict[str, str | None]:
+    runs: dict[str, str | None] = {}
+    for run in failing:
+        for symptom, circumstance in run.circumstances:
+            if symptom.pattern == group.primary.pattern and group.includes(symptom):
+                runs[circumstance] = runs.get(circumstance) or run.run
+    return runs
+
+
+def _patterns(failure: Failure, circumstances: Collection[str]) -> list[str]:
+    """What needs no fault also occurs with one, so its pattern cannot be narrowed."""
+    if not circumstances:
+        return []
+    if NO_FAULT in circumstances:
+        return [narrowest_pattern(failure, "")]
+    return [narrowest_pattern(failure, circumstance) for circumstance in circumstances]
 
 
 def _current_failure(
@@ -161,6 +200,8 @@ def _current_failure(
     counted = [run for run in now if run.cell in cells and run.schedule is None]
     if all(run.schedule is not None for run in failing):
         counted = [run for run in now if run.cell in cells]
+    found = example.found or next((run.found for run in failing if run.found), None)
+    circumstances = _circumstances(group, failing)
     status, first = _classify(group, failing, _comparable(current, earlier), past)
     return CurrentFailure(
         status=Status.KNOWN if expected else status,
@@ -168,8 +209,8 @@ def _current_failure(
         evidence=group.evidence,
         expected=expected,
         cells=cells,
-        seen=sum(any(map(group.is_same, run.groups)) for run in counted),
-        of=len(counted),
+        seen=found.seen if found else sum(any(map(group.is_same, run.groups)) for run in counted),
+        of=found.of if found else len(counted),
         first_seen=first.ended,
         since=first.tested,
         before=_previous_revision(first, past),
@@ -182,6 +223,11 @@ def _current_failure(
         tested=example.tested,
         shrunk_size=example.shrunk_size,
         shrink_error=None if example.shrunk_size else next(filter(None, (run.shrink_error for run in failing)), None),
+        trigger=found.trigger if found else example.schedule.recipe if example.schedule else "",
+        possibly_same_as=found.possibly_same_as if found else "",
+        circumstances=circumstances,
+        patterns=tuple(found.patterns if found else _patterns(group.primary, circumstances)),
+        needs_strict_power=bool(example.schedule and example.schedule.needs_strict_power),
     )
 
 

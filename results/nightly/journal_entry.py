@@ -11,9 +11,11 @@ from enum import StrEnum
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure, restore_groups
+from raftstorm.results.analysis.triggers import narrowest
 from raftstorm.results.storage.recorded_cluster import bundled_backend
 
 BUILD: Final = "build"
@@ -68,13 +70,47 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     size: str
     failed: int
     runs: int
+    recipe: str = ""
+    """What it does, in words. Only a schedule that a search has reduced has this and the following fields."""
+    episodes: tuple[str, ...] = ()
+    circumstances: tuple[str, ...] = ()
+    """What it brings about before the failure (results/analysis/triggers.py)."""
+    symptoms: tuple[tuple[Failure, float], ...] = ()
+    """Everything that it has produced, each with the share of its runs that did."""
+    labels: dict[str, int] = {}
+    """If the failure spoils a run, the labels by which a search can avoid it."""
+    needs_strict_power: bool = False
 
     @property
     def group(self) -> FailureGroup:
         return FailureGroup((ObservedFailure(self.failure, ""),))
 
+    @property
+    def circumstance(self) -> str:
+        return narrowest(self.circumstances)
+
+    def of_system(self, system: str) -> ShortSchedule:
+        """The signatures of a night have the name of the system, and those of a search have none."""
+        symptoms = tuple((replace(symptom, system=system), share) for symptom, share in self.symptoms)
+        return replace(self, failure=replace(self.failure, system=system, trigger=""), symptoms=symptoms)
+
+    def share_of(self, symptom: Failure) -> float:
+        return max((share for own, share in self.symptoms if own.has_name_of(symptom)), default=0.0)
+
     def __str__(self) -> str:
+        if not self.runs:
+            return f"{self.size}; its rate was not measured"
         return f"{self.size}; fails in {self.failed} of {plural(self.runs, 'run')}"
+
+
+class SearchFinding(msgspec.Struct, frozen=True):
+    """What a search knows about the bug for which it kept a run. It was `seen` in this many `of` its runs."""
+
+    seen: int
+    of: int
+    trigger: str
+    patterns: list[str]
+    possibly_same_as: str = ""
 
 
 class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
@@ -112,6 +148,9 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     """Whether each of the servers' assertions that should hold at least once did so."""
     schedule: ShortSchedule | None = None
     """Set if this run replayed a short schedule instead of the cell's own faults."""
+    circumstances: tuple[tuple[Failure, str], ...] = ()
+    """What the failures on real nodes came after (results/analysis/triggers.py). One may have several."""
+    found: SearchFinding | None = None
 
     @property
     def simulated(self) -> bool:

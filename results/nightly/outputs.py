@@ -146,6 +146,7 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
         blocks.append("\n".join(f"| {' | '.join(map(_escape, row))} |" for row in table))
     if unmatched := text_summary.unmatched_patterns(comparison):
         blocks.append(_escape(unmatched))
+    blocks += map(_escape, text_summary.covered_circumstances(comparison))
     for failure in comparison.failures[:MAX_DETAILED]:
         blocks += _failure_blocks(result, comparison, failure)
     if skipped := text_summary.skip_reasons(result):
@@ -191,6 +192,7 @@ def _failure_blocks(result: NightlyResult, comparison: Comparison, failure: Curr
         "Anomaly": failure.text if failure.text != failure.cause else None,
         "Cause": failure.cause or "not determined",
         "Events": "; ".join(plain(event.as_event(), 400) for event in failure.events),
+        **text_summary.search_facts(failure),
         "Evidence": text_summary.evidence(failure),
         "Bisection": failure.bisection and text_summary.describe_bisection(failure.bisection),
         "Changed files": failure.bisection and text_summary.changed_files(failure.bisection),

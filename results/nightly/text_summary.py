@@ -2,15 +2,23 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.results.analysis.expected_patterns import is_named, misspelling, split_pattern
+from raftstorm.results.analysis.expected_patterns import (
+    is_named,
+    misspelling,
+    no_fault_warning,
+    split_name,
+    split_pattern,
+)
 from raftstorm.results.analysis.failure_signature import Failure, failure_title
 from raftstorm.results.analysis.metrics import THROUGHPUT, metric_label
+from raftstorm.results.analysis.triggers import describe
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.nightly.comparison import AbsentFailure, Comparison, CurrentFailure, Status
 from raftstorm.results.nightly.fix_detection import RISK
@@ -62,10 +70,12 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
     lines += _align(rows)
     lines += git_problems(result)
     lines += filter(None, [unmatched_patterns(comparison)])
+    lines += covered_circumstances(comparison)
     lines += [f"SKIPPED  {cells}: {reason}" for cells, reason in skip_reasons(result)]
     for failure in [failure for failure in comparison.failures if not failure.expected][:MAX_DETAILED]:
         lines.append(f"{title(failure.failure, comparison)}: {plain(failure.cause or failure.text, 300)}")
         lines += [f"    {plain(event.as_event(), 300)}" for event in failure.events]
+        lines += [f"  {label.lower()}: {text}" for label, text in search_facts(failure).items()]
         if failure.bisection is not None:
             lines.append(f"  {describe_bisection(failure.bisection)}")
         if failure.shrink_error:
@@ -112,6 +122,30 @@ def unmatched_patterns(comparison: Comparison) -> str:
     return " ".join([f"Expected, but matched nothing: {names}.", *hints]) if names else ""
 
 
+def covered_circumstances(comparison: Comparison) -> list[str]:
+    """Returns a sentence for each expected failure on real nodes, and a warning if no fault came before it."""
+    sentences = []
+    for failure in comparison.failures:
+        if failure.expected and failure.circumstances:
+            pattern = plain(failure.failure.pattern or failure_title(failure.failure), 200)
+            places = {each: f" ({plain(run, 200)})" if run else "" for each, run in failure.circumstances.items()}
+            covered = ", ".join(plain(describe(circumstance), 80) + place for circumstance, place in places.items())
+            sentences.append(f"Expected {pattern!r} covered {title(failure.failure, comparison)} {covered}.")
+            sentences += filter(None, [no_fault_warning(pattern, failure.circumstances, "Warning")])
+    return [*dict.fromkeys(sentences)]
+
+
+def search_facts(failure: CurrentFailure) -> dict[str, str]:
+    """Returns what is known about a failure on real nodes, by label."""
+    patterns = [] if failure.expected else [json.dumps(plain(each, 600)) for each in failure.patterns]
+    facts = {
+        "Trigger": plain(failure.trigger, 600),
+        "Possibly the same as": plain(failure.possibly_same_as, 400),
+        "To expect it": ", ".join(patterns),
+    }
+    return {label: text for label, text in facts.items() if text}
+
+
 def reproduction_row(reproduction: Reproduction) -> Row:
     pattern, failure = reproduction.pattern, reproduction.failure
     name = failure_title(failure) if failure and failure.rule == pattern else plain(pattern, MAX_WIDTH)
@@ -139,9 +173,11 @@ def title(failure: Failure, comparison: Comparison) -> str:
     """Names a failure, adding its system or workload if another failure has the same name."""
     name = next((each.group.title for each in comparison.failures if each.failure == failure), failure_title(failure))
     pattern, text = split_pattern(failure.pattern)
+    symptom, circumstance = split_name(pattern)
     if failure.pattern and not is_named(failure, pattern):
-        return f"{name} (after {plain(failure.pattern, 40)})"
-    if text:
+        is_matched = circumstance is not None and is_named(failure, symptom)
+        return f"{name} ({plain(circumstance, 40) if is_matched else f'after {plain(failure.pattern, 40)}'})"
+    if text and text not in name:
         return f"{name} ({plain(text, 40)})"
     listed = [each.failure for each in comparison.failures] + [each.failure for each in comparison.absent]
     namesakes = [other for other in listed if other != failure and failure_title(other) == failure_title(failure)]

@@ -1,9 +1,12 @@
 """`explore` on real nodes: many short runs, each a series of episodes that follow one another without a pause.
 
-episodes.py     the table of episodes; start here
+compositions.py the tables of states and strikes, from which most episodes are composed; start here
+episodes.py     the table of the other episodes
 items.py        the list of crash points and log events to strike at
 planner.py      the rule that chooses the next episode
 schedule.py     compiles episodes to a schedule that waits for the cluster
+avoidance.py    what to leave out, because it leads to a known failure
+reduction.py    finds out what a failure needs, with the shrinker
 space.py        what a search may vary: workloads, faults and server settings
 strategy.py     chooses the other options of a run
 timing.py       derives timeouts from measurements

@@ -1,8 +1,7 @@
-"""The table of everything that a search does to a cluster. schedule.py explains the steps of a row.
+"""The table of the episodes that compositions.py cannot compose. schedule.py explains the steps of a row.
 
 A row is one experiment: what to do to whom, and when it is over. It is used if the search may inject all of its faults.
-The families share the time equally, so a new row takes time only from its own family. items.py has the families that
-strike at crash points and log events.
+The families share the time equally, so a new row takes time only from its own family.
 """
 
 from __future__ import annotations
@@ -10,13 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
+from itertools import permutations
 from random import Random
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.fault_effects import Effect
+from raftstorm.harness.exploring.real_search.avoidance import labels_of, labels_of_fault
 from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Heal, Steps
 from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind
-from raftstorm.harness.exploring.real_search.timing import Timing
+from raftstorm.harness.exploring.real_search.timing import MAX_WRITING_S, Timing
+from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.fault import IN_ROLE, stage_of
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, HEALED
@@ -28,6 +30,32 @@ TIMERS_S: Final = 3.0
 """This outlasts a short lease or session."""
 RECOVERY_STRIKES: Final = 2
 NETWORK_EFFECTS: Final = frozenset({Effect.CUTS_LINKS, Effect.IMPAIRS_LINKS, Effect.CUTS_CLIENTS})
+LATENCY_S: Final = (0.01, 0.05)
+FAILOVER_IN_LATENCIES: Final = 15
+"""The links' latency is this fraction of a failover, within LATENCY_S, so that it causes no election by itself."""
+
+
+class Background(NamedTuple):
+    """The conditions under which all episodes of a run take place."""
+
+    is_trickle: bool = False
+    """Few requests let a state last, such as a damaged file that the next compaction would replace."""
+    is_idle: bool = False
+    """The load pauses around each composed strike."""
+    has_latency: bool = False
+    """On slow links, a fault can fall between a request and its reply."""
+    full_rate: float = 0.0
+    trickle_rate: float = 15.0
+
+    @property
+    def rate(self) -> float:
+        return self.trickle_rate if self.is_trickle else self.full_rate
+
+    @property
+    def name(self) -> str:
+        """It is empty for a saturated cluster on fast links."""
+        parts = {"trickle": self.is_trickle, "idle": self.is_idle, "latency": self.has_latency}
+        return ", ".join(name for name, is_set in parts.items() if is_set)
 
 
 @dataclass(frozen=True)
@@ -38,6 +66,9 @@ class Scene:
     timing: Timing
     replicas: Sequence[str]
     rng: Random
+    background: Background = Background()  # noqa: RUF009 - it is immutable
+    avoided: frozenset[str] = frozenset()
+    """The run has no episode with one of these labels (avoidance.py)."""
 
     @property
     def followers(self) -> list[str]:
@@ -53,8 +84,28 @@ class Scene:
 
     def any_outage(self, node: str, kinds: Sequence[str] = ("partition", "pause", "kill", "power")) -> Fault:
         """Returns a fault that takes a node away, of one of the first two `kinds` that the search may use."""
-        usable = [kind for kind in kinds if kind in self.space.kinds] or kinds
-        return outage(self.rng.choice(usable[:2]), node)
+        faults = [outage(kind, node) for kind in kinds if kind in self.space.kinds]
+        usable = [fault for fault in faults if self.avoided.isdisjoint(labels_of_fault(fault))]
+        return self.rng.choice(usable[:2] or [outage(kinds[0], node)])
+
+    def missed_writes(self) -> Steps:
+        """Returns steps in which an absent node falls behind. A quiet background would never get there by itself."""
+        background = self.background
+        if background.is_trickle:
+            return [Load(background.full_rate), MAX_WRITING_S, Load(background.rate)]
+        return [MAX_WRITING_S] if background.is_idle else [self.timing.fell_behind]
+
+    @property
+    def latency(self) -> Fault:
+        delay_s = min(max(LATENCY_S[0], self.timing.failover_s / FAILOVER_IN_LATENCIES), LATENCY_S[1])
+        return exact("packets", links=[*map(list, permutations(self.replicas, 2))], delay_s=round(delay_s, 3))
+
+    def with_latency(self, episode: Episode) -> Episode:
+        """The latency ends with each episode, which then stands alone and is followed by a cluster without faults."""
+        return episode._replace(latency=self.latency) if self.background.has_latency else episode
+
+    def allows(self, episode: Episode) -> bool:
+        return self.space.allows(episode, self.replicas) and self.avoided.isdisjoint(labels_of(episode))
 
 
 class Row(NamedTuple):
@@ -63,8 +114,15 @@ class Row(NamedTuple):
     steps: Callable[[Scene], Steps]
     needs_leader: bool = True
 
+    @property
+    def choices(self) -> tuple[str, ...]:
+        return (self.name,)
+
+    def kinds(self, scene: Scene) -> list[str]:
+        return [fault.kind for fault in self.episode(scene).faults]
+
     def episode(self, scene: Scene) -> Episode:
-        return Episode(self.family, self.name, self.steps(scene))
+        return Episode(self.family, self.name, self.steps(scene), self.choices)
 
 
 def exact(kind: str, **details: Any) -> Fault:
@@ -89,9 +147,6 @@ def strike(on: str, action: str, seconds: float = BRIEF_S, **keys: Any) -> dict[
 
 ISOLATE_LEADER: Final = Fault("partition", "isolate-leader")
 PAUSE_LEADER: Final = Fault("pause", "leader")
-KILL_LEADER: Final = Fault("kill", "leader")
-POWER_OFF_LEADER: Final = Fault("power", "leader")
-STOP_LEADER: Final = Fault("terminate", "leader")
 STALL_LEADER: Final = exact("disk", nodes=["leader"], shape="stall")
 
 
@@ -142,14 +197,14 @@ def _lag_then_lead(kind: str, scene: Scene) -> Steps:
     victim, *others = scene.rng.sample(scene.replicas, len(scene.replicas))
     away, timing = outage(kind, victim), scene.timing
     first, second = isolate(*others[::2]), isolate(*others[1::2])
-    return [away, timing.fell_behind, Heal(away), first, timing.served, second, Heal(first), timing.fell_behind]
+    return [away, *scene.missed_writes(), Heal(away), first, timing.served, second, Heal(first), timing.fell_behind]
 
 
 def _interrupted_recovery(scene: Scene) -> Steps:
     """A follower crashes again and again while it catches up, each time at another sync. The others keep serving."""
     away = scene.any_outage(scene.any_follower(), ("partition", "kill", "power"))
     strikes = trigger(*[strike("disk sync", "power", node=ABSENT)] * RECOVERY_STRIKES)
-    return [away, scene.timing.fell_behind, strikes, ARMING_S, Heal(away), scene.timing.fired]
+    return [away, *scene.missed_writes(), strikes, ARMING_S, Heal(away), scene.timing.fired]
 
 
 def _power_off_in_turn(scene: Scene) -> Steps:
@@ -191,11 +246,6 @@ TIMERS: Final = "long outage or quiet period"
 
 # fmt: off
 TABLE: Final = (
-    Row(FAILOVER, "isolate the leader", lambda s: _failover(s, ISOLATE_LEADER)),
-    Row(FAILOVER, "kill the leader", lambda s: _failover(s, KILL_LEADER)),
-    Row(FAILOVER, "pause the leader", lambda s: _failover(s, PAUSE_LEADER)),
-    Row(FAILOVER, "cut the leader's power", lambda s: _failover(s, POWER_OFF_LEADER)),
-    Row(FAILOVER, "shut the leader down", lambda s: _failover(s, STOP_LEADER)),
     Row(FAILOVER, "take the leader and then its successor away", _second_failover),
 
     Row(ONE_WAY, "cut the leader's outgoing links", lambda s: _failover(s, _mute_leader(s))),
@@ -221,8 +271,6 @@ TABLE: Final = (
     Row(LAG, "pause a replica and then rely on it", partial(_lag_then_lead, "pause"), needs_leader=False),
     Row(LAG, "kill a replica and then rely on it", partial(_lag_then_lead, "kill"), needs_leader=False),
 
-    Row(CRASH, "kill all nodes", lambda s: [Fault("kill", "all")], needs_leader=False),
-    Row(CRASH, "cut the power of all nodes", lambda s: [Fault("power", "all")], needs_leader=False),
     Row(CRASH, "restart the leader at once", lambda s: [s.any_outage("leader", ("power", "kill"))]),
     Row(CRASH, "cut the followers' power in turn", _power_off_in_turn),
     Row(CRASH, "fail a sync, restart the node and cut its power", _failed_sync, needs_leader=False),
@@ -275,4 +323,4 @@ def _rows_of_kinds(space: SearchSpace) -> Iterator[Row]:
 def applicable_rows(scene: Scene) -> list[Row]:
     """Returns the rows that suit the cluster, and whose faults the search may inject."""
     rows = [row for row in (*TABLE, *_rows_of_kinds(scene.space)) if scene.followers or not row.needs_leader]
-    return [row for row in rows if scene.space.allows(row.episode(scene), scene.replicas)]
+    return [row for row in rows if scene.allows(row.episode(scene))]

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection
+from functools import lru_cache
 from typing import Final
 
+from raftstorm.checkers.crash_points import CrashPoint, read_crash_point
 from raftstorm.results.model.logs.lines import find_timestamp
 
 LOG: Final = "log "
@@ -25,6 +27,16 @@ _VARIABLE: Final = re.compile(r"(?<![\w./-])[\w./-]*\d[\w./-]*")
 _MASKED: Final = re.compile(r"\w*\[masked [\w.-]+\]\w*")
 """The stored log has this in place of a secret, but a trigger reads the live one."""
 _FRAGMENT: Final = re.compile(r"[A-Za-z][A-Za-z_-]+(?: [A-Za-z][A-Za-z_-]*)*")
+
+
+def point_event(point: CrashPoint) -> str:
+    return f"{POINT}{point}"
+
+
+@lru_cache(maxsize=4096)
+def crash_point_in(event: str) -> CrashPoint | None:
+    """Reads an event as journals and triggers store it. Returns None unless it is a crash point."""
+    return read_crash_point(event.removeprefix(POINT)) if event.startswith(POINT) else None
 
 
 def log_event(line: str, nodes: Collection[str] = ()) -> str | None:

@@ -1,21 +1,24 @@
 """Chooses the episodes of a run by one rule: the next comes from the family that has had the least time.
 
-Within a family, the least tried row or item is next. An experiment from which a system recovers slowly therefore
-becomes rare, and needs no weight of its own.
+An experiment from which a system recovers slowly therefore becomes rare, and needs no weight of its own. The time of a
+family that can only repeat itself counts once more for each round, so a long search moves on to what it has not tried.
+Within a family, the episode with the most untried pairs of choices is next, and then the least tried one.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from itertools import combinations
+from math import inf
 from statistics import median
 from typing import Final
 
 from raftstorm.checkers.fault_effects import CRASHES
+from raftstorm.harness.exploring.real_search.compositions import COINCIDENCES, Composition, compositions
 from raftstorm.harness.exploring.real_search.episodes import Row, Scene, applicable_rows, single_fault
-from raftstorm.harness.exploring.real_search.items import Item, ItemList, Target, strike_episode
+from raftstorm.harness.exploring.real_search.items import list_moments
 from raftstorm.harness.exploring.real_search.log_events import LOG
-from raftstorm.harness.exploring.real_search.reach import awaited_by
 from raftstorm.harness.exploring.real_search.schedule import Episode, compile_episodes
 from raftstorm.harness.exploring.real_search.space import effects_of_kind
 from raftstorm.harness.exploring.real_search.timing import Observed
@@ -23,43 +26,67 @@ from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.system import traits
 
 RECENT_RUNS: Final = 30
-"""Only the time in this many runs counts, so that a new family does not have a resumed search to itself."""
+"""Only the time and the rounds in this many runs count, so that every family has its turn in a resumed search."""
 MIN_EPISODE_S: Final = 0.3
+
+Entry = Row | Composition
+Choices = tuple[str, ...]
 
 
 class Planner:
-    """Plans one run, which changes the parameters in `changed`, from the finished `runs`."""
+    """Plans one run, which changes the parameters in `changed`, from the finished `runs`.
 
-    def __init__(self, scene: Scene, runs: Sequence[Observed], changed: frozenset[str]) -> None:
+    An early run has no coincidences, so that a shallow bug is found first."""
+
+    def __init__(self, scene: Scene, runs: Sequence[Observed], changed: frozenset[str], *, is_early: bool) -> None:
         self._scene, space = scene, scene.space
-        self._items = ItemList(runs, [LOG + pattern for pattern in traits(space.plan.system).log_events.values()])
-        self._families: defaultdict[str, list[Row | Target]] = defaultdict(list)
-        entries: list[Row | Target] = [*applicable_rows(scene), *self._items.targets(space.actions, changed)]
-        scene.rng.shuffle(entries)  # this order decides between families and entries that are tied
+        declared = [LOG + pattern for pattern in traits(space.plan.system).log_events.values()]
+        rows = applicable_rows(scene)
+        scene.rng.shuffle(rows)
+        composed = sorted(compositions(scene, list_moments(runs, changed, declared)), key=lambda each: each.priority)
+        self._families: defaultdict[str, dict[Choices, Entry]] = defaultdict(dict)
+        """The order of a family's entries decides between those that are tied."""
+        entries: list[Entry] = [*composed, *rows]
         for entry in entries:
-            self._families[entry.family].append(entry)
-        self._row_tries = Counter(played.name for run in runs for played in run.reach.episodes)
-        self._used_kinds = {kind for run in runs for kind in run.kinds}
+            if not (is_early and entry.family in COINCIDENCES):
+                self._families[entry.family][entry.choices] = entry
+        self._order = scene.rng.sample([*self._families], len(self._families))
+        """This order decides between families that are tied."""
+        self._tries: Counter[Choices] = Counter()
+        self._pairs: defaultdict[str, set[Choices]] = defaultdict(set)
+        """The pairs of choices that each family has tried."""
+        self._rounds: Counter[Choices] = Counter()
+        """The recent tries in this run's background."""
         self._spent_s: defaultdict[str, float] = defaultdict(float)
         self._lengths_s: defaultdict[str, list[float]] = defaultdict(list)
-        for run in runs[-RECENT_RUNS:]:
+        self._used_kinds = {kind for run in runs for kind in run.kinds}
+        for age, run in enumerate(reversed(runs)):
             for played in run.reach.episodes:
-                self._spent_s[played.family] += played.seconds
-                if run.changed == changed:
-                    self._lengths_s[played.name].append(played.seconds)
+                choices = played.choices or (played.name,)
+                self._count_try(played.family, choices)
+                if age < RECENT_RUNS:
+                    self._spent_s[played.family] += played.seconds
+                    self._rounds[choices] += run.reach.background == scene.background.name
+                    if run.changed == changed:
+                        self._lengths_s[played.name].append(played.seconds)
 
     @property
     def families(self) -> list[str]:
-        return list(self._families)
+        return [name for name in self._order if self._families[name]]
+
+    def has_episodes(self) -> bool:
+        return self._next_episode(inf) is not None
+
+    def _count_try(self, family: str, choices: Choices) -> None:
+        self._tries[choices] += 1
+        self._pairs[family].update(combinations(choices, 2))
 
     def count(self, episode: Episode) -> None:
         """Counts an episode that is planned, in this run or in one that has not finished."""
         self._spent_s[episode.family] += self._expected_s(episode)
-        self._row_tries[episode.name] += 1
-        for fault in episode.faults:
-            self._used_kinds.add(fault.kind)
-            for pair in awaited_by(fault.details or {}):
-                self._items.plan(Item(*pair))
+        self._count_try(episode.family, episode.choices)
+        self._rounds[episode.choices] += 1
+        self._used_kinds.update(fault.kind for fault in episode.faults)
 
     def plan(self, length_s: float, limit_s: float) -> list[Episode]:
         """Returns episodes that should take about `length_s` together, and each fit into a run of `limit_s`."""
@@ -77,22 +104,27 @@ class Planner:
 
     def _next_episode(self, limit_s: float) -> Episode | None:
         scene = self._scene
-        while usable := [name for name, entries in self._families.items() if entries]:
-            family = self._families[min(usable, key=self._spent_s.__getitem__)]
-            entry = min(family, key=self._rank)
-            episode = entry.episode(scene) if isinstance(entry, Row) else strike_episode(entry, scene)
-            # A family whose episodes are too long to be played would otherwise always have had the least time.
-            fits = bool(compile_episodes([episode], scene.timing.ready, limit_s).faults)
-            if fits and scene.space.allows(episode, scene.replicas):
-                return episode
-            family.remove(entry)
+        while usable := self.families:
+            family = min(usable, key=self._charged_s)
+            entries = self._families[family]
+            for choices in sorted(entries, key=lambda each: self._rank(entries[each], each)):
+                episode = scene.with_latency(entries[choices].episode(scene))
+                # A family whose episodes are too long to be played would otherwise always have had the least time.
+                fits = bool(compile_episodes([episode], scene.timing.ready, limit_s).faults)
+                if fits and scene.allows(episode):
+                    return episode
+                del entries[choices]
         return None
 
-    def _rank(self, entry: Row | Target) -> tuple[float, ...]:
-        if isinstance(entry, Target):
-            return self._items.rank(entry)
-        kinds = {fault.kind for fault in entry.episode(self._scene).faults}
-        return self._row_tries[entry.name], kinds <= self._used_kinds
+    def _charged_s(self, family: str) -> float:
+        rounds = min(self._rounds[choices] for choices in self._families[family])
+        return self._spent_s[family] * (1 + rounds)
+
+    def _rank(self, entry: Entry, choices: Choices) -> tuple[int, ...]:
+        tried: Collection[Choices] = self._pairs[entry.family]
+        new_pairs = sum(pair not in tried for pair in combinations(choices, 2))
+        is_new_kind = isinstance(entry, Row) and not self._used_kinds.issuperset(entry.kinds(self._scene))
+        return self._tries[choices], -new_pairs, not is_new_kind
 
     def _expected_s(self, episode: Episode) -> float:
         waits = max(1, sum(isinstance(step, Condition) for step in episode.steps))

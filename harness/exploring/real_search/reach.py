@@ -10,14 +10,21 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.cluster.node_timelines import NodeTimeline
+from raftstorm.checkers.crash_points import REMOVED, crash_point_of
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import CRASHES, Effect
 from raftstorm.checkers.invariants.outages import NS, Gap, is_served, is_write
 from raftstorm.checkers.invariants.recovery_time import load_pauses
-from raftstorm.harness.execution.crash_points import REMOVED, read_crash_points, unsynced_things
-from raftstorm.harness.exploring.real_search.log_events import POINT, STATUS_EVENTS, log_event
-from raftstorm.harness.exploring.real_search.schedule import START_S
-from raftstorm.harness.nemesis import node_trigger
+from raftstorm.harness.execution.crash_points import read_crash_points
+from raftstorm.harness.exploring.real_search.avoidance import labels_of
+from raftstorm.harness.exploring.real_search.log_events import (
+    POINT,
+    STATUS_EVENTS,
+    crash_point_in,
+    log_event,
+    point_event,
+)
+from raftstorm.harness.exploring.real_search.schedule import START_S, Episode
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.node.trigger_steps import CHAIN_EVENTS
 from raftstorm.harness.run.driver.conditions import stall_limit_ns
@@ -59,6 +66,9 @@ class Played(msgspec.Struct, frozen=True, array_like=True):
     seconds: float
     complete: bool
     """True if all its faults took effect, and its trigger fired."""
+    choices: tuple[str, ...] = ()
+    labels: dict[str, int] = {}
+    """What a search could avoid in order not to repeat it (avoidance.py)."""
 
 
 class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -84,6 +94,9 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     episodes: tuple[Played, ...] = ()
     families: tuple[str, ...] = ()
     """The run could choose from these families of episodes."""
+    background: str = ""
+    avoided: tuple[str, ...] = ()
+    """The run left these out, because they lead to a known failure."""
     build: str = ""
     """Identifies the tested servers, because another version may log other events."""
     events: dict[str, dict[str, int]] = {}
@@ -98,18 +111,18 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.stalled_s / max(self.seconds, 1.0)
 
 
-class Moment(NamedTuple):
+class _Occurrence(NamedTuple):
     time_ns: int | None
     node: str
     event: str
 
 
 def measure(
-    folder: RunFolder, failovers: Sequence[Failover], script: Script, families: Mapping[str, str]
+    folder: RunFolder, failovers: Sequence[Failover], script: Script, episodes: Sequence[Episode]
 ) -> Reach | None:
     """Returns the figures of a stored run, or None if it has no main phase.
 
-    `failovers` are those of its verdict, and `families` has the family of each episode in the script."""
+    `failovers` are those of its verdict, and `episodes` are those from which the script was compiled."""
     run = RunModel.of(folder.history(), None, folder.run(), folder.statuses(), folder.logs())
     phase = next((each for each in run.phases if each.name == "main"), None)
     if phase is None or phase.begin is None:
@@ -124,7 +137,7 @@ def measure(
     if elections:
         seen |= {event: Counter({ELECTION: len(elections)}) for event in STATUS_EVENTS}
     # If there are too many, the chance combinations of unsynced things go first, and then the lines that never recur.
-    events = sorted(seen, key=lambda event: (len(unsynced_things(event)) > 1, -seen[event].total()))[:MAX_EVENTS]
+    events = sorted(seen, key=lambda event: (_has_several_unsynced(event), -seen[event].total()))[:MAX_EVENTS]
     measured = _undisturbed_failovers_s(failovers)
     return Reach(
         seconds=_seconds(main.length),
@@ -137,12 +150,17 @@ def measure(
         latency_s=_seconds(calm[len(calm) * 3 // 4]) if calm else None,
         failovers_s=tuple(round(each, 3) for each in measured.values()),
         unanswered_s=_unanswered_s([fault for fault in faults if fault.id not in measured], main),
-        episodes=tuple(_played(script, families, run.faults, main)),
+        episodes=tuple(_played(script, episodes, run.faults, main)),
         build=_build(run),
         events={event: dict(seen[event]) for event in events},
         armed=tuple(pair for trigger in triggers for pair in awaited_by(trigger.details)),
         interrupted=tuple(pair for trigger in triggers for pair in _fired(trigger)),
     )
+
+
+def _has_several_unsynced(event: str) -> bool:
+    point = crash_point_in(event)
+    return point is not None and len(point.unsynced) > 1
 
 
 def _calm_latencies_ns(service: _Service, faults: Sequence[Fault], main: Gap) -> list[int]:
@@ -189,7 +207,7 @@ def _common(one: Gap, other: Gap) -> Gap:
     return Gap(begin, max(begin, min(one.end, other.end)))
 
 
-def _played(script: Script, families: Mapping[str, str], faults: Sequence[Fault], main: Gap) -> Iterator[Played]:
+def _played(script: Script, planned: Sequence[Episode], faults: Sequence[Fault], main: Gap) -> Iterator[Played]:
     requested_ns = {fault.id: fault.from_ns for fault in faults}
     effective = {fault.id.partition(".")[0] for fault in faults if fault.effective and not fault.is_idle}
     episodes: list[tuple[str, list[str]]] = []
@@ -197,9 +215,13 @@ def _played(script: Script, families: Mapping[str, str], faults: Sequence[Fault]
         if scripted.episode:
             episodes.append((scripted.episode, []))
         episodes[-1][1].append(f"f{number}")
+    by_name = {episode.name: episode for episode in planned}
     starts_ns = [requested_ns[ids[0]] for _, ids in episodes if ids[0] in requested_ns]
     for (name, ids), (begin_ns, end_ns) in zip(episodes, pairwise([*starts_ns, main.end]), strict=False):
-        yield Played(families[name], name, _seconds(max(0, end_ns - begin_ns)), effective.issuperset(ids))
+        episode, seconds = by_name[name], _seconds(max(0, end_ns - begin_ns))
+        yield Played(
+            episode.family, name, seconds, effective.issuperset(ids), episode.choices, labels_of(episode, to_blame=True)
+        )
 
 
 def _elections(run: RunModel, main: Gap) -> list[int]:
@@ -240,9 +262,9 @@ def _fired(trigger: Fault) -> Iterator[tuple[str, str]]:
     if trigger.effective and trigger.begun is not None:
         evidence = mappings(mapping(trigger.ended and trigger.ended.evidence).get(STEPS))
         for step, fired in zip(trigger.details[STEPS], evidence or [mapping(trigger.begun.evidence)], strict=False):
-            point = fired.get(node_trigger.POINT)
+            point = crash_point_of(fired)
             if step["on"] not in CHAIN_EVENTS:
-                yield POINT + point if point else step["on"], step["do"]
+                yield point_event(point) if point else step["on"], step["do"]
 
 
 def _seconds(time_ns: float) -> float:
@@ -253,23 +275,23 @@ def _within(time_ns: int, periods: Iterable[Gap]) -> bool:
     return any(period.begin <= time_ns <= period.end for period in periods)
 
 
-def _moments(run: RunModel, folder: RunFolder, main: Gap) -> Iterator[Moment]:
+def _moments(run: RunModel, folder: RunFolder, main: Gap) -> Iterator[_Occurrence]:
     """Yields the events of the main phase."""
     # The harness syncs all files just before the main phase, and the times of crash points are approximate.
     after_first_sync = Gap(main.begin + round(START_S * NS), main.end)
     for seen in read_crash_points(folder.path):
-        if seen.point.partition("; ")[0].endswith(REMOVED):  # nothing of such a file survives a crash
+        if seen.crash_point.path == REMOVED:  # nothing of such a file survives a crash
             continue
         is_routine = seen.count > ROUTINE_FACTOR * len(seen.times_ns)
         for time_ns in seen.times_ns:
             if is_routine or _within(time_ns, [after_first_sync]):
-                yield Moment(None if is_routine else time_ns, seen.node, POINT + seen.point)
+                yield _Occurrence(None if is_routine else time_ns, seen.node, point_event(seen.crash_point))
     for node in run.nodes:
         lines = (line for line in run.log_lines(node)[:MAX_LINES] if line.time is None or _within(line.time, [main]))
         events = [(line, event) for line in lines if (event := log_event(line.text, run.nodes))]
         for (line, event), following in zip_longest(events, events[1:]):
             if following is None or not _same_moment(line, following[0]):
-                yield Moment(line.time, node, event)
+                yield _Occurrence(line.time, node, event)
 
 
 def _same_moment(line: Line, following: Line) -> bool:
@@ -301,7 +323,7 @@ def _periods(faults: Sequence[Fault], elections: Iterable[int], service: _Servic
             yield _Period(fault.kind, Gap(fault.from_ns, fault.to_ns(end_ns)))
 
 
-def _count_situations(moments: Iterable[Moment], periods: Sequence[_Period]) -> dict[str, Counter[str]]:
+def _count_situations(moments: Iterable[_Occurrence], periods: Sequence[_Period]) -> dict[str, Counter[str]]:
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for time_ns, node, event in moments:
         current = (each for each in periods if time_ns is not None and each.gap.begin <= time_ns <= each.gap.end)

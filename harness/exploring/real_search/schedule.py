@@ -4,6 +4,7 @@ An episode is a list of steps:
 
     a Fault        injects it
     a Heal         heals a fault; those that are left at the end are healed then, the latest first
+    a Load         changes the rate of requests; while that is 0, no condition waits for writes
     a number       lets that many seconds pass
     a Condition    is awaited before the next injection or healing
 """
@@ -14,9 +15,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
+from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules.timeline import TimedCommand
 
 TICK_S: Final = 0.01
 """The time between two entries that only have to keep their order."""
@@ -43,39 +46,59 @@ class Heal(NamedTuple):
     fault: Fault
 
 
-Steps = Sequence[Fault | Heal | Condition | float]
+Steps = Sequence[Fault | Heal | Load | Condition | float]
 
 
 class Episode(NamedTuple):
     family: str
-    name: str
+    bare_name: str
     steps: Steps
+    choices: tuple[str, ...] = ()
+    """Identifies the entry of the tables that it comes from."""
+    aim: tuple[str, str] | None = None
+    """For a strike at a moment, this describes its action there, and then any action there."""
+    latency: Fault | None = None
+    """A fault that slows the links for as long as the steps last."""
+
+    @property
+    def name(self) -> str:
+        return f"{self.bare_name}, on slow links" if self.latency else self.bare_name
+
+    @property
+    def own_faults(self) -> list[Fault]:
+        return [step for step in self.steps if isinstance(step, Fault)]
 
     @property
     def faults(self) -> list[Fault]:
-        return [step for step in self.steps if isinstance(step, Fault)]
+        return [*filter(None, [self.latency]), *self.own_faults]
 
 
 def compile_episodes(episodes: Iterable[Episode], ready: Condition, limit_s: float) -> Script:
     """Returns a schedule in which each episode waits for `ready`. Those that cannot end by `limit_s` are left out."""
     faults: list[ScriptedFault] = []
+    loads: list[TimedCommand] = []
     clock_s = START_S
     for episode in episodes:
-        (first, *others), end_s = _compile([ready, *episode.steps], clock_s)
-        if max(fault.until_s for fault in (first, *others)) <= limit_s:
+        steps = [ready, *filter(None, [episode.latency]), *episode.steps]
+        (first, *others), own_loads, end_s = _compile(steps, clock_s)
+        if max([*(fault.until_s for fault in (first, *others)), *(load.at_s for load in own_loads)]) <= limit_s:
             faults += [replace(first, episode=episode.name), *others]
+            loads += own_loads
             clock_s = end_s
-    return Script(tuple(faults))
+    return Script(tuple(faults), timed_commands=tuple(loads))
 
 
-def _compile(steps: Steps, clock_s: float) -> tuple[list[ScriptedFault], float]:
-    """Returns the faults of one episode in the order of their injection, and the time at which it ends."""
+def _compile(steps: Steps, clock_s: float) -> tuple[list[ScriptedFault], list[TimedCommand], float]:
+    """Returns the faults of one episode in the order of their injection, its loads, and the time at which it ends."""
     entries: list[ScriptedFault] = []
+    loads: list[TimedCommand] = []
     active: list[tuple[Fault, int]] = []
-    remaining, awaited = list(steps), None
+    remaining, awaited, is_paused = list(steps), None, False
     while remaining or active:
         step = remaining.pop(0) if remaining else Heal(active[-1][0])
         now_s = round(clock_s, 3)
+        if awaited and is_paused:
+            awaited = replace(awaited, writes=0)
         if isinstance(step, Condition):
             awaited = step
         elif isinstance(step, Fault):
@@ -88,6 +111,9 @@ def _compile(steps: Steps, clock_s: float) -> tuple[list[ScriptedFault], float]:
             active.remove((step.fault, position))
             entries[position] = replace(entries[position], until_s=now_s, end_when=awaited or BRIEFLY)
             clock_s, awaited = clock_s + TICK_S, None
+        elif isinstance(step, Load):
+            loads.append(TimedCommand(now_s, step))
+            clock_s, is_paused = clock_s + TICK_S, step.per_second == 0
         else:
             clock_s += step
-    return entries, clock_s
+    return entries, loads, clock_s

@@ -8,18 +8,21 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import cycle, islice, takewhile
+from itertools import cycle, islice
 from math import inf
 from random import Random
-from statistics import median
 from typing import Any, Final
 
 import msgspec
 
 from raftstorm.checkers.fault_effects import CRASHES
 from raftstorm.harness import plugins
-from raftstorm.harness.exploring.real_search.episodes import FAILOVER, Scene, applicable_rows
+from raftstorm.harness.exploring.bugs import Bug, Occurrence, Reduction, list_bugs, occurrences_in
+from raftstorm.harness.exploring.real_search.avoidance import UNRESTRICTED_EVERY, Labels, what_to_avoid, workload_label
+from raftstorm.harness.exploring.real_search.compositions import compositions
+from raftstorm.harness.exploring.real_search.episodes import FAILOVER, Background, Scene
 from raftstorm.harness.exploring.real_search.planner import Planner
+from raftstorm.harness.exploring.real_search.reduction import Reducer
 from raftstorm.harness.exploring.real_search.schedule import Episode, compile_episodes
 from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind, read_space
 from raftstorm.harness.exploring.real_search.timing import (
@@ -35,9 +38,10 @@ from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.plugins.topology import numbered_nodes
-from raftstorm.harness.run.config.load_shapes import DELETES, REREADS, supported_load_shapes
+from raftstorm.harness.run.config.load_shapes import BURSTS, DELETES, REREADS, supported_load_shapes
 from raftstorm.harness.run.driver.coordinator import LEADER_AFTER_HEAL_S
 from raftstorm.harness.world.random_streams import stream
+from raftstorm.results.analysis.triggers import NO_FAULT
 
 LOAD: Final[Mapping[str, Sequence[Any]]] = {
     "concurrency": ("3n", "4n"),
@@ -56,12 +60,29 @@ TIMEOUT_FACTORS: Final = (3, 1, 1)
 CHANGED_SHARES: Final = (1, 1, 1, 1, 1, 0.5, 1, 1, 1, 0.5, 1, 1, 0)
 """A run changes this share of the parameters. A small threshold can hide a bug too: a snapshot from the leader repairs
 a replica that has diverged."""
+BACKGROUNDS: Final = (
+    *[Background()] * 3,
+    Background(is_trickle=True),
+    Background(has_latency=True),
+    Background(is_idle=True),
+    Background(),
+    Background(is_trickle=True, has_latency=True),
+    Background(has_latency=True),
+    Background(is_trickle=True),
+    Background(is_idle=True, has_latency=True),
+)
+STRICT_POWER_EVERY: Final = 9
+"""In the last of this many runs, a power failure may lose whatever POSIX allows, and not only what Linux can."""
 USUAL_SHAPES: Final = (REREADS, DELETES)
 """These only add operations, so they hide nothing. A run has at most one of the other shapes."""
 WORKLOADS_PER_RUN: Final = 3
 LENGTH_S: Final = (25.0, 80.0)
 FAILOVERS_PER_RUN: Final = 15
 """A run is planned to last as long as this many failovers, within LENGTH_S. Its schedule ends it."""
+EARLY_RUNS: Final = 4
+"""These runs are short and simple, so that they report a shallow bug soon."""
+LENGTH_IN_OVERHEADS: Final = 3
+"""A later run lasts at least this many times as long as its start and its end take."""
 MIN_LENGTH_S: Final = 5.0
 CALIBRATION_EPISODES: Final = 4
 QUICK_FAILOVER_S: Final = 2.0
@@ -77,9 +98,15 @@ class RealStrategy:
     """Plans each run from the outcomes of all earlier ones, and from the plans of those that are still running."""
 
     def __init__(
-        self, space: SearchSpace, finished: Iterable[Outcome], time_left_s: Callable[[], float] = lambda: inf
+        self,
+        space: SearchSpace,
+        finished: Iterable[Outcome],
+        time_left_s: Callable[[], float] = lambda: inf,
+        reductions: Sequence[Reduction] = (),
+        reducer: Reducer | None = None,
     ) -> None:
-        self._space, self._time_left_s = space, time_left_s
+        """A `reducer` adds to `reductions`. Without one, no failure is reduced."""
+        self._space, self._time_left_s, self._reductions, self._reducer = space, time_left_s, reductions, reducer
         self._outcomes = list(finished)
         self._running: dict[int, RealTrial] = {}
         self._has_started = False
@@ -91,20 +118,44 @@ class RealStrategy:
         should_stop: Callable[[], bool],
         tick: Callable[[], object],
     ) -> Iterator[tuple[RealTrial, Outcome]]:
-        """Runs a trial for each pair of a run number and a seed, until `should_stop` returns True or none fits."""
+        """Runs a trial for each pair of a run number and a seed, until `should_stop` returns True or none fits.
 
-        def may_start(_: object) -> bool:
-            return not should_stop() and (not self._has_started or self._available_s() >= MIN_LENGTH_S)
+        A failure is reduced once the runs that were going have ended."""
+        remaining, is_waiting = iter(runs), False
 
-        for trial, outcome in runner.run((self.trial(*run) for run in takewhile(may_start, runs)), tick):
-            self._outcomes.append(outcome)
-            del self._running[trial.number]
-            yield trial, outcome
+        def trials() -> Iterator[RealTrial]:
+            nonlocal is_waiting
+            while not should_stop() and not (is_waiting := bool(self._due())) and self._has_time():
+                if (run := next(remaining, None)) is None:
+                    return
+                yield self.trial(*run)
+
+        while True:
+            for trial, outcome in runner.run(trials(), tick):
+                self._outcomes.append(outcome)
+                del self._running[trial.number]
+                yield trial, outcome
+            if should_stop() or self._reducer is None:
+                return
+            if due := self._due():
+                self._reducer.reduce(due, self._overhead_s())
+            elif not is_waiting:
+                return
+
+    def _due(self) -> Occurrence | None:
+        return self._reducer.due(self._outcomes, self._overhead_s()) if self._reducer else None
+
+    def _has_time(self) -> bool:
+        return not self._has_started or self._available_s() >= MIN_LENGTH_S
+
+    def _overhead_s(self) -> float:
+        """Returns how long starting, healing, reading back and checking have taken in three of four runs."""
+        overheads_s = sorted(each.wall_s - each.reach.seconds for each in self._outcomes if each.reach and each.wall_s)
+        return overheads_s[len(overheads_s) * 3 // 4] if overheads_s else 0.0
 
     def _available_s(self) -> float:
-        """Returns how long the next main phase may be, given what starting, reading back and checking have taken."""
-        overheads_s = [each.wall_s - each.reach.seconds for each in self._outcomes if each.reach and each.wall_s]
-        return self._time_left_s() - median(overheads_s or [0.0])
+        """Returns how long the next main phase may be."""
+        return self._time_left_s() - self._overhead_s()
 
     def trial(self, number: int, seed: int) -> RealTrial:
         choices, rng, runs = self._corrected_services(), stream(seed, "search"), observed(self._outcomes)
@@ -113,23 +164,51 @@ class RealStrategy:
         timing = estimate_timing(runs, changed)
         choices |= self._unless_given(self._load(number, timing, rng))
         scene = Scene(self._space, timing, self._replicas(choices), rng)
-        planner = Planner(scene, runs, changed)
-        if (wait_s := calibration_s(runs)) and (episodes := _calibration(scene, wait_s)):
+        if not (wait_s := calibration_s(runs)):
+            scene = self._with_background(scene, number, choices)
+        is_early = number < EARLY_RUNS
+        planner = Planner(scene, runs, changed, is_early=is_early)
+        if not wait_s and (number + 1) % UNRESTRICTED_EVERY and (avoided := self._avoided()):
+            restricted = replace(scene, avoided=frozenset(avoided))
+            if (
+                narrower := Planner(restricted, runs, changed, is_early=is_early)
+            ).has_episodes() or not self._space.kinds:
+                scene, planner = restricted, narrower
+        if wait_s and (episodes := _calibration(scene, wait_s)):
             choices["time-limit"] = limit_s = wait_s + 10.0
             choices |= self._unless_given({"final-restart": False})
         else:
-            episodes, limit_s = self._plan(planner, timing)
+            episodes, limit_s = self._plan(planner, timing, is_short=is_early)
             choices |= self._unless_given({"time-limit": limit_s})
-        script = compile_episodes(episodes, timing.ready, limit_s)
-        choices |= self._workloads_and_shapes(episodes, rng) | {"nemesis": list(script.kinds or self._space.kinds)}
+        script = compile_episodes(episodes, scene.timing.ready, limit_s)
+        script = script.with_power_semantics(strict=(number + 1) % STRICT_POWER_EVERY == 0)
+        choices |= self._workloads_and_shapes(episodes, scene) | {"nemesis": list(script.kinds or self._space.kinds)}
         experiment = msgspec.structs.replace(self._space.plan.experiment, seed=seed)
         self._has_started = True
-        self._running[number] = RealTrial(
-            experiment, self._space.options, number, choices, script, episodes, planner.families, bool(wait_s)
-        )
+        trial = RealTrial(experiment, self._space.options, number, choices, script, episodes, planner.families)
+        trial = replace(trial, calibrates=bool(wait_s), background=scene.background.name)
+        self._running[number] = replace(trial, avoided=tuple(sorted(scene.avoided)))
         return self._running[number]
 
-    def _plan(self, planner: Planner, timing: Timing) -> tuple[list[Episode], float]:
+    def _avoided(self) -> list[str]:
+        return avoided_by(self._outcomes, self._reductions, self._space)
+
+    def _with_background(self, scene: Scene, number: int, choices: dict[str, Any]) -> Scene:
+        """Gives a run its background, as far as the user's options allow, and adapts its `choices` to that."""
+        background, timing = BACKGROUNDS[number % len(BACKGROUNDS)], scene.timing
+        if not scene.allows(Episode("", "", [scene.latency])):
+            background = background._replace(has_latency=False)
+        if "rate" not in choices:
+            background = Background(has_latency=background.has_latency)
+        background = background._replace(full_rate=choices.get("rate", 0.0))
+        if background.is_trickle:
+            choices["rate"] = background.rate
+            timing = replace(timing, writes_per_s=min(timing.writes_per_s, background.rate / 2))
+        if background.has_latency:  # a client that gives up early does not see what becomes of its request
+            choices |= self._unless_given({"call-timeout": round(max(TIMEOUT_FACTORS) * _timeout_s(timing), 2)})
+        return replace(scene, timing=timing, background=background)
+
+    def _plan(self, planner: Planner, timing: Timing, *, is_short: bool) -> tuple[list[Episode], float]:
         """Returns the episodes of a run, and its time limit."""
         for trial in self._running.values():
             for episode in trial.episodes:
@@ -137,7 +216,10 @@ class RealStrategy:
         if limit_s := self._space.options.get("time-limit"):
             return planner.plan(limit_s, limit_s), limit_s
         available_s = max(MIN_LENGTH_S, self._available_s())
-        length_s = min(max(LENGTH_S[0], FAILOVERS_PER_RUN * timing.failover_s), LENGTH_S[1], available_s)
+        wanted_s = max(
+            FAILOVERS_PER_RUN * timing.failover_s, 0 if is_short else LENGTH_IN_OVERHEADS * self._overhead_s()
+        )
+        length_s = min(max(LENGTH_S[0], wanted_s), LENGTH_S[1], available_s)
         limit_s = min(2.5 * length_s, available_s)
         episodes = planner.plan(length_s, limit_s)
         return episodes, round(limit_s if episodes else length_s, 1)
@@ -166,7 +248,7 @@ class RealStrategy:
             return [safe[0] for safe in self._space.settings.values()]
         return [rng.choice(safe) for safe in self._space.settings.values() if rng.random() < share]
 
-    def _workloads_and_shapes(self, episodes: Sequence[Episode], rng: Random) -> dict[str, Any]:
+    def _workloads_and_shapes(self, episodes: Sequence[Episode], scene: Scene) -> dict[str, Any]:
         """Chooses the workloads and the load shape that the families of these episodes have met least often."""
         families = {episode.family for episode in episodes}
         earlier = [(run.choices, {each.family for each in run.reach.episodes}) for run in self._outcomes if run.reach]
@@ -177,15 +259,18 @@ class RealStrategy:
             for name in (*choices.get("workload", ()), *(shapes or [None])):
                 meetings[name] += 1 + len(families & played)
         supported = supported_load_shapes(self._space.plan.system)
+        if scene.background.is_trickle or scene.background.is_idle:  # their changes of the load would replace these
+            supported.remove(BURSTS)
         extra = min([None, *(shape for shape in supported if shape not in USUAL_SHAPES)], key=meetings.__getitem__)
         shapes = [shape for shape in supported if shape in (*USUAL_SHAPES, extra)]
-        return {"workload": self._workloads(meetings, rng), **self._unless_given({"load-shape": shapes})}
+        return {"workload": self._workloads(meetings, scene), **self._unless_given({"load-shape": shapes})}
 
-    def _workloads(self, meetings: Counter[str | None], rng: Random) -> list[str]:
+    def _workloads(self, meetings: Counter[str | None], scene: Scene) -> list[str]:
         """Returns the workloads with the fewest meetings. Those that use the same operations share their turns."""
         space = self._space
         groups: dict[object, list[str]] = {}
-        for name in sorted(rng.sample(space.workloads, len(space.workloads)), key=meetings.__getitem__):
+        pool = [name for name in space.workloads if workload_label(name) not in scene.avoided] or space.workloads
+        for name in sorted(scene.rng.sample(pool, len(pool)), key=meetings.__getitem__):
             groups.setdefault(tuple(getattr(plugins.load("workload", name), "needs", ())) or name, []).append(name)
         ordered = sorted(groups.values(), key=lambda group: sum(meetings[name] for name in group))
         names = [group[0] for group in ordered] + [name for group in ordered for name in group[1:]]
@@ -205,23 +290,51 @@ class RealStrategy:
         if space.has_faulty_disks:
             choices["sync-delay"] = 0.0 if is_busy else SYNC_DELAYS_S[number % len(SYNC_DELAYS_S)]
         may_crash = any(effects_of_kind(kind) & CRASHES for kind in space.kinds.values())
-        timeout_s = max(MIN_TIMEOUT_S, 4 * timing.latency_s, min(timing.failover_s, 3.0) * 0.4)
-        # The run waits no longer than this for a healed cluster, so a higher limit could never be exceeded.
         recovery_s = max(LEADER_AFTER_HEAL_S, traits(space.plan.system).startup_timeout_s)
         return choices | {
-            "call-timeout": round(timeout_s * TIMEOUT_FACTORS[number % len(TIMEOUT_FACTORS)], 2),
+            "call-timeout": round(_timeout_s(timing) * TIMEOUT_FACTORS[number % len(TIMEOUT_FACTORS)], 2),
             "ops-per-key": OPS_PER_KEY[number % len(OPS_PER_KEY)],
             "final-restart": may_crash and rng.random() * timing.failover_s < QUICK_FAILOVER_S,
-            "longest-recovery": round(0.9 * recovery_s, 1),
+            "longest-recovery": recovery_s,
             "judge-time-limit": CHECK_TIMEOUT_S,
         }
+
+
+def avoided_by(outcomes: Sequence[Outcome], reductions: Sequence[Reduction], space: SearchSpace) -> list[str]:
+    """Returns the labels of what leads to a bug or to an expected failure that spoils runs."""
+    known = list_bugs(outcomes, reductions)
+    for pattern in space.plan.experiment.expected:
+        covered = [each for each in occurrences_in(outcomes, expected=True) if each.failure.pattern == pattern]
+        known.append(Bug(occurrences=covered))
+    avoided = []
+    for bug in known:
+        sources = {each.source for each in bug.reductions if each.schedule}
+        spoiling = [each for each in bug.occurrences if each.finding.spoils]
+        needed = [each.labels for each in bug.schedules if each.labels]
+        if spoiling or needed:
+            suspects = [_suspect(each) for each in spoiling if each.outcome.number not in sources]
+            suspects = [] if bug.circumstance == NO_FAULT else [*needed, *suspects]
+            workloads = [*{symptom.workload for symptom in bug.main_symptoms}]
+            avoided += what_to_avoid(suspects, workloads, space.workloads)
+    return [*dict.fromkeys(avoided)]
+
+
+def _suspect(occurrence: Occurrence) -> Labels:
+    episodes, position = (
+        occurrence.outcome.reach.episodes if occurrence.outcome.reach else (),
+        occurrence.finding.episode,
+    )
+    return episodes[position].labels if position is not None and position < len(episodes) else {}
+
+
+def _timeout_s(timing: Timing) -> float:
+    return max(MIN_TIMEOUT_S, 4 * timing.latency_s, min(timing.failover_s, 3.0) * 0.4)
 
 
 def _calibration(scene: Scene, wait_s: float) -> list[Episode]:
     """Returns failovers that wait up to `wait_s` for a new leader, if the search may cause any."""
     scene = replace(scene, timing=replace(scene.timing, timeout_s=wait_s, followers=len(scene.replicas) - 1))
-    rows = [row for row in applicable_rows(scene) if row.family == FAILOVER]
-    # The second attempt begins with the second row: some systems fail over only once the leader's process is gone.
+    failovers = [each.episode(scene) for each in compositions(scene, []) if each.family == FAILOVER]
+    # The second attempt begins with the second one: some systems fail over only once the leader's process is gone.
     first = CALIBRATION_S.index(wait_s)
-    rows = list(islice(cycle(rows), first, first + CALIBRATION_EPISODES))
-    return [row.episode(scene) for row in rows]
+    return list(islice(cycle(filter(scene.allows, failovers)), first, first + CALIBRATION_EPISODES))

@@ -9,9 +9,8 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.harness.execution.crash_points import UNSYNCED
-from raftstorm.harness.exploring.real_search.items import ItemList
-from raftstorm.harness.exploring.real_search.log_events import LOG, POINT, STATUS_EVENTS
+from raftstorm.harness.exploring.real_search.items import count_situations, listed_events
+from raftstorm.harness.exploring.real_search.log_events import LOG, STATUS_EVENTS, crash_point_in
 from raftstorm.harness.exploring.real_search.reach import Reach
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.timing import calibration_failure, observed
@@ -69,9 +68,9 @@ class Reached:
         ]
 
     def coverage(self) -> str:
-        """Says how many families of episodes were played, and how many crash points and events were struck at."""
+        """Says how many families of episodes took effect, and how many crash points and events were struck at."""
         figures = {
-            "families of episodes": (sum(total.episodes > 0 for total in self.families.values()), len(self.families)),
+            "families of episodes": (sum(total.complete > 0 for total in self.families.values()), len(self.families)),
             "crash points by call and file": (self.disk_calls_tried, self.disk_calls_seen),
             "events": (len(self.events_interrupted), sum(self.events_seen.values())),
         }
@@ -85,8 +84,8 @@ def add_up(outcomes: Sequence[Outcome]) -> Reached:
     for (event, action), count in sorted(Counter(pair for run in runs for pair in run.interrupted).items()):
         interrupted.setdefault(event, {})[action] = count
     seen = {event for run in runs for event in run.events} | interrupted.keys()
-    tried_points = {event for event in interrupted if event.startswith(POINT)}
-    points = tried_points | {event for event in seen if event.startswith(POINT)}
+    tried_points = {event for event in interrupted if crash_point_in(event)}
+    points = tried_points | {event for event in seen if crash_point_in(event)}
     return Reached(
         seconds=round(seconds, 3),
         stalled_share=round(sum(run.stalled_s for run in runs) / seconds, 3) if seconds else 0.0,
@@ -97,8 +96,8 @@ def add_up(outcomes: Sequence[Outcome]) -> Reached:
         events_interrupted={event: actions for event, actions in interrupted.items() if event not in points},
         crash_points_seen=len(points),
         crash_points_tried=len(tried_points),
-        disk_calls_seen=len({point.partition("; ")[0] for point in points}),
-        disk_calls_tried=len({point.partition("; ")[0] for point in tried_points}),
+        disk_calls_seen=len({listed_events(point)[0] for point in points}),
+        disk_calls_tried=len({listed_events(point)[0] for point in tried_points}),
         families=_family_totals(runs),
     )
 
@@ -115,16 +114,31 @@ def _family_totals(runs: Sequence[Reach]) -> dict[str, FamilyTotal]:
 
 def item_rows(outcomes: Sequence[Outcome]) -> list[ItemRow]:
     """Returns a row for each listed event. Pairs of call and file come first, and log events last."""
-    items = ItemList(observed(outcomes))
-    rows = {}
-    for event in {*items.situations, *(item.event for item in items.armed | items.fired)}:
-        counts = items.situations[event]
-        rows[event] = ItemRow(event, max(counts, key=counts.__getitem__, default=""), {}, [])
-    for item, count in sorted(items.fired.items()):
-        rows[item.event].fired[item.action] = count
-    for item in sorted(items.armed.keys() - items.fired.keys()):
-        rows[item.event].never_fired.append(item.action)
-    return sorted(rows.values(), key=lambda row: (not row.event.startswith(POINT), UNSYNCED in row.event, row.event))
+    runs = observed(outcomes)
+    situations = count_situations(runs)
+    armed = {pair for run in runs for pair in run.reach.armed}
+    rows = {event: ItemRow(event, "", {}, []) for event, _ in armed}
+    rows |= {event: ItemRow(event, counts.most_common(1)[0][0], {}, []) for event, counts in situations.items()}
+    for seen, action in sorted(pair for run in runs for pair in run.reach.interrupted):
+        general, *particular = listed_events(seen)
+        for event in (general, *filter(rows.__contains__, particular)):
+            fired = rows.setdefault(event, ItemRow(event, "", {}, [])).fired
+            fired[action] = fired.get(action, 0) + 1
+    for event, action in sorted(armed):
+        if action not in rows[event].fired:
+            rows[event].never_fired.append(action)
+    return sorted(rows.values(), key=_position)
+
+
+def _position(row: ItemRow) -> tuple[bool, bool, str]:
+    point = crash_point_in(row.event)
+    return point is None, point is not None and bool(point.unsynced), row.event
+
+
+def avoided_in(outcomes: Sequence[Outcome]) -> list[str]:
+    """Says what some runs have left out, and how many."""
+    counts = Counter(label for outcome in outcomes if outcome.reach for label in outcome.reach.avoided)
+    return [f"{label} (in {count} of {plural(len(outcomes), 'run')})" for label, count in counts.most_common()]
 
 
 def _topic(event: str) -> str:
@@ -148,6 +162,8 @@ def describe_run(outcome: Outcome) -> str:
     choices = outcome.choices
     faults = plural(sum(outcome.faults.values()), "fault") if outcome.faults else "no faults"
     tried = ["+".join(choices["workload"]), faults, *choices["param"]]
+    if outcome.reach and outcome.reach.background:
+        tried.append(outcome.reach.background)
     verdict = "expected failure" if outcome.expected and not outcome.findings else outcome.verdict.value
     if outcome.shortfalls:
         verdict = f"no anomaly, but too few of: {', '.join(outcome.shortfalls)}"

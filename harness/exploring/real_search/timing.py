@@ -118,6 +118,7 @@ def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timin
     """Returns the timing for a run that changes these parameters."""
     same = [run.reach for run in runs if run.changed == changed and run.reach.failovers_s]
     alike = (same or [run.reach for run in runs])[-RECENT_RUNS:]
+    saturated = [run for run in alike if not run.background] or alike
     failover_s = DEFAULT_FAILOVER_S
     if measured_s := [each for run in alike for each in run.failovers_s]:
         failover_s = max(MIN_FAILOVER_S, median_high(measured_s))
@@ -126,8 +127,10 @@ def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timin
     return Timing(
         failover_s=failover_s,
         timeout_s=max(timeout_s, CALIBRATION_S[0]) if measured_s and not same else timeout_s,
-        latency_s=median([run.latency_s for run in alike if run.latency_s is not None] or [DEFAULT_LATENCY_S]),
-        served_per_s=max((run.served_per_s for run in alike), default=inf),
-        writes_per_s=median([run.writes / max(run.seconds - run.stalled_s, 1.0) for run in alike] or [MISSED_WRITES]),
+        latency_s=median([run.latency_s for run in saturated if run.latency_s is not None] or [DEFAULT_LATENCY_S]),
+        served_per_s=max((run.served_per_s for run in saturated), default=inf),
+        writes_per_s=median(
+            [run.writes / max(run.seconds - run.stalled_s, 1.0) for run in saturated] or [MISSED_WRITES]
+        ),
         followers=median_high([run.followers for run in alike] or [0]),
     )

@@ -32,11 +32,14 @@ from raftstorm.harness.exploring.real_search.worker import (
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.schedules import Script, write_script
+from raftstorm.results.analysis.triggers import narrowest
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 
 MAX_FAILED_STARTS: Final = 3
 """A search stops when this many runs in a row could not start."""
 CHECKING: Final = "checking"
+OVERTIME_S: Final = (5.0, 20.0)
+"""This long after the time limit, the runs that are still going are stopped, and then aborted."""
 
 
 class RealTrials:
@@ -51,34 +54,43 @@ class RealTrials:
         self._store, self._progress, self._executor, self._mailbox = store, progress, executor, mailbox
         self._runner = BatchRunner(executor, execute_trial, self._handle_error)
         self._fixed_jobs = jobs
-        self._jobs = jobs or executor.machines
+        self.jobs = jobs or executor.machines
+        self.capacity = executor.capacity
         self._running: dict[int, RealTrial] = {}
         self._phases: dict[int, str] = {}
         self._finished: list[Outcome] = []
         self._notices: set[str] = set()
-        self._expected: set[str] = set()
-        """The patterns for which a run has been kept."""
+        self._expected: set[tuple[str, str]] = set()
+        """The patterns and circumstances for which a run has been kept."""
         self._failed_starts = 0
         self._signals = 0
 
     def status(self) -> list[str]:
-        return [f"run {number}: {self._phases.get(number, 'running')}" for number in self._running]
+        return [
+            f"{'trial' if trial.path else 'run'} {number}: {self._phases.get(number, 'running')}"
+            for number, trial in self._running.items()
+        ]
 
     def run(self, trials: Iterable[RealTrial], tick: Callable[[], object]) -> Iterator[tuple[RealTrial, Outcome]]:
         def follow() -> None:
             self._read_mailbox()
+            self._keep_to_the_time()
             tick()
 
         self._runner.concurrency = 1
         for trial, result in self._runner.run(map(self._prepare, trials), follow):
             del self._running[trial.number]
+            self._forget_phase(trial.number)
             self._show(result.notices)
             if result.cpu is not None and self._fixed_jobs is None:
                 machines = self._executor.machines
                 cap = self._store.settings.max_jobs
-                self._jobs = machines * affordable_jobs(result.cpu, self._jobs // machines, cap, searching=True)
+                self.jobs = machines * affordable_jobs(result.cpu, self.jobs // machines, cap, searching=True)
+            if result.cpu is not None:
+                self._failed_starts, self.tested = 0, result.tested
             if result.outcome is not None:
-                self._finish(result, result.outcome)
+                if trial.path is None:
+                    self._finish(result.outcome)
                 yield trial, result.outcome
 
     def stop(self, *, abort: bool = False) -> None:
@@ -87,8 +99,20 @@ class RealTrials:
         if self._mailbox is not None:
             (self._mailbox / SIGNALS_FILE).write_text("!" * self._signals)
 
+    def _keep_to_the_time(self) -> None:
+        """A cluster may heal more slowly than any before it. Only a session's first run takes as long as it needs."""
+        late_s = -self._progress.time_left_s()
+        if self._finished and late_s > OVERTIME_S[0]:
+            self.stop(abort=late_s > OVERTIME_S[1])
+
+    def _forget_phase(self, number: int) -> None:
+        """The trials of a reduction use the same numbers again."""
+        self._phases.pop(number, None)
+        if self._mailbox is not None:
+            (self._mailbox / str(number)).unlink(missing_ok=True)
+
     def _prepare(self, trial: RealTrial) -> RealTrial:
-        path = self._store.run_path(trial.outcome(verdict=Verdict.UNKNOWN))
+        path = trial.path or self._store.run_path(trial.outcome(verdict=Verdict.UNKNOWN))
         schedule = None
         if trial.script != Script():
             make_folder(path)
@@ -103,7 +127,7 @@ class RealTrials:
         """A calibration runs alone, because all later runs are planned from it."""
         checking = sum(self._phases.get(number) == CHECKING for number in self._running)
         is_calibrating = any(trial.calibrates for trial in self._running.values())
-        self._runner.concurrency = 1 if is_calibrating else min(self._jobs + checking, self._executor.capacity)
+        self._runner.concurrency = 1 if is_calibrating else min(self.jobs + checking, self._executor.capacity)
 
     def _read_mailbox(self) -> None:
         if self._mailbox is None:
@@ -130,15 +154,13 @@ class RealTrials:
             raise error
         return TrialResult(trial.outcome(verdict=Verdict.UNKNOWN, reasons=(f"it could not run: {error}",)))
 
-    def _finish(self, result: TrialResult, outcome: Outcome) -> None:
-        if result.cpu is not None:
-            self._failed_starts, self.tested = 0, result.tested
+    def _finish(self, outcome: Outcome) -> None:
         self._progress.echo(describe_run(outcome))
         self._finished.append(outcome)
         if failure := calibration_failure(observed(self._finished)):
             self._show([f"warning: {failure}"])
         self._set_concurrency()
-        patterns = {finding.expected for finding in outcome.expected}
+        patterns = {(each.expected, narrowest(after)) for each in outcome.expected for after in each.after}
         path = self._store.run_path(outcome)
         if is_unremarkable(outcome) and patterns <= self._expected and path.exists():
             RunFolder(path).discard()

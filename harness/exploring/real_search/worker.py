@@ -10,6 +10,7 @@ import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from itertools import accumulate
 from pathlib import Path
 from secrets import token_hex
 from typing import Any, ClassVar, Final, NamedTuple, Self
@@ -23,7 +24,14 @@ from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.machine_load import CpuMeter, CpuUse
 from raftstorm.harness.exploring.real_search.reach import measure
 from raftstorm.harness.exploring.real_search.schedule import Episode
-from raftstorm.harness.exploring.trial import Outcome, coverage_counts, findings_in, shortfalls, unknown_reasons
+from raftstorm.harness.exploring.trial import (
+    Finding,
+    Outcome,
+    coverage_counts,
+    findings_in,
+    shortfalls,
+    unknown_reasons,
+)
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import override
 from raftstorm.harness.run.config.plan import Plan
@@ -31,6 +39,9 @@ from raftstorm.harness.run.config.plugin_selection import NONE
 from raftstorm.harness.run.interrupts import abort_on_signal
 from raftstorm.harness.run.progress import Progress
 from raftstorm.harness.schedules import Script
+from raftstorm.harness.schedules.observed_conditions import scripted_id
+from raftstorm.results.analysis import triggers
+from raftstorm.results.analysis.failure_signature import signatures
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, create, write_atomically
 from raftstorm.results.storage.stored_verdict import decode_verdict
@@ -39,6 +50,8 @@ SIGNALS_FILE: Final = "signals"
 """Has one character for each interrupt that the runs should act on: the first stops them, and the second aborts."""
 _RELOCATED: Final = ("compose", "system")
 """The options that name files, which a Dask worker has in another place."""
+LASTING: Final = 100
+"""A node that has served this many wrong reads is in a state that lasts."""
 
 
 @dataclass(frozen=True)
@@ -55,6 +68,10 @@ class RealTrial:
     families: Sequence[str] = ()
     """The planner could choose from these families."""
     calibrates: bool = False
+    background: str = ""
+    avoided: tuple[str, ...] = ()
+    path: Path | None = None
+    """Where a trial of a reduction is stored. A run of the search itself has none."""
     mailbox: Path | None = None
     """A directory that the search shares with the runs on its own machine."""
 
@@ -163,11 +180,12 @@ def plan_trial(trial: RealTrial) -> Plan:
 
 def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -> Outcome:
     results = msgspec.convert(verdict["checkers"], list[Result])
-    findings = findings_in(verdict) if verdict["verdict"] == Verdict.INVALID else ()
+    findings = _findings(trial, verdict, results) if verdict["verdict"] == Verdict.INVALID else ()
     unexpected = tuple(finding for finding in findings if not finding.expected)
-    families = {episode.name: episode.family for episode in trial.episodes}
-    if reach := measure(folder, decode_verdict(verdict).availability.failovers, trial.script, families):
-        reach = msgspec.structs.replace(reach, families=tuple(trial.families))
+    failovers = decode_verdict(verdict).availability.failovers
+    if reach := None if trial.path else measure(folder, failovers, trial.script, trial.episodes):
+        planned = {"families": tuple(trial.families), "background": trial.background, "avoided": trial.avoided}
+        reach = msgspec.structs.replace(reach, **planned)
     reasons, lacking = unknown_reasons(results), shortfalls(results)
     # The time limit may cut off the last episodes. A later run makes up for them.
     not_reached = {row["kind"] for row in verdict["faults"] if not row["asked"]}
@@ -186,3 +204,29 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
         faults={row["kind"]: row["effective"] for row in verdict["faults"] if row["effective"]},
         reach=reach,
     )
+
+
+def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple[Finding, ...]:
+    """Returns the symptoms of a run, each with what it came after.
+
+    Wrong data leaves a run usable, unless it lasts or keeps a checker from reaching a verdict."""
+    stored = decode_verdict(verdict)
+    symptoms = {position: msgspec.structs.replace(each, system="") for position, each in signatures({}, stored).items()}
+    is_undecided = bool(unknown_reasons(results)) and not shortfalls(results)
+    episodes = accumulate(bool(fault.episode) for fault in trial.script.faults)
+    episode_of = {f"f{number}": count - 1 for number, count in enumerate(episodes, start=1)}
+    findings = []
+    for finding in findings_in(verdict):
+        positions = [position for position, symptom in symptoms.items() if symptom == finding.failure]
+        anomalies = [stored.anomalies[position] for position in positions]
+        suspects = {episode_of.get(scripted_id(str(each.details.get(triggers.SUSPECT)))) for each in anomalies}
+        causes = [cause for cause in stored.causes if not {*positions}.isdisjoint(cause.anomalies)]
+        lasts = any((claim.count or 0) >= LASTING for cause in causes for claim in cause.claims)
+        located = msgspec.structs.replace(
+            finding,
+            after=tuple(dict.fromkeys(map(triggers.circumstances_of, anomalies))),
+            episode=min((each for each in suspects if each is not None), default=None),
+            spoils=lasts or is_undecided or triggers.harm_of(finding.failure) is not triggers.Harm.WRONG_DATA,
+        )
+        findings.append(located)
+    return tuple(findings)

@@ -56,6 +56,8 @@ class Candidate:
     removed: frozenset[Setting] = frozenset()
     pinned: bool = False
     """True if triggers have their `pinned_steps`."""
+    relaxed: bool = False
+    """True if power failures that were strict lose only what ext4 or XFS can."""
     repeats: int = 1
     """How often the whole timeline is played."""
     episodes: tuple[int, ...] = ()
@@ -91,7 +93,8 @@ class Schedule:
         """Says what the schedule does, as in "isolate the leader, 40 times"."""
         counts = Counter(episode.kind for episode in split_episodes(self.script))
         parts = (f"{kind}, {'once' if count == 1 else f'{count} times'}" for kind, count in counts.items())
-        return "; ".join(parts) or "no fault"
+        restart = ["a restart of all nodes at the end"] if self.final_restart else []
+        return "; ".join([*parts, *restart]) or "no fault"
 
     def __str__(self) -> str:
         restart = ", final restart" if self.final_restart else ""
@@ -100,8 +103,13 @@ class Schedule:
 
 def schedule_of(candidate: Candidate, recording: Recording) -> Schedule:
     """Lays out a candidate's faults. Their order and overlaps are those of the recording."""
-    if candidate.episodes:
-        return _schedule_of_episodes(candidate, recording)
+    schedule = (_schedule_of_episodes if candidate.episodes else _schedule_of_faults)(candidate, recording)
+    if candidate.relaxed:
+        return replace(schedule, script=schedule.script.with_power_semantics(strict=False))
+    return schedule
+
+
+def _schedule_of_faults(candidate: Candidate, recording: Recording) -> Schedule:
     if recording.operations:  # they were written for particular times
         candidate = replace(candidate, gap_s=inf, stretch=1.0)
     end_s = min(candidate.end_s, recording.length_s)
@@ -176,19 +184,22 @@ def whole_run(recording: Recording) -> Candidate:
     return Candidate(faults, final_restart=recording.final_restart, episodes=episodes)
 
 
+def without_faults(recording: Recording) -> Candidate:
+    return Candidate(frozenset(), GAP_S, final_restart=recording.final_restart)
+
+
 def guesses(recording: Recording) -> list[Candidate]:
     """Returns the candidates with which to reproduce the failure: the likely and cheap first, the whole run last."""
     whole, suspects = whole_run(recording), _distinct_suspects(recording)
     alone = [Candidate(recording.with_outages([position]), GAP_S) for position in suspects[:3]]
     pinned = [replace(each, pinned=True) for each in alone if _has_pinned_steps(each, recording)]
     ample = [with_ample_time(candidate, recording) for candidate in alone]
-    no_faults = Candidate(frozenset(), GAP_S, final_restart=recording.final_restart)
     episode = _episode(recording, suspects[0]) if suspects else []
     # The clearest anomaly is enough, and it has at least two operations.
     end_s = max(recording.moments_s[:2], default=inf) + EPISODE_S
     ordered = []
     if recording.explained_without_faults or not suspects:
-        ordered.append(no_faults)
+        ordered.append(without_faults(recording))
     ordered += [*pinned, *ample[:2]]
     if alone:
         ordered.append(replace(alone[0], final_restart=recording.final_restart))

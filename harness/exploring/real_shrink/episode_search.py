@@ -1,6 +1,6 @@
 """Shrinks a dense schedule to the kinds of episode that its failure needs, repeated until it fails reliably.
 
-    repeat the suspects -> remove kinds -> reduce the repetitions -> measure or double them -> remove settings
+    try no fault -> repeat the suspects -> remove kinds -> reduce the repetitions -> measure -> remove settings
 
 A race may be hit by one failover in twenty, so a single fault is no regression test. A candidate replaces the
 removed episodes with more of those that remain, and therefore fails more often than the recorded run.
@@ -9,16 +9,14 @@ removed episodes with more of those that remain, and therefore fails more often 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from math import ceil
 from typing import Final
 
 from raftstorm.checkers.shrinking import minimize
-from raftstorm.harness.exploring.real_shrink.candidate import Candidate, whole_run
+from raftstorm.harness.exploring.real_shrink.candidate import Candidate, whole_run, without_faults
 from raftstorm.harness.exploring.real_shrink.search import GUESS_ROUNDS, RealShrinker
 
-TRIAL_S: Final = 25.0
-"""The first trials repeat their episodes for about this long. Each further round doubles that."""
 LENGTHS: Final = (1, 3)
 """A subset gets a trial as long as the one that failed, and then a longer one, since that may have been lucky."""
 MIN_REPEATS: Final = 3
@@ -26,15 +24,24 @@ REDUCTION: Final = 4
 MAX_DOUBLINGS: Final = 4
 
 
+@dataclass
 class EpisodeShrinker(RealShrinker):
+    trial_s: float = field(default=25.0, kw_only=True)
+    """The first trials repeat their episodes for about this long. Each further round doubles that."""
+    shortens: bool = field(default=True, kw_only=True)
+    """Whether trials are spent on fewer repetitions."""
+
     def _search(self) -> None:
         self.progress.begin("reproducing")
-        if (found := self._first_failure([*self._guesses()])) is None:
+        if (found := self._first_failure([without_faults(self.recording), *self._guesses()])) is None:
             return
         self._accept(found)
         self._out_of_time = False
-        self._remove_kinds()
-        self._reduce_repeats()
+        if found.episodes:
+            self._remove_kinds()
+            self._relax_power()
+        if self.shortens:
+            self._reduce_repeats()
         self._measure()
         # Settings get only the time that is left, and stay unless the test is still reliable without them.
         reliable = self._chosen()
@@ -53,7 +60,7 @@ class EpisodeShrinker(RealShrinker):
         whole = whole_run(self.recording)
         other_workloads = frozenset(each for each in self.recording.settings if each.key == "workload")
         for attempt in range(GUESS_ROUNDS):
-            seconds = TRIAL_S * 2**attempt
+            seconds = self.trial_s * 2**attempt
             alone = self._filling([first], seconds)
             # Other workloads take requests from the one that shows the failure, and long episodes take time.
             focused = replace(self._filling([self._quickest_like(first)], seconds), removed=other_workloads)

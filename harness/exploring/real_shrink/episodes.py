@@ -7,11 +7,15 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules.timeline import TimedCommand
 
 START_S: Final = 0.5
 TICK_S: Final = 0.01
+RESUMED_S: Final = 1.0
+"""An episode goes on for this long after it has restored the load."""
 MAX_OVERLAPPED: Final = 4
 """In a schedule without labels, a fault that outlasts more faults than this is a background to their episodes."""
 
@@ -25,6 +29,11 @@ class Episode(NamedTuple):
     is_background: bool = False
     took_s: float = 1.0
     """The time that it took in the recorded run, with its waits."""
+    loads: tuple[TimedCommand, ...] = ()
+
+    @property
+    def start_s(self) -> float:
+        return min([self.faults[0].at_s, *(load.at_s for load in self.loads)])
 
 
 def split_episodes(script: Script) -> list[Episode]:
@@ -42,11 +51,28 @@ def split_episodes(script: Script) -> list[Episode]:
         else:
             groups.append([fault])
     episodes = []
-    for position, faults in enumerate(groups, start=1):
-        next_s = groups[position][0].at_s if position < len(groups) else 0.0
+    for faults in groups:
         kind = faults[0].episode or " and ".join(dict.fromkeys(map(_describe, faults)))
-        episodes.append(Episode(kind, tuple(faults), max(next_s, _end_s(faults) + TICK_S) - faults[0].at_s))
+        episodes.append(Episode(kind, tuple(faults), 0.0))
+    if is_labelled:
+        _add_loads(episodes, loads_of(script))
+    for position, episode in enumerate(episodes):
+        ends_s = [_end_s(episode.faults) + TICK_S, *(load.at_s + RESUMED_S for load in episode.loads)]
+        ends_s += [following.start_s for following in episodes[position + 1 : position + 2]]
+        episodes[position] = episode._replace(length_s=max(ends_s) - episode.start_s)
     return episodes + backgrounds
+
+
+def loads_of(script: Script) -> list[TimedCommand]:
+    return sorted((each for each in script.timed_commands if isinstance(each.command, Load)), key=lambda e: e.at_s)
+
+
+def _add_loads(episodes: list[Episode], loads: Sequence[TimedCommand]) -> None:
+    """An episode of a search may change the load, even before its first fault, and then restores it."""
+    for change, restoration in zip(loads[::2], loads[1::2], strict=False):
+        if owners := [at for at, each in enumerate(episodes) if each.faults[0].at_s <= restoration.at_s]:
+            owner = episodes[owners[-1]]
+            episodes[owners[-1]] = owner._replace(loads=(*owner.loads, change, restoration))
 
 
 def _end_s(faults: Iterable[ScriptedFault]) -> float:
@@ -67,18 +93,20 @@ def _describe(fault: ScriptedFault) -> str:
 
 def play(episodes: Sequence[Episode]) -> tuple[Script, float]:
     """Returns the script, and its length on the schedule's clock."""
-    faults, clock_s = [], START_S
+    faults, loads, clock_s = [], [], START_S
     for episode in episodes:
         if not episode.is_background:
-            shift_s = clock_s - episode.faults[0].at_s
+            shift_s = clock_s - episode.start_s
             first, *others = (shifted(replace(fault, note=""), shift_s) for fault in episode.faults)
             faults += [replace(first, episode=episode.kind), *others]
+            loads += [replace(load, at_s=round(load.at_s + shift_s, 3)) for load in episode.loads]
             clock_s += episode.length_s
     backgrounds = [episode.faults[0] for episode in episodes if episode.is_background]
     if not faults:
         clock_s += max((episode.took_s for episode in episodes), default=0.0)
     end_s = round(clock_s, 3)
-    return Script((*(replace(fault, at_s=0.0, until_s=end_s, note="") for fault in backgrounds), *faults)), end_s
+    throughout = [replace(fault, at_s=0.0, until_s=end_s, note="") for fault in backgrounds]
+    return Script((*throughout, *faults), timed_commands=tuple(loads)), end_s
 
 
 def shifted(fault: ScriptedFault, shift_s: float) -> ScriptedFault:

@@ -11,10 +11,10 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from raftstorm.checkers.crash_points import CrashPoint, Unsynced, crash_point_of
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import History
-from raftstorm.harness.execution.crash_points import UNSYNCED, CrashPoint, unsynced_things
-from raftstorm.harness.nemesis.node_trigger import POINT
+from raftstorm.harness.execution.crash_points import Occurrences
 from raftstorm.harness.plugins.node.trigger_steps import DISK_PREFIX
 from raftstorm.results.storage.untrusted_values import mapping
 
@@ -23,7 +23,7 @@ Step = Mapping[str, Any]
 
 
 def pinned_steps(
-    trigger: str, steps: Sequence[Step], blamed: frozenset[str], history: History, seen: Sequence[CrashPoint]
+    trigger: str, steps: Sequence[Step], blamed: frozenset[str], history: History, seen: Sequence[Occurrences]
 ) -> list[Step]:
     """Returns nothing unless the cause blames an action of this trigger, at a crash point."""
     earlier = _events(trigger, history)[:1]
@@ -42,23 +42,23 @@ def _events(fault: str, history: History) -> list[Event]:
     return [event for event in history.nemesis if event.fault == fault]
 
 
-def _hit(events: Sequence[Event]) -> tuple[str, str, int] | None:
+def _hit(events: Sequence[Event]) -> tuple[str, CrashPoint, int] | None:
     """Returns the node and the crash point of an action, and when its healing began."""
     for event in events:
         for node, report in mapping(event.evidence).items():
-            if point := mapping(report).get(POINT):
-                return node, str(point), events[:3][-1].time
+            if point := crash_point_of(mapping(report)):
+                return node, point, events[:3][-1].time
     return None
 
 
-def _aim(point: str, node: str, since_ns: int, until_ns: int, seen: Sequence[CrashPoint]) -> dict[str, Any]:
-    if not (things := unsynced_things(point)):
-        return {"points": [point]}
-    counts: Counter[str] = Counter()
+def _aim(point: CrashPoint, node: str, since_ns: int, until_ns: int, seen: Sequence[Occurrences]) -> dict[str, Any]:
+    if not point.unsynced:
+        return {"points": [str(point)]}
+    counts: Counter[Unsynced] = Counter()
     for each in seen:
-        counts.update(dict.fromkeys(unsynced_things(each.point), each.count))
-    rarest = min(things, key=counts.__getitem__)
-    alike = [each for each in seen if each.node == node and rarest in unsynced_things(each.point)]
+        counts.update(dict.fromkeys(each.crash_point.unsynced, each.count))
+    rarest = min(point.unsynced, key=counts.__getitem__)
+    alike = [each for each in seen if each.node == node and rarest in each.crash_point.unsynced]
     calls = sum(since_ns < time_ns <= until_ns for each in alike for time_ns in each.times_ns)
-    aim = {"on": DISK_PREFIX.strip(), "points": [UNSYNCED + rarest]}
+    aim = {"on": DISK_PREFIX.strip(), "points": [str(CrashPoint(unsynced=(rarest,)))]}
     return aim | {"skip": calls - 1} if calls > 1 else aim

@@ -17,7 +17,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.crash_points import read_crash_points
 from raftstorm.harness.execution.replay.recorded_timing import fault_period, roles_in
-from raftstorm.harness.exploring.real_shrink.episodes import Episode, split_episodes
+from raftstorm.harness.exploring.real_shrink.episodes import Episode, loads_of, split_episodes
 from raftstorm.harness.exploring.real_shrink.pinning import pinned_steps
 from raftstorm.harness.exploring.real_shrink.settings import Setting, settings_of
 from raftstorm.harness.nemesis.commands import Load
@@ -109,7 +109,7 @@ class Recording:
     episodes: Sequence[Episode] = ()
     """The episodes that were played, if the run had a dense schedule with conditions."""
     related: Sequence[str] = ()
-    """The ids of the faults in the cause's account, the most relevant first."""
+    """The ids of the faults that the cause cites, and then of those on the failing nodes, the most relevant first."""
 
     def suspect_episodes(self) -> list[int]:
         """Returns the positions of all episodes, starting with the most likely cause of the failure."""
@@ -174,8 +174,10 @@ def is_same_failure(symptom: Failure, target: Failure) -> bool:
     return symptom.is_related(target) and bool(target.pattern or not symptom.pattern)
 
 
-def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recording:
-    """Reads a run that shows `target`. `replay` is the plan that replays it, whose plug-ins must be selected."""
+def read_recording(folder: RunFolder, replay: Plan, target: Failure, positions: Sequence[int] = ()) -> Recording:
+    """Reads a run that shows `target`. `replay` is the plan that replays it, whose plug-ins must be selected.
+
+    `positions` are those of the anomalies to explain. By default, they are all that are like `target`."""
     run, history, statuses = folder.run(), folder.history(), folder.statuses()
     metadata, verdict = parse_metadata(run), decode_verdict(folder.verdict())
     begins_ns, ends_ns = fault_period(run, history, parse_options(run))
@@ -185,7 +187,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recordin
         script_from_history(history, begins_ns=begins_ns, ends_ns=ends_ns, roles=each, start_at_request=True)
         for each in spellings
     )
-    positions = [position for position, each in signatures(run, verdict).items() if is_same_failure(each, target)]
+    positions = positions or [at for at, each in signatures(run, verdict).items() if is_same_failure(each, target)]
     causes = [cause for cause in verdict.causes if not set(cause.anomalies).isdisjoint(positions)]
     # The first cause is about the failure itself. Later ones may be about another symptom of the same kind.
     blamed = _blamed_faults(causes[0].claims if causes else (), history)
@@ -218,7 +220,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure) -> Recordin
         blamed=blamed,
         explained_without_faults=bool(causes) and causes[0].circumstance == LAGGING_NODE,
         episodes=_played_episodes(replay.script, history, ends_ns) if replay.script else (),
-        related=[event.fault for cause in causes[:1] for event in cause.account if event.fault],
+        related=[each.fault for cause in causes[:1] for each in (*cause.claims, *cause.account) if each.fault],
     )
 
 
@@ -226,7 +228,7 @@ def _played_episodes(script: Script, history: History, ends_ns: int) -> list[Epi
     """Returns nothing unless the schedule is dense, and any of its episodes can be repeated."""
     episodes = split_episodes(script)
     is_dense = len(episodes) >= MIN_EPISODES or any(fault.episode for fault in script.faults)
-    has_load = script.operations or any(isinstance(entry.command, Load) for entry in script.timed_commands)
+    has_load = script.operations or len(loads_of(script)) != sum(len(episode.loads) for episode in episodes)
     upgrades = any(Effect.CHANGES_VERSION in effects_of(event) for event in history.nemesis)
     if not is_dense or not script.has_conditions or has_load or upgrades:
         return []

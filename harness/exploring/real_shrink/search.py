@@ -15,14 +15,13 @@ from dataclasses import dataclass, field, replace
 from itertools import zip_longest
 from math import ceil
 from statistics import fmean
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.shrinking import minimize
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.batch.machine_load import CpuMeter, affordable_jobs
 from raftstorm.harness.execution.batch.progress import BatchProgress
-from raftstorm.harness.execution.batch.runner import BatchRunner
 from raftstorm.harness.exploring.real_shrink.candidate import (
     REPEATS,
     WIDE_GAP_S,
@@ -53,6 +52,7 @@ MAX_MISSES: Final = 1
 MAX_MEASUREMENTS: Final = 6
 MAX_CONSECUTIVE_ERRORS: Final = 2
 
+STRICT_ONLY: Final = "only with strict POSIX power failures: it passed with those of ext4 and XFS"
 INTERRUPTED: Final = "the search was interrupted"
 OUT_OF_TIME: Final = "the time limit (--minutes) left no room for some trials"
 
@@ -81,18 +81,28 @@ class Shrunk(NamedTuple):
     rate: Rate
     example: Outcome
     """A trial of the schedule that showed the failure."""
+    needs_strict_power: bool = False
+    """True if the schedule has passed with power failures that lose only what ext4 or XFS can."""
+
+
+class Runner(Protocol):
+    @property
+    def concurrency(self) -> int:
+        """The most trials that it can run at once."""
+
+    def run(self, tasks: Iterable[Trial], tick: Callable[[], object], /) -> Iterator[tuple[Trial, Outcome]]: ...
 
 
 @dataclass
 class RealShrinker:
-    runner: BatchRunner[Trial, Outcome]
+    runner: Runner
     recording: Recording
     experiment: Experiment
     """The options that all trials share."""
     progress: BatchProgress = field(default_factory=BatchProgress)
     on_improvement: Callable[[Schedule], object] = lambda schedule: None
-    parallel: BatchRunner[Trial, Outcome] | None = None
-    """Runs several trials at once. Its concurrency is the most that it can run."""
+    parallel: Runner | None = None
+    """Runs several trials at once."""
     jobs: int | None = None
     """How many trials run at once. By default, that follows the CPU that earlier trials have needed."""
     runs: int = field(default=0, init=False)
@@ -104,8 +114,9 @@ class RealShrinker:
     _accepted: list[Candidate] = field(default_factory=list, init=False)
     """Candidates that have failed, each smaller than the one before."""
     _measured: dict[Candidate, list[Outcome]] = field(default_factory=lambda: defaultdict(list), init=False)
-    _overheads_s: list[float] = field(default_factory=list, init=False)
+    overheads_s: list[float] = field(default_factory=list, init=False)
     """How much longer than its main phase each trial took."""
+    _needs_strict_power: bool = field(default=False, init=False)
     _interrupted: bool = field(default=False, init=False)
     _out_of_time: bool = field(default=False, init=False)
 
@@ -132,6 +143,7 @@ class RealShrinker:
         if self._reproduce():
             self._guess()
             self._remove_faults()
+            self._relax_power()
             self._remove_settings()
             for _ in range(SHORTENING_PASSES):
                 self._shorten()
@@ -175,6 +187,17 @@ class RealShrinker:
         smaller = [each for each in untried if each.pinned or len(each.faults) * each.repeats < len(self._best.faults)]
         if found := self._first_failure(smaller):
             self._accept(found)
+
+    def _relax_power(self) -> None:
+        """Finds out whether a failure needs power failures that lose more than Linux's file systems can."""
+        if not schedule_of(self._best, self.recording).script.has_strict_power:
+            return
+        relaxed = replace(self._best, relaxed=True)
+        if self._first_failure([relaxed] * MAX_ATTEMPTS, reserve=1):
+            self._accept(relaxed)
+        else:
+            passes = sum(each.verdict is not Verdict.UNKNOWN for each in self._outcomes[relaxed])
+            self._needs_strict_power = passes >= CONFIRMATIONS
 
     def _remove_settings(self) -> None:
         self.progress.begin("reducing settings")
@@ -258,7 +281,10 @@ class RealShrinker:
             return None
         best = self._chosen()
         example = next(outcome for outcome in reversed(self._outcomes[best]) if outcome.reproduced)
-        return Shrunk(schedule_of(best, self.recording), self._rate(best), example)
+        rate = self._rate(best)
+        # A schedule that seldom fails may have passed by chance.
+        needs_strict_power = self._needs_strict_power and 2 * rate.failed > rate.runs
+        return Shrunk(schedule_of(best, self.recording), rate, example, needs_strict_power)
 
     def _chosen(self) -> Candidate:
         """Returns the smallest candidate that is reliable, or else the one that failed most often."""
@@ -330,7 +356,7 @@ class RealShrinker:
             self.errors.append(outcome)
             return False
         self.errors.clear()
-        self._overheads_s.append(max(0.0, self.progress.now_s() - began_s - trial.schedule.time_limit_s))
+        self.overheads_s.append(max(0.0, self.progress.now_s() - began_s - trial.schedule.time_limit_s))
         return True
 
     @property
@@ -341,7 +367,7 @@ class RealShrinker:
         return ceil(MEASURED_RUNS / self._jobs) * self._cost_s(candidate)
 
     def _cost_s(self, candidate: Candidate) -> float:
-        return self._length_s(candidate) + fmean(self._overheads_s or [0.0])
+        return self._length_s(candidate) + fmean(self.overheads_s or [0.0])
 
     def _length_s(self, candidate: Candidate) -> float:
         return schedule_of(candidate, self.recording).time_limit_s

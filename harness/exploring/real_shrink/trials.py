@@ -38,6 +38,7 @@ from raftstorm.results.storage.untrusted_values import plain
 
 TRIALS: Final = "trials"
 """The directory within the result that holds the trials until the search ends."""
+KEEP_ADVICE: Final = "To keep it as a regression test, copy this file and give its path in:"
 
 
 class Trial(NamedTuple):
@@ -125,7 +126,7 @@ class RealTrials:
             nemesis=schedule.script.kinds,
             nemesis_interval=None,
             schedule_shape=Experiment().schedule_shape,
-            time_limit=_time_limit_s(schedule),
+            time_limit=time_limit_s(schedule),
             final_restart=schedule.final_restart or None,
         )
 
@@ -150,7 +151,7 @@ class RealTrials:
         if schedule.script == Script():
             (self.result.path / SCHEDULE).unlink(missing_ok=True)
             return
-        head = [title, "To keep it as a regression test, copy this file and give its path in:"]
+        head = [title, KEEP_ADVICE]
         self.result.save_schedule(write_script(schedule.script, head=[*head, self.command(shared, schedule)]))
 
     def keep(self, example: Outcome, command: str, conclusion: str = "") -> dict[str, Any]:
@@ -164,7 +165,7 @@ class RealTrials:
         return check_run(self.result)  # the verdict and the report contain the run's path
 
 
-def _time_limit_s(schedule: Schedule) -> float:
+def time_limit_s(schedule: Schedule) -> float:
     """A cluster that has failed may wait until the limit, so many episodes do not each get the longest wait."""
     if schedule.has_episodes:
         return 2 * schedule.time_limit_s + TIMEOUT_S

@@ -65,7 +65,7 @@ def test_a_failed_compose_build_is_a_failure_with_its_log(node_image: str) -> No
 
 def test_a_search_cell_stores_the_run_that_it_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(session, "find_short_schedule", lambda *_: "no time")  # test_five_nights.py covers it
-    create_local(explore="5m", nemesis="pause")
+    create_local(explore="5s", nemesis="pause")
     change("Break reads", "# READ", "return -1")
     assert command("nightly", "night.toml") == 1
     failure = only_failure()

@@ -4,6 +4,7 @@ from collections import Counter, defaultdict
 
 from raftstorm.checkers.crash_points import read_crash_point
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.exploring.real_search.avoidance import labels_of
 from raftstorm.harness.exploring.real_search.reach import (
     CATCH_UP,
     ELECTION,
@@ -14,8 +15,7 @@ from raftstorm.harness.exploring.real_search.reach import (
     awaited_by,
 )
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
-from raftstorm.harness.nemesis.commands import Begin
-from raftstorm.node_image.disk.crash_points import Point
+from raftstorm.harness.nemesis.commands import Begin, Load
 
 EVENTS = {
     STEADY: ["disk sync wal", "disk write wal"],
@@ -31,8 +31,8 @@ OVERHEAD_S = 8
 def matches(step, event):
     if "points" not in step:
         return step["on"] == event
-    point = read_crash_point(event.removeprefix("disk "))
-    return event.startswith("disk ") and Point.is_at(point, read_crash_point(step["points"][0]))
+    point, wanted = read_crash_point(event.removeprefix("disk ")), read_crash_point(step["points"][0])
+    return (point.call, point.path) == (wanted.call, wanted.path) and {*wanted.unsynced} <= {*point.unsynced}
 
 
 class FakeRun:
@@ -40,7 +40,7 @@ class FakeRun:
         self.trial, self.followers, self.total_crash_s = trial, followers, total_crash_s
         self.seen, self.fired, self.armed = defaultdict(Counter), [], {}
         self.missed_writes = Counter()
-        self.episodes, self.elections = [], 0
+        self.episodes, self.elections, self.rate = [], 0, trial.choices.get("rate", 100)
 
     def occur(self, situation):
         for event in EVENTS[situation]:
@@ -60,7 +60,7 @@ class FakeRun:
             self.episodes[-1][1] += self.total_crash_s
 
     def end(self, name, fault):
-        if fault.end_when.fired or fault.kind != "trigger":
+        if (fault.end_when.fired or fault.kind != "trigger") and (self.rate or self.armed):
             self.occur(STEADY)
         self.armed.pop(name, None)
         if fault.kind in CRASHES:
@@ -72,27 +72,41 @@ class FakeRun:
         script, clock_s = self.trial.script, 0.0
         faults = {f"f{number}": fault for number, fault in enumerate(script.faults, start=1)}
         for entry in script.commands():
-            self.missed_writes.update(dict.fromkeys(self.missed_writes, entry.condition.writes))
+            writes = (entry.at_s - clock_s) * self.rate / 2 + (entry.condition.writes if entry.condition else 0)
+            self.missed_writes.update(dict.fromkeys(self.missed_writes, writes))
+            if self.episodes:
+                self.episodes[-1][1] += entry.at_s - clock_s
+            clock_s = entry.at_s
+            if isinstance(entry.command, Load):
+                self.rate = entry.command.per_second
+                continue
+            assert self.rate or not entry.condition.writes, "it waits for writes that no client sends"
             away = [f"{faults[name].variant} {faults[name].exact}" for name in self.missed_writes]
             if self.followers and entry.condition.new_leader and any("leader" in each for each in away):
                 self.elections += 1
                 self.occur(ELECTION)
-            if self.episodes:
-                self.episodes[-1][1] += entry.at_s - clock_s
-            clock_s, name = entry.at_s, entry.command.fault
+            name = entry.command.fault
             (self.begin if isinstance(entry.command, Begin) else self.end)(name, faults[name])
+        assert self.rate == self.trial.choices.get("rate", 100), "the load was not restored"
         return self.outcome()
 
     def outcome(self):
         trial, seconds = self.trial, sum(seconds for _, seconds in self.episodes)
-        families = {episode.name: episode.family for episode in trial.episodes}
+        planned = {episode.name: episode for episode in trial.episodes}
+        played = [(planned.get(name), name, seconds) for name, seconds in self.episodes]
         reach = Reach(
             seconds=seconds,
             writes=round(100 * seconds),
             elections=self.elections,
             followers=self.followers,
             failovers_s=(0.5,) * self.elections,
-            episodes=tuple(Played(families[name], name, seconds, True) for name, seconds in self.episodes),
+            episodes=tuple(
+                Played(e.family, name, seconds, True, e.choices, labels_of(e, to_blame=True))
+                for e, name, seconds in played
+                if e
+            ),
+            background=trial.background,
+            avoided=trial.avoided,
             families=tuple(trial.families),
             events={event: dict(counts) for event, counts in self.seen.items()},
             armed=tuple(pair for fault in trial.script.faults for pair in awaited_by(fault.exact or {})),

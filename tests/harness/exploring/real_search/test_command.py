@@ -12,9 +12,12 @@ import pytest
 from raftstorm.harness.backends.local import run_directories
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.cli.search_session import RealSession
+from raftstorm.harness.exploring.real_search import reduction
+from raftstorm.harness.exploring.real_shrink import candidate, search
 from tests.command import RUN_NAME, command
 from tests.end_to_end.processes import run
 from tests.harness.exploring.real_search import compacting
+from tests.harness.exploring.real_shrink import forgetful
 
 pytestmark = [
     pytest.mark.processes,
@@ -63,7 +66,7 @@ def test_a_bug_behind_a_threshold_is_found_after_resuming_and_replays(capsys):
     assert code == 1, out + err
     assert "run 1: set, no faults, threshold=2\n" in err
     assert "2 runs (1 invalid" in out
-    assert "\n    cause: " in out
+    assert "\n   cause: " in out
     assert printed(out, "shrink")[1:] == printed(out, "replay")[1:]
     assert invoke(capsys, *printed(out, "replay"))[0] == 1
 
@@ -150,3 +153,20 @@ def test_two_jobs_run_at_the_same_time(capsys):
     ]
     first, second = sorted(runs, key=lambda run: run["wall_base_ns"])
     assert (second["wall_base_ns"] - first["wall_base_ns"]) / 1e9 < first["run_seconds"]
+
+
+def test_a_bug_is_reduced_within_the_search_and_its_pattern_covers_it(capsys, monkeypatch):
+    monkeypatch.setattr(search, "MEASURED_RUNS", 2)
+    monkeypatch.setattr(reduction, "TRIAL_S", 1.0)
+    monkeypatch.setattr(candidate, "GAP_S", 0.4)
+    shutil.copy(forgetful.__file__, "system.py")
+    options = ["raftstorm.toml", "--param=bug=true", "--nemesis=compact,idle", "--time-limit=5", "--runs=1", "--seed=1"]
+    code, out, err = invoke(capsys, "explore", *options, "--keep-going", "--minutes=10", "--json")
+    [bug] = json.loads(out)["bugs"]
+    assert (code, bug["trigger"].partition(",")[0], bug["rate"]) == (1, "inject compact", {"failed": 2, "runs": 2}), err
+    assert all(pattern.startswith("set: ") and pattern.endswith(" after compact") for pattern in bug["patterns"])
+    assert bug["command"] in Path(bug["schedule"]).read_text()
+    assert invoke(capsys, *shlex.split(bug["command"])[1:])[0] == 1
+    code, out, err = invoke(capsys, "explore", *options, "--expected=set after compact")
+    assert code == 0, out + err
+    assert "expected 'set after compact': after compact in 1 run (results/" in out

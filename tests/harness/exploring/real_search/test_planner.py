@@ -3,7 +3,7 @@
 from collections import Counter
 from dataclasses import replace
 from functools import cache
-from itertools import count, product
+from itertools import combinations, count
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
@@ -13,17 +13,20 @@ import pytest
 
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.cli.search_session import RealSession
+from raftstorm.harness.exploring.real_search.compositions import COINCIDENCES, compositions
 from raftstorm.harness.exploring.real_search.episodes import CRASH, LAG, TABLE, Scene
-from raftstorm.harness.exploring.real_search.items import Item, ItemList, applies, listed_events
-from raftstorm.harness.exploring.real_search.reach import CATCH_UP, STEADY, Reach
+from raftstorm.harness.exploring.real_search.items import list_moments, listed_events
+from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, START_UP, STEADY, Reach
 from raftstorm.harness.exploring.real_search.schedule import compile_episodes
 from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
 from raftstorm.harness.exploring.real_search.summary import add_up, item_rows
-from raftstorm.harness.exploring.real_search.timing import Observed, estimate_timing, observed
+from raftstorm.harness.exploring.real_search.timing import Observed, estimate_timing
 from raftstorm.harness.exploring.real_search.worker import plan_trial
+from raftstorm.harness.exploring.real_shrink.episodes import play, split_episodes
 from raftstorm.harness.exploring.search_page import render_search_page, totals_of
 from raftstorm.harness.exploring.search_store import SearchSettings, create_search
+from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nightly import search_record
 from raftstorm.harness.run.config.loading import normalize
 from raftstorm.harness.schedules import write_script
@@ -51,64 +54,166 @@ def episodes(outcomes):
 
 def test_eight_runs_try_every_family_and_every_kind_of_fault():
     outcomes = long_search()[1][:8]
+    assert not {each.family for each in episodes(outcomes[:3])} & {*COINCIDENCES}
     families = {name for name, total in add_up(outcomes).families.items() if total.episodes}
     moments = ("during an election", "during start-up", "during catch-up", "at other times")
     assert families >= {row.family for row in TABLE} | {f"crash point {moment}" for moment in moments}
-    assert families >= {"log event", "disk error at a crash point", "the system's own fault"}
+    assert families >= {"log event", "disk error at a crash point", "the system's own fault", *COINCIDENCES[:3]}
     assert {kind for outcome in outcomes for kind in outcome.faults} == {*space_of().kinds, "trigger"}
 
 
-def test_every_row_is_played_and_every_item_fires():
+def test_every_row_is_played_and_every_event_is_struck_at():
     outcomes = long_search()[1]
-    assert {row.name for row in TABLE} <= {played.name for played in episodes(outcomes)}
-    wanted = {
-        Item(event, action) for event, action in product(ALL_EVENTS, space_of().actions) if applies(action, event)
-    }
-    assert {Item("log replaying", "idle"), Item("disk sync wal; unsynced: new data of snap", "power")} <= wanted
-    assert ItemList(observed(outcomes)).fired.keys() >= wanted
+    assert {(row.name,) for row in TABLE} <= {played.choices for played in episodes(outcomes)}
+    fired = {row.event: row.fired for row in item_rows(outcomes)}
+    assert all(fired[event] for event in ALL_EVENTS)
+    assert fired["disk sync wal"].keys() >= {"power", "kill", "eio", "stall"}
+    assert fired["disk sync wal; unsynced: new data of snap"]["power"]
+    assert any("idle" in actions for actions in fired.values())
 
 
 def test_no_trigger_waits_for_what_its_episode_or_the_settings_cannot_cause():
     for outcome in long_search()[1]:
-        assert len(outcome.reach.interrupted) == len(outcome.reach.armed)
+        # The fake cluster's only catching up is from a snapshot, for which a deposed leader is not away long enough.
+        excused = sum("deposed" in each.name for each in outcome.reach.episodes)
+        assert len(outcome.reach.interrupted) >= len(outcome.reach.armed) - excused
 
 
 def test_each_event_is_struck_at_before_any_is_struck_at_again():
-    fired = [event for outcome in long_search()[1] for event, action in outcome.reach.interrupted]
-    assert len({*[event for event in fired if event.startswith("log ")][:3]}) == 3
-    reached = add_up(long_search()[1][:5])
+    events = [each.choices[1] for each in episodes(long_search()[1]) if each.family == "log event"]
+    assert len({*events[:3]}) == 3
+    reached = add_up(long_search()[1][:8])
     assert reached.disk_calls_tried == reached.disk_calls_seen == 7
 
 
-def listed_targets(events):
-    items = ItemList([Observed(frozenset(), Reach(seconds=1, events=events))])
-    return sorted(items.targets(["power"], frozenset()), key=items.rank)
+def test_the_second_half_of_a_search_tries_what_the_first_did_not_and_pairs_come_before_triples():
+    for family in COINCIDENCES[:3]:
+        choices = [each.choices for each in episodes(long_search()[1]) if each.family == family]
+        assert len({*choices}) == len(choices) > 8
+        pairs = [{*combinations(each, 2)} for each in choices[:8]]
+        assert all(own - set().union(*pairs[:position]) for position, own in enumerate(pairs))
 
 
-def test_unsynced_things_are_listed_where_a_server_regularly_relies_on_them_and_renames_come_first():
+def moments_of(events):
+    return list_moments([Observed(frozenset(), Reach(seconds=1, events=events))], frozenset())
+
+
+def composed(events):
+    scene = Scene(space_of(), replace(estimate_timing([], ()), followers=2), ["n1", "n2", "n3"], Random(1))
+    return {each.name: each.episode(scene) for each in compositions(scene, moments_of(events))}
+
+
+def test_unsynced_things_are_listed_where_a_server_regularly_relies_on_them_and_replacements_come_first():
     counts = {
-        "sync wal; unsynced: creating dir/a": 20,
-        "sync wal; unsynced: new data of b": 20,
-        "sync vote; unsynced: truncation of vote": 20,
         "rename c; unsynced: new data of b": 10,
+        "sync vote; unsynced: truncation of vote": 20,
+        "sync wal; unsynced: creating dir/a": 20,
+        "sync wal; unsynced: new data of b": 21,
         "sync other; unsynced: new data of b": 1,
         "sync b; unsynced: new data of b": 20,
         "sync dir; unsynced: creating dir/a": 20,
+        "rename d; unsynced: creating dir/a": 20,
     }
-    targets = listed_targets({f"disk {point}": {CATCH_UP: count} for point, count in counts.items()})
-    listed = [each.item.event.removeprefix("disk ") for each in targets if "unsynced" in each.family]
-    assert listed == [*counts][3::-1]
+    moments = moments_of({f"disk {point}": {CATCH_UP: count} for point, count in reversed(counts.items())})
+    listed = [str(each.point) for each in sorted(moments, key=lambda each: each.rarity) if each.point.unsynced]
+    assert listed == [*counts][:4]
 
 
-def test_no_situation_is_provoked_for_an_event_that_is_frequent_anyway():
-    assert [each.situation for each in listed_targets({"disk sync wal": {CATCH_UP: 90, STEADY: 60}})] == [STEADY]
+def test_a_rare_line_comes_before_a_routine_one_unless_it_has_never_recurred():
+    moments = moments_of({"log once": {CATCH_UP: 1}, "log routine": {CATCH_UP: 90}, "log rare": {CATCH_UP: 3}})
+    assert [each.event for each in sorted(moments, key=lambda m: m.rarity)] == ["log rare", "log routine", "log once"]
 
 
-def test_families_share_the_time_so_that_a_slow_recovery_is_rare():
-    seconds = [total.seconds for total in add_up(long_search()[1]).families.values()]
-    assert max(seconds) < 1.3 * min(seconds)
+@pytest.mark.parametrize(
+    ("counts", "situations"),
+    [
+        ({ELECTION: 90, STEADY: 60}, {STEADY}),
+        ({ELECTION: 90, STEADY: 10}, {ELECTION}),
+        ({ELECTION: 90, CATCH_UP: 50, START_UP: 5}, {ELECTION, CATCH_UP}),
+        ({START_UP: 90, STEADY: 60}, {START_UP, STEADY}),
+    ],
+)
+def test_an_event_belongs_to_its_usual_situations_and_a_frequent_one_to_no_election(counts, situations):
+    assert moments_of({"disk sync wal": counts})[0].situations == situations
+
+
+@pytest.mark.parametrize(
+    ("name", "family", "order", "step"),
+    [
+        ("kill a replica when it is about to rename db as it catches up", "crash point during catch-up",
+         "+away +trigger -away -trigger", {"node": "absent", "target": "node", "do": "kill", "for": 0.05}),
+        ("kill the leader when a follower is about to rename db", "coincidence at a crash point",
+         "+trigger -trigger", {"node": "follower", "target": "leader", "for": 2.0}),
+        ("isolate the other nodes when a node is about to rename db while a replica is behind",
+         "coincidence at a crash point", "+away +trigger -away -trigger", {"node": "any", "target": "others"}),
+        ("return EIO to a follower when it is about to rename db", "disk error at a crash point",
+         "+trigger -trigger", {"do": "eio", "points": ["rename db"]}),
+        ("return EIO to a replica when it is about to rename db as it catches up", "coincidence at a crash point",
+         "+away +trigger -away -trigger", {"do": "eio"}),
+        ('pause a node when it logs "voting" during an election', "log event",
+         "+trigger +away -away -trigger", {"on": "log voting", "for": 2.0}),
+        ("power off the leader while a replica is behind", "coincidence of two faults",
+         "+away +strike -away -strike", {}),
+        ("power off the leader after a deposed leader was away", "coincidence of two faults",
+         "+away -away +strike -strike", {}),
+        ("power off the leader", "failover", "+strike -strike", {}),
+        ("power off all nodes", "crash", "+strike -strike", {}),
+    ],
+)  # fmt: skip
+def test_a_composition_brings_its_state_about_and_strikes_at_its_moment(name, family, order, step):
+    episode = composed({"disk rename db": {STEADY: 9}, "log voting": {ELECTION: 3}})[name]
+    script = compile_episodes([episode], estimate_timing([], ()).ready, 60)
+    roles = [{"trigger": "trigger", "power": "strike"}.get(fault.kind, "away") for fault in script.faults]
+    times = [(fault.at_s, f"+{role}") for fault, role in zip(script.faults, roles, strict=True)]
+    times += [(fault.until_s, f"-{role}") for fault, role in zip(script.faults, roles, strict=True)]
+    assert (episode.family, " ".join(text for _, text in sorted(times))) == (family, order)
+    steps = [fault.exact["steps"][0] for fault in script.faults if fault.kind == "trigger"]
+    assert all(step.items() <= each.items() for each in steps)
+
+
+def test_families_share_the_time_so_that_a_slow_recovery_and_a_repetition_are_rare():
+    totals = add_up(long_search()[1]).families
+    fresh = [totals[family].seconds for family in COINCIDENCES[:3]]
+    assert max(fresh) < 1.3 * min(fresh)
+    assert 0.2 * min(fresh) < totals["one-way failover"].seconds < 0.8 * min(fresh)
     played = Counter(each.family for each in episodes(search(space_of(nemesis="kill"), 8, total_crash_s=100)[1]))
-    assert 0 < played[CRASH] < played["failover"] / 4
+    assert 0 < played[CRASH] < played["failover"] / 3
+
+
+def test_a_family_counts_as_tried_only_if_its_faults_took_effect():
+    outcome = long_search()[1][1]
+    first, *others = outcome.reach.episodes
+    missed = [msgspec.structs.replace(each, complete=False) for each in others]
+    reach = msgspec.structs.replace(outcome.reach, episodes=(first, *missed))
+    assert add_up([msgspec.structs.replace(outcome, reach=reach)]).coverage().startswith("1 of ")
+
+
+def test_the_first_runs_are_saturated_and_later_ones_vary_the_load_the_latency_and_the_power_semantics():
+    trials = long_search()[0]
+    assert [trial.background for trial in trials[:3]] == ["", "", ""]
+    assert {trial.background for trial in trials} >= {"trickle", "idle", "latency", "trickle, latency"}
+    for trial in trials:
+        rates = {each.command.per_second for each in trial.script.timed_commands}
+        assert (trial.choices["rate"] < 20) == ("trickle" in trial.background)
+        assert 0 not in rates or "idle" in trial.background
+        firsts = [fault for fault in trial.script.faults if fault.episode]
+        assert all("delay_s" in (fault.exact or {}) for fault in firsts) == ("latency" in trial.background)
+    assert any(Load(0) in [each.command for each in trial.script.timed_commands] for trial in trials)
+    assert 0 < sum(trial.script.has_strict_power for trial in trials) < len(trials) / 5
+
+
+def test_a_given_rate_stays_as_it_is():
+    assert not any(trial.script.timed_commands for trial in search(space_of(rate=50), 8)[0])
+
+
+def test_the_shrinker_keeps_each_change_of_the_load_with_its_episode():
+    for trial in filter(lambda trial: trial.script.timed_commands, long_search()[0]):
+        for episode in split_episodes(trial.script):
+            planned = next(each for each in trial.episodes if each.name == episode.kind)
+            twice = replace(trial, script=play([episode] * 2)[0])
+            loads = [step for step in planned.steps if isinstance(step, Load)]
+            assert [each.command for each in twice.script.timed_commands] == 2 * loads
+            FakeRun(twice, 2, 0).play()
 
 
 def test_most_runs_have_the_first_safe_values_and_some_the_defaults():
@@ -119,7 +224,8 @@ def test_most_runs_have_the_first_safe_values_and_some_the_defaults():
 def test_episodes_wait_only_for_the_cluster_and_restarts_come_last():
     for trial in long_search()[0][1:]:
         firsts = [fault for fault in trial.script.faults if fault.episode]
-        assert all(fault.begin_when.writes and not fault.begin_when.served_share for fault in firsts)
+        assert all(fault.begin_when.all_nodes and not fault.begin_when.served_share for fault in firsts)
+        assert "idle" in trial.background or all(fault.begin_when.writes for fault in firsts)
         kinds = [{fault.kind for fault in episode.faults} for episode in trial.episodes]
         last_partition = max((index for index, each in enumerate(kinds) if each == {"partition"}), default=0)
         assert not any("kill" in each for each in kinds[:last_partition])
@@ -133,7 +239,8 @@ def test_every_schedule_is_valid_and_is_read_back_as_it_was(tmp_path):
 
 
 def test_a_system_without_a_leader_gets_the_rows_that_need_none():
-    played = {each.name for each in episodes(search(space_of(), 8, followers=0)[1][1:])}
+    played = {each.choices[0] for each in episodes(search(space_of(), 12, followers=0)[1][1:])}
+    assert "the leader" not in played
     assert played & {row.name for row in TABLE} == {row.name for row in TABLE if not row.needs_leader}
 
 
@@ -162,7 +269,7 @@ def test_a_search_ends_within_its_time():
     assert 85 < sum(spent_s) < 100.1
 
 
-def test_the_next_night_knows_every_item_that_was_tried(tmp_path, monkeypatch):
+def test_the_next_night_knows_everything_that_was_tried(tmp_path, monkeypatch):
     monkeypatch.setattr(search_record, "MAX_OUTCOMES", 3)
     outcomes = long_search()[1]
     (tmp_path / "night").mkdir()
@@ -170,7 +277,8 @@ def test_the_next_night_knows_every_item_that_was_tried(tmp_path, monkeypatch):
     search_record.save_record(run, tuple(outcomes))
     kept = search_record.load_record(run)
     assert len(kept) == 3
-    assert ItemList(observed(kept)).fired.keys() == ItemList(observed(outcomes)).fired.keys()
+    assert {each.choices for each in episodes(kept)} == {each.choices for each in episodes(outcomes)}
+    assert {row.event for row in item_rows(kept) if row.fired} >= {"log replaying", "disk rename snap"}
 
 
 def test_the_summary_stays_short_and_the_page_accounts_for_the_time(tmp_path):

@@ -2,7 +2,8 @@
 
 import json
 
-from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, STEADY, Played, measure
+from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, STEADY, measure
+from raftstorm.harness.exploring.real_search.schedule import Episode
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.results.storage.store import create
 from raftstorm.results.storage.stored_verdict import Failover
@@ -66,7 +67,9 @@ def test_an_isolated_leader_is_replaced_and_then_gets_a_snapshot(tmp_path):
 
     names = ("isolate", "strike", "", "never begun")
     script = Script(tuple(ScriptedFault(at_s, at_s + 1, "any", episode=name) for at_s, name in enumerate(names)))
-    reach = measure(folder, [Failover(fault="f1", failover_ms=1000)], script, dict.fromkeys(names, "family"))
+    reach = measure(
+        folder, [Failover(fault="f1", failover_ms=1000)], script, [Episode("family", name, []) for name in names]
+    )
 
     assert (reach.seconds, reach.stalled_s, reach.elections, reach.failovers_s) == (10, 1, 1, (1,))
     assert (reach.writes, reach.writes_during_faults, reach.latency_s) == (901, 301, 0.002)
@@ -77,5 +80,8 @@ def test_an_isolated_leader_is_replaced_and_then_gets_a_snapshot(tmp_path):
         "elected": {ELECTION: 1},
         "step-down": {ELECTION: 1},
     }
-    assert reach.episodes == (Played("family", "isolate", 5, True), Played("family", "strike", 2.995, False))
+    assert [(each.name, each.seconds, each.complete) for each in reach.episodes] == [
+        ("isolate", 5, True),
+        ("strike", 2.995, False),
+    ]
     assert (reach.armed, reach.interrupted) == ((("elected", "kill"), ("log never", "kill")), (("elected", "kill"),))

@@ -117,8 +117,8 @@ def test_a_new_version_is_noticed():
 
 @pytest.mark.parametrize("folder", sorted(ROOT.glob("tests/released/*/real-search")), ids=lambda path: path.parent.name)
 def test_the_journal_of_a_release_is_enough_to_plan_from(folder):
-    trials, _ = search(space_of(), 2, open_search(folder).journal.read())
-    assert "log event" in {episode.family for trial in trials for episode in trial.episodes}
+    trials, _ = search(space_of(), 4, open_search(folder).journal.read())
+    assert any(" logs " in episode.name for trial in trials for episode in trial.episodes)
 
 
 def test_a_hold_and_the_systems_own_faults_are_actions():

@@ -1,0 +1,258 @@
+"""Turns the failures of a search into a short list of distinct bugs, worst first.
+
+A bug is a symptom and what it needs. A reduction (real_search/reduction.py) establishes that by experiment:
+
+- The symptoms that a reduced schedule produces are one bug, in every run that has the schedule's circumstance.
+- Two reduced schedules are one bug if they have the same episodes, or each produces the other's symptom about as often.
+- All other failures are listed by symptom, and as "possibly the same" as a bug that may account for them.
+
+The list is derived from the search's two journals alone, so the terminal, the pages and a night cannot disagree.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+import msgspec
+
+from raftstorm.harness.exploring.trial import Finding, Outcome
+from raftstorm.results.analysis import triggers
+from raftstorm.results.analysis.expected_patterns import narrowest_pattern
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, combine_groups, merge_groups
+from raftstorm.results.nightly.journal_entry import ShortSchedule
+
+CARRIED_OVER: Final = -1
+ABOUT_AS_OFTEN: Final = 0.5
+
+
+class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One attempt to reduce a failure, as stored in the search's journal of reductions."""
+
+    source: int
+    """The number of the run that showed the failure, or CARRIED_OVER if an earlier night reduced it."""
+    failure: Failure
+    trials: int = 0
+    schedule: ShortSchedule | None = None
+    """None if the failure did not recur."""
+    run: str = ""
+    """A failing run of the schedule, relative to the search's directory."""
+
+
+class Occurrence(NamedTuple):
+    """A failure in one run, under one set of circumstances."""
+
+    outcome: Outcome
+    group: FailureGroup
+    finding: Finding
+    """The record of the group's clearest symptom."""
+    after: tuple[str, ...]
+
+    @property
+    def failure(self) -> Failure:
+        return self.group.primary
+
+
+def occurrences_in(outcomes: Iterable[Outcome], *, expected: bool = False) -> Iterator[Occurrence]:
+    for outcome in outcomes:
+        findings = {each.failure: each for each in (outcome.expected if expected else outcome.findings)}
+        for group in outcome.expected_groups if expected else outcome.groups:
+            finding = findings[group.primary]
+            yield from (Occurrence(outcome, group, finding, after) for after in finding.after or [()])
+
+
+@dataclass(eq=False)
+class Bug:
+    reductions: list[Reduction] = field(default_factory=list)
+    """The reductions that gave a schedule, or else the attempts that did not."""
+    occurrences: list[Occurrence] = field(default_factory=list)
+    possibly_same_as: Bug | None = None
+    has_namesake: bool = False
+    """True if another bug has the same main symptom."""
+
+    @property
+    def reduced(self) -> Reduction | None:
+        """The reduction with the most reliable schedule."""
+        rates = [(each.schedule.failed, each) for each in self.reductions if each.schedule]
+        return max(rates, key=lambda rate: rate[0])[1] if rates else None
+
+    @property
+    def schedule(self) -> ShortSchedule | None:
+        return self.reduced.schedule if self.reduced else None
+
+    @property
+    def schedules(self) -> list[ShortSchedule]:
+        return [each.schedule for each in self.reductions if each.schedule]
+
+    @property
+    def group(self) -> FailureGroup:
+        """All symptoms that the search's own runs have shown, beginning with the one that was reduced."""
+        groups = [each.group for each in self.occurrences]
+        if (schedule := self.schedule) is None:
+            return combine_groups(groups)
+        own = [group for group in groups if group.primary.has_name_of(schedule.failure)]
+        return combine_groups([*(own or [schedule.group]), *groups])
+
+    @property
+    def circumstance(self) -> str:
+        """What the schedule brings about, or else what all occurrences have in common."""
+        if schedule := self.schedule:
+            return schedule.circumstance
+        common = set.intersection(*({*each.after} for each in self.occurrences))
+        return triggers.narrowest(common)
+
+    @property
+    def rank(self) -> tuple[object, ...]:
+        is_strict = bool(self.schedule and self.schedule.needs_strict_power)
+        return min(triggers.rank(each, self.circumstance, needs_strict_power=is_strict) for each in self.main_symptoms)
+
+    @property
+    def main_symptoms(self) -> list[Failure]:
+        """The symptoms that have named the bug in some run."""
+        named = [*(each.failure for each in self.schedules), *(each.failure for each in self.occurrences)]
+        return [*{failure.name_key: failure for failure in named}.values()]
+
+    @property
+    def outcomes(self) -> list[Outcome]:
+        return [*{id(each.outcome): each.outcome for each in self.occurrences}.values()]
+
+    @property
+    def patterns(self) -> list[str]:
+        """The narrowest `--expected` patterns that cover every occurrence. What needs no fault cannot be narrowed."""
+        patterns = []
+        for symptom in self.main_symptoms:
+            afters = [{*each.after} for each in self.occurrences if each.failure.has_name_of(symptom)]
+            common = set.intersection(*afters, *({*each.circumstances} for each in self.schedules))
+            is_general = self.circumstance == triggers.NO_FAULT
+            patterns.append(narrowest_pattern(symptom, "" if is_general else triggers.narrowest(common)))
+        return [*dict.fromkeys(patterns)]
+
+    def share_of(self, symptom: Failure) -> float:
+        """Returns in what share of their runs the bug's schedules have produced a symptom."""
+        return max((schedule.share_of(symptom) for schedule in self.schedules), default=0.0)
+
+
+def list_bugs(failed: Iterable[Outcome], reductions: Sequence[Reduction] = ()) -> list[Bug]:
+    """Returns the bugs, worst first. One that an earlier night has reduced may have no occurrence yet."""
+    reduced = _reduced_bugs(reductions)
+    others = []
+    for occurrence in occurrences_in(failed):
+        if bug := _account_for(occurrence, reduced):
+            bug.occurrences.append(occurrence)
+        else:
+            others.append(occurrence)
+    bugs = [*reduced, *_by_symptom(others, [each for each in reductions if each.schedule is None])]
+    bugs.sort(key=lambda bug: (bug.rank, bug.schedule is None))
+    seen = [bug for bug in bugs if bug.occurrences]
+    for position, bug in enumerate(seen):
+        candidates = [
+            *seen[:position],
+            *(other for other in seen[position + 1 :] if other.schedule and not bug.schedule),
+        ]
+        bug.possibly_same_as = next((other for other in candidates if _may_be_same(bug, other)), None)
+        bug.has_namesake = any(
+            other is not bug and other.group.primary.has_name_of(bug.group.primary) for other in seen
+        )
+    return bugs
+
+
+def _reduced_bugs(reductions: Iterable[Reduction]) -> list[Bug]:
+    bugs: list[Bug] = []
+    for reduction in reductions:
+        if (schedule := reduction.schedule) is not None:
+            same = (bug for bug in bugs if any(_are_same(schedule, other) for other in bug.schedules))
+            if (bug := next(same, None)) is None:
+                bugs.append(bug := Bug())
+            bug.reductions.append(reduction)
+    return bugs
+
+
+def _are_same(one: ShortSchedule, other: ShortSchedule) -> bool:
+    def produces(schedule: ShortSchedule, target: ShortSchedule) -> bool:
+        return 0 < schedule.share_of(target.failure) >= ABOUT_AS_OFTEN * target.share_of(target.failure)
+
+    if one.failure.has_name_of(other.failure):
+        return one.circumstance == other.circumstance
+    return {*one.episodes} == {*other.episodes} or (produces(one, other) and produces(other, one))
+
+
+def _account_for(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
+    """Returns the bug whose schedule produces a symptom, if the run had its circumstance.
+
+    The first one counts unless another produces it far more often, since a later schedule may contain its trigger."""
+    triggered = [(bug, each) for bug in reduced for each in bug.schedules if _has_trigger(occurrence, each)]
+    for bug, schedule in triggered:
+        if schedule.failure.has_name_of(occurrence.failure):
+            return bug
+    for symptom in occurrence.group.symptoms:
+        if most := max((schedule.share_of(symptom) for _, schedule in triggered), default=0.0):
+            return next(bug for bug, schedule in triggered if schedule.share_of(symptom) >= ABOUT_AS_OFTEN * most)
+    return None
+
+
+def _has_trigger(occurrence: Occurrence, schedule: ShortSchedule) -> bool:
+    """A schedule that restarts the leader does not show whether the restart or the failover matters."""
+    if schedule.circumstance == triggers.FAILOVER and triggers.RESTART in {*schedule.circumstances} & {
+        *occurrence.after
+    }:
+        return True
+    return schedule.circumstance in (triggers.NO_FAULT, *occurrence.after)
+
+
+def _by_symptom(occurrences: Sequence[Occurrence], attempts: Sequence[Reduction]) -> Iterator[Bug]:
+    """What has happened without any fault is not listed with what has happened after one."""
+    for is_fault_free in (True, False):
+        alike = [each for each in occurrences if (triggers.NO_FAULT in each.after) is is_fault_free]
+        for group in merge_groups(each.group for each in alike):
+            own = [each for each in alike if group.matches(each.group)]
+            own.sort(key=lambda each: each.failure != group.primary)
+            tried = [each for each in attempts if any(_is_source(each, occurrence) for occurrence in own)]
+            yield Bug(tried, own)
+
+
+def _is_source(reduction: Reduction, occurrence: Occurrence) -> bool:
+    return reduction.source == occurrence.outcome.number and reduction.failure.has_name_of(occurrence.failure)
+
+
+def _may_be_same(bug: Bug, other: Bug) -> bool:
+    if triggers.NO_FAULT in (bug.circumstance, other.circumstance) and bug.schedule and other.schedule:
+        return False
+    produces = any(map(bug.share_of, other.main_symptoms)), any(map(other.share_of, bug.main_symptoms))
+    harms = {triggers.harm_of(each.group.primary) for each in (bug, other)}
+    # Wrong data of two kinds may well have one cause, and so may a crash and an outage.
+    is_alike = len(harms) == 1 or triggers.Harm.WRONG_DATA not in harms
+    if bug.schedule and other.schedule:
+        return all(produces) or (is_alike and any(produces))
+    shared_runs = {*map(id, bug.outcomes)} & {*map(id, other.outcomes)}
+    is_real = all(each.after for each in bug.occurrences)
+    return any(produces) or (is_real and is_alike and bool(shared_runs))
+
+
+def next_to_reduce(bugs: Sequence[Bug], reductions: Sequence[Reduction], max_attempts: int) -> Occurrence | None:
+    """Returns the worst failure that has no schedule, or else a symptom that a schedule explains only weakly."""
+    candidates = []
+    for position, bug in enumerate(bugs):
+        for occurrence in bug.occurrences:
+            attempts = [each for each in reductions if each.failure.has_name_of(occurrence.failure)]
+            is_due = not any(_is_source(each, occurrence) for each in attempts)
+            if bug.schedule is not None:
+                is_due = not attempts and _may_be_another_bug(occurrence.failure, bug)
+            failed_attempts = sum(each.schedule is None for each in attempts)
+            if is_due and failed_attempts < max_attempts:
+                # The fewer kinds of fault came before it, the fewer episodes are suspect.
+                key = (bug.schedule is not None, failed_attempts, bug.rank, -len(bug.outcomes), position)
+                candidates.append(((*key, len(occurrence.after)), occurrence))
+    return min(candidates, key=lambda candidate: candidate[0])[1] if candidates else None
+
+
+def _may_be_another_bug(symptom: Failure, bug: Bug) -> bool:
+    """A schedule may set off a second bug now and then. And a symptom of one bug seldom comes without the others."""
+    main = bug.group.primary
+    if bug.share_of(symptom) < ABOUT_AS_OFTEN * bug.share_of(main):
+        return True
+
+    def runs_with(failure: Failure) -> set[int]:
+        return {each.outcome.number for each in bug.occurrences if each.failure.has_name_of(failure)}
+
+    return len(runs_with(symptom) - runs_with(main)) > len(runs_with(symptom) & runs_with(main))

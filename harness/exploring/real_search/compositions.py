@@ -1,0 +1,320 @@
+"""Composes an episode from a state, a moment and a strike, each from a small table.
+
+    state    what the cluster is in, and on which node the moment is awaited
+    moment   at once, or when that node reaches a crash point, logs a line or changes its role (items.py lists them)
+    strike   an action, and whom it hits
+
+The simple compositions crash or stop one node, in a state in which the moment has been seen. They have several families
+and so most of the early time. All others need a coincidence, and have one family for each kind of moment.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import product
+from typing import Any, Final, NamedTuple
+
+from raftstorm.checkers.crash_points import CrashPoint
+from raftstorm.harness.exploring.real_search.episodes import (
+    ARMING_S,
+    BRIEF_S,
+    CRASH,
+    FAILOVER,
+    ISOLATE_LEADER,
+    Scene,
+    isolate,
+    single_fault,
+    strike,
+    trigger,
+)
+from raftstorm.harness.exploring.real_search.items import Moment
+from raftstorm.harness.exploring.real_search.log_events import LOG, POINT
+from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, START_UP, STEADY
+from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Heal, Steps
+from raftstorm.harness.nemesis.commands import Load
+from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.nemesis.targets import ALL, FOLLOWERS, LEADER, log_uniform
+from raftstorm.harness.plugins.node.trigger_steps import ABSENT, CALL_ACTIONS, DISK_CALLS, HEALED
+
+DELAY_S: Final = (0.0003, 0.02)
+"""A line is often logged just before the step that it describes, so half of the strikes wait about this long."""
+MAX_WAIT_S: Final = 4.0
+"""An event follows its situation within this time, even in a system that fails over slowly."""
+SETTLE_S: Final = 1.0
+"""A trigger at a routine event fires within this time, and a cluster without load comes to rest."""
+MAX_SKIPPED: Final = 2
+REPLACEMENT_STRIKES: Final = 3
+"""What a power failure loses is random, so an episode strikes this often where unsynced content replaces a file."""
+
+
+class Setup(NamedTuple):
+    """The steps of a state. The trigger is armed between its two parts."""
+
+    before: Steps = ()
+    after: Steps = ()
+
+
+class State(NamedTuple):
+    watched: str
+    """The node on which the moment is awaited, as in a trigger's `node`."""
+    subject: str
+    clause: str
+    situations: tuple[str, ...]
+    """A moment can occur in this state if it has been seen in one of these."""
+    setup: Callable[[Scene], Setup]
+    phase: str = ""
+    """Names the family of the simple crash points in this state. Without it, no composition is simple."""
+    needs_leader: bool = False
+
+
+def _healthy(scene: Scene) -> Setup:
+    return Setup()
+
+
+def _election(scene: Scene) -> Setup:
+    away = scene.any_outage(LEADER)
+    return Setup(after=[away, scene.timing.failed_over, Heal(away)])
+
+
+def _catching_up(scene: Scene) -> Setup:
+    away = scene.any_outage(scene.any_follower(), ("kill", "partition", "power", "pause"))
+    return Setup([away, *scene.missed_writes()], [Heal(away)])
+
+
+def _catching_up_after_restart(scene: Scene) -> Setup:
+    """Servers keep entries in memory for a follower that lags, and some compact their log only when they stop."""
+    away = scene.any_outage(scene.any_follower(), ("kill", "power", "terminate"))
+    restart = Fault(scene.rng.choice(("kill", "kill", "terminate")), ALL)
+    return Setup([away, *scene.missed_writes(), restart, Heal(restart), scene.timing.served], [Heal(away)])
+
+
+def _restarting(scene: Scene) -> Setup:
+    away = scene.any_outage(scene.any_follower(), ("kill", "power", "terminate"))
+    return Setup([away, scene.timing.served], [Heal(away)])
+
+
+def _behind(scene: Scene) -> Setup:
+    """The replica returns only after the strike."""
+    before, after = _catching_up(scene)
+    return Setup(before, [SETTLE_S, *after])
+
+
+def _deposed(scene: Scene) -> Setup:
+    return Setup([ISOLATE_LEADER, scene.timing.served], [scene.timing.elected, Heal(ISOLATE_LEADER)])
+
+
+def _during(kind: str, scene: Scene) -> Setup:
+    fault, duration_s = single_fault(kind, scene)
+    assert isinstance(fault, Fault)
+    return Setup(after=[fault, duration_s, Heal(fault)])
+
+
+OTHER_TIMES: Final = "at other times"
+# fmt: off
+HEALTHY: Final = State("follower", "a follower", "", (STEADY,), _healthy, OTHER_TIMES)
+STATES: Final = (
+    HEALTHY,
+    State(LEADER, "the leader", "", (STEADY,), _healthy, OTHER_TIMES, needs_leader=True),
+    State("any", "a node", "during an election", (ELECTION,), _election, "during an election", needs_leader=True),
+    State(ABSENT, "a replica", "as it catches up with restarted peers", (CATCH_UP,), _catching_up_after_restart,
+          "during catch-up"),
+    State(ABSENT, "a replica", "as it catches up", (CATCH_UP, STEADY), _catching_up, "during catch-up"),
+    State(ABSENT, "a node", "as it restarts", (START_UP,), _restarting, "during start-up"),
+    State("any", "a node", "while a replica is behind", (STEADY,), _behind),
+    State(ABSENT, "a deposed leader", "as it returns", (CATCH_UP, STEADY), _deposed, needs_leader=True),
+)
+# fmt: on
+NODE: Final = "node"
+OTHERS: Final = "others"
+VICTIMS: Final = {NODE: "", LEADER: "the leader", OTHERS: "the other nodes", ALL: "all nodes"}
+
+
+class Action(NamedTuple):
+    verb: str
+    calls: tuple[str, ...] = ()
+    """The calls at which it is worth striking at the node that makes them."""
+    victims: tuple[str, ...] = (NODE,)
+    lasts: bool = False
+    """It needs an election behind the node's back. The others have done their harm at once."""
+
+
+ACTIONS: Final = {
+    "power": Action("power off", DISK_CALLS, (NODE, LEADER, OTHERS, ALL)),
+    "kill": Action("kill", DISK_CALLS, (NODE, LEADER, OTHERS, ALL)),
+    "isolate": Action("isolate", victims=(NODE, LEADER, OTHERS), lasts=True),
+    "pause": Action("pause", victims=(NODE, LEADER, OTHERS), lasts=True),
+    "terminate": Action("shut down", victims=(NODE, LEADER)),
+    "hold": Action("hold a connection to", lasts=True),
+    "eio": Action("return EIO to", ("sync", "write", "rename", "create")),
+    "enospc": Action("return ENOSPC to", ("write", "create")),
+    "stall": Action("stall the disk of", ("sync",), lasts=True),
+}
+AT_ONCE_KINDS: Final = {
+    "isolate": "partition",
+    "kill": "kill",
+    "pause": "pause",
+    "power": "power",
+    "terminate": "terminate",
+}
+"""The kind of fault behind each action that needs no trigger. A calibration fails over in this order."""
+DISK_ERRORS: Final = ("eio", "enospc")
+ROLE_CHANGES: Final = {"elected": "is elected", "step-down": "steps down"}
+AT_ONCE: Final = "coincidence of two faults"
+AT_CRASH_POINT: Final = "coincidence at a crash point"
+AT_LOG_EVENT: Final = "coincidence at a log event"
+AT_ROLE_CHANGE: Final = "change of role"
+COINCIDENCES: Final = (AT_ONCE, AT_CRASH_POINT, AT_LOG_EVENT, AT_ROLE_CHANGE)
+
+
+def _action(name: str) -> Action:
+    """The system's own faults are actions too."""
+    return ACTIONS.get(name) or Action(f"inject {name} in")
+
+
+class Composition(NamedTuple):
+    state: State
+    moment: Moment | None
+    """None stands for at once."""
+    action: str
+    victim: str
+
+    @property
+    def choices(self) -> tuple[str, ...]:
+        state, moment = f"{self.state.subject} {self.state.clause}".strip(), self.moment
+        return state, moment.event if moment else "at once", self.action, self.victim
+
+    @property
+    def family(self) -> str:
+        moment = self.moment
+        if moment is None:
+            simple = {LEADER: FAILOVER, ALL: CRASH} if self.state is HEALTHY else {}
+            return simple.get(self.victim, AT_ONCE)
+        is_simple = self.victim == NODE and bool(self.state.phase)
+        if moment.event in ROLE_CHANGES:
+            return AT_ROLE_CHANGE
+        if moment.point is None:
+            return "log event" if is_simple else AT_LOG_EVENT
+        if not is_simple or (self.action in CALL_ACTIONS and self._is_routine_in_rare_state):
+            return AT_CRASH_POINT
+        if self.action in CALL_ACTIONS:
+            return "disk error at a crash point"
+        return "power failure with unsynced data" if moment.point.unsynced else f"crash point {self.state.phase}"
+
+    @property
+    def _is_routine_in_rare_state(self) -> bool:
+        return self.moment is not None and STEADY in self.moment.situations and self.state.watched == ABSENT
+
+    @property
+    def priority(self) -> tuple[int, ...]:
+        """Orders equally new compositions. A crash is best at a rare moment, and an error at a usual one."""
+        if self.moment is None:
+            return ()
+        return (-self.moment.occurrences,) if self.action in CALL_ACTIONS else self.moment.rarity
+
+    @property
+    def name(self) -> str:
+        state, verb = self.state, _action(self.action).verb
+        if self.moment is None:
+            victim = "the followers" if self.victim == OTHERS else VICTIMS[self.victim]
+            when = f"after {state.subject} was away" if state.watched == ABSENT else state.clause
+            return f"{verb} {victim} {when}".strip()
+        victim, subject = (state.subject, "it") if self.victim == NODE else (VICTIMS[self.victim], state.subject)
+        return f"{verb} {victim} when {subject} {_predicate(self.moment)} {state.clause}".strip()
+
+    def episode(self, scene: Scene) -> Episode:
+        before, after = self.state.setup(scene)
+        if self.moment is None:
+            fault, until = self._fault(scene), self._until(scene)
+            # A replica that is behind returns after the strike, and a node that was away before it.
+            steps = [*after, fault, *until] if self.state.watched == ABSENT else [fault, *after, *until]
+        else:
+            fault = self._trigger(self.moment, scene)
+            fired = Condition(fired=True, timeout_s=min(scene.timing.outage_s + 0.5, MAX_WAIT_S))
+            steps = [fault, *([ARMING_S, *after] if after else []), fired]
+        steps = [*before, *self._quietly([*steps, Heal(fault)], scene)]
+        if self.moment is not None and self.moment.replaces_a_file:
+            steps *= REPLACEMENT_STRIKES
+        return Episode(self.family, self.name, steps, self.choices, self._aim())
+
+    def _aim(self) -> tuple[str, str] | None:
+        if self.moment is None:
+            return None
+        point = self.moment.point
+        general = self.moment._replace(point=CrashPoint(point.call, point.path)) if point else self.moment
+        return f"{self.action} when a node {_predicate(self.moment)}", f"any strike when a node {_predicate(general)}"
+
+    def _quietly(self, steps: Steps, scene: Scene) -> Steps:
+        """Pauses the load around the strike in an idle background, unless only requests can bring the moment about."""
+        background = scene.background
+        if not background.is_idle:
+            return steps
+        needs_requests = self.moment is not None and self.state.situations == (STEADY,)
+        quiet = Load(background.trickle_rate if needs_requests else 0)
+        return [quiet, SETTLE_S, *steps, SETTLE_S, Load(background.rate), SETTLE_S]
+
+    def _fault(self, scene: Scene) -> Fault:
+        kind = AT_ONCE_KINDS[self.action]
+        if kind != ISOLATE_LEADER.kind:
+            return Fault(kind, FOLLOWERS if self.victim == OTHERS else self.victim)
+        return ISOLATE_LEADER if self.victim == LEADER else isolate(*scene.followers)
+
+    def _until(self, scene: Scene) -> Steps:
+        if self.victim == LEADER:
+            return [scene.timing.failed_over]
+        return [scene.timing.outage_s] if _action(self.action).lasts else []
+
+    def _trigger(self, moment: Moment, scene: Scene) -> Fault:
+        keys: dict[str, Any] = {"node": self.state.watched, "target": self.victim}
+        if moment.point is not None:
+            keys["points"] = [str(moment.point)]
+            if moment.point.unsynced and moment.point.call == "sync" and not moment.replaces_a_file:
+                keys["skip"] = scene.rng.randint(0, MAX_SKIPPED)  # the later the sync, the more may depend on the thing
+        elif scene.rng.random() < 0.5:
+            keys["after"] = round(log_uniform(scene.rng, *DELAY_S), 4)
+        seconds = scene.timing.outage_s if _action(self.action).lasts or self.victim == LEADER else BRIEF_S
+        steps = [strike(POINT.strip() if moment.point else moment.event, self.action, seconds, **keys)]
+        if self.action in DISK_ERRORS and "kill" in scene.space.actions:
+            # What a server has made of an error shows when it next reads its files, unless it has replaced them.
+            steps.append(strike(HEALED, "kill"))
+        return trigger(*steps)
+
+
+def _predicate(moment: Moment) -> str:
+    if moment.point is not None:
+        things = "".join(f" (unsynced: {thing})" for thing in moment.point.unsynced)
+        return f"is about to {moment.point.call} {moment.point.path}{things}"
+    return ROLE_CHANGES.get(moment.event) or f'logs "{moment.event.removeprefix(LOG)}"'
+
+
+def _applies(action: str, victim: str, moment: Moment, state: State) -> bool:
+    if victim == state.watched:  # that is the node itself
+        return False
+    if moment.point is None:
+        return action not in CALL_ACTIONS
+    if moment.point.unsynced:  # only a power failure on that node loses it
+        return action == "power" and victim == NODE
+    return victim != NODE or moment.point.call in _action(action).calls
+
+
+def _states(scene: Scene) -> Iterator[State]:
+    """A kind of fault that starts a task in a server, such as a compaction, is a state too."""
+    yield from (state for state in STATES if scene.followers or not state.needs_leader)
+    for kind in scene.space.kinds:
+        if kind not in scene.space.staged_kinds:
+            yield State("any", "a node", f"during {kind}", (kind,), partial(_during, kind), OTHER_TIMES)
+
+
+def compositions(scene: Scene, moments: list[Moment]) -> Iterator[Composition]:
+    """Yields the compositions that suit the cluster, in the order of the tables."""
+    states, victims = [*_states(scene)], VICTIMS.keys() if scene.followers else {NODE, ALL}
+    for state, action in product(states, AT_ONCE_KINDS):
+        if STEADY in state.situations and state.watched != LEADER:
+            usable = [each for each in ACTIONS[action].victims if each in victims and each != NODE]
+            yield from (Composition(state, None, action, victim) for victim in usable)
+    for moment, state in product(moments, states):
+        if not moment.situations.isdisjoint(state.situations):
+            for action in scene.space.actions:
+                for victim in _action(action).victims:
+                    if victim in victims and _applies(action, victim, moment, state):
+                        yield Composition(state, moment, action, victim)

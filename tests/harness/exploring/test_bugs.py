@@ -1,0 +1,120 @@
+"""Which failures of a search are one bug, in which order bugs are listed, and which is reduced next."""
+
+import pytest
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.exploring.bugs import Reduction, list_bugs, next_to_reduce
+from raftstorm.harness.exploring.trial import Finding, Outcome
+from raftstorm.results.nightly.journal_entry import ShortSchedule
+
+SYMPTOMS = {
+    "crash": {"checker": "server-exits", "kind": "node-failed", "rule": "nodes-keep-running", "site": "crash"},
+    "dead": {
+        "checker": "exits",
+        "kind": "node-failed",
+        "rule": "nodes-keep-running",
+        "site": "dead",
+        "cannot_restart": True,
+    },
+    "stuck": {"checker": "recovery", "kind": "stuck-node"},
+}
+
+
+def finding(name, after="", group=0):
+    fields = SYMPTOMS.get(name, {"checker": f"{name}-workload: checker", "kind": name})
+    circumstances = ("no fault",) if after == "none" else ("fault", *filter(None, [after]))
+    return Finding(text=name, after=(circumstances,), group=group, **fields)
+
+
+def runs(*descriptions):
+    """Each run is written as its symptoms, such as "lost/failover stale"."""
+    return [
+        Outcome(
+            number=number,
+            seed=number,
+            verdict=Verdict.INVALID,
+            findings=tuple(
+                finding(*word.replace("_", " ").split("/")[:2], group=at + 1) for at, word in enumerate(text.split())
+            ),
+        )
+        for number, text in enumerate(descriptions)
+    ]
+
+
+def reduced(name, episode, circumstance, *, strict=False, source=0, **others):
+    failure = finding(name).failure
+    symptoms = tuple((finding(each).failure, share) for each, share in {name: 1.0, **others}.items())
+    schedule = ShortSchedule(
+        failure=failure, text="", options={}, size="", failed=5, runs=5, episodes=(episode,),
+        circumstances=("fault", *circumstance.split("+")), symptoms=symptoms, needs_strict_power=strict,
+    )  # fmt: skip
+    return Reduction(source=source, failure=failure, schedule=schedule)
+
+
+def listing(outcomes, reductions):
+    bugs = list_bugs(outcomes, reductions)
+    names = ["+".join(each.site or each.kind for each in bug.main_symptoms) for bug in bugs]
+    doubts = [f"={bugs.index(bug.possibly_same_as) + 1}?" if bug.possibly_same_as else "" for bug in bugs]
+    return " ".join(f"{name}:{len(bug.outcomes)}{doubt}" for name, bug, doubt in zip(names, bugs, doubts, strict=True))
+
+
+LOST = reduced("lost", "isolate", "failover", low=0.8)
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "reductions", "listed"),
+    [
+        (["lost low crash"], [], "lost:1 low:1=1? crash:1"),
+        (["crash stuck"], [], "crash:1 stuck-node:1=1?"),
+        (["lost", "low", "lost"], [], "lost:2 low:1"),
+        (["lost/failover", "lost/none"], [], "lost:1 lost:1"),
+        (["lost/failover low/failover", "low/failover"], [LOST], "lost+low:2"),
+        (["lost/failover", "lost/restart"], [LOST], "lost:1 lost:1=1?"),
+        (["lost/failover", "lost/restart"], [reduced("lost", "kill", "failover+restart")], "lost:2"),
+        (["lost/failover", "low/failover"], [LOST, reduced("crash", "vote", "failover", low=1)], "lost+low:2 crash:0"),
+        (["lost/failover stale/failover"], [LOST], "lost:1 stale:1=1?"),
+        (["lost/failover", "lost/none"], [reduced("lost", "", "no fault")], "lost:2"),
+        (["lost/failover", "lost/restart"], [LOST, reduced("lost", "kill", "restart")], "lost:1 lost:1=1?"),
+        (["lost/failover", "lost/failover"], [LOST, reduced("lost", "pause", "failover")], "lost:2"),
+        (["lost/failover", "stale/failover"], [LOST, reduced("stale", "isolate", "failover")], "lost+stale:2"),
+        (["lost/failover", "stale/failover"], [LOST, reduced("stale", "lag", "failover")], "lost:1 stale:1"),
+        (["lost/failover", "low/failover"], [LOST, reduced("low", "lag", "failover", lost=0.6)], "lost+low:2"),
+        (["lost/failover", "low/failover"], [LOST, reduced("low", "lag", "failover", lost=0.2)], "lost:1 low:1=1?"),
+        (["lost/failover", "stale/failover"], [LOST, reduced("stale", "lag", "failover", lost=1)], "lost:1 stale:1=1?"),
+    ],
+)
+def test_symptoms_are_one_bug_only_if_an_experiment_says_so(outcomes, reductions, listed):
+    assert listing(runs(*outcomes), reductions) == listed
+
+
+def test_bugs_rank_by_harm_then_by_their_trigger_and_strict_power_comes_last():
+    outcomes = runs(
+        "name/power_failure", "stuck/none", "crash", "dead", "a/disk_fault", "b/power_failure", "c", "d/none"
+    )
+    strict = reduced("name", "power", "power failure", strict=True)
+    assert listing(outcomes, [strict]) == "d:1 c:1 b:1 a:1 dead:1 crash:1 stuck-node:1 name:1"
+
+
+def failed_attempt(name, source):
+    return Reduction(source=source, failure=finding(name).failure, trials=3)
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "reductions", "chosen"),
+    [
+        (["crash", "lost"], [], ("lost", 1)),
+        (["stale", "lost", "lost"], [], ("lost", 1)),
+        (["lost/failover", "lost"], [], ("lost", 1)),
+        (["lost", "lost", "crash"], [failed_attempt("lost", 0)], ("crash", 2)),
+        (["lost", "lost"], [failed_attempt("lost", 0)], ("lost", 1)),
+        (["lost"] * 3, [failed_attempt("lost", 0), failed_attempt("lost", 1)], None),
+        (["lost/failover low/failover", "lost/failover"], [LOST], None),
+        (["lost/failover", "lost/restart"], [LOST], ("lost", 1)),
+        (["lost/failover", "low/failover"], [LOST], ("low", 1)),
+        (["lost/failover low/failover"], [reduced("lost", "isolate", "failover", low=0.2)], ("low", 0)),
+        (["lost/failover", "low/failover", "stuck"], [LOST], ("stuck", 2)),
+    ],
+)
+def test_the_worst_failure_without_a_schedule_is_reduced_first(outcomes, reductions, chosen):
+    found = next_to_reduce(list_bugs(runs(*outcomes), reductions), reductions, 2)
+    assert (found and (found.finding.text, found.outcome.number)) == chosen

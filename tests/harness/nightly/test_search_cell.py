@@ -1,0 +1,87 @@
+"""A night lists what its search lists, replays the schedules first the next time, and says what a pattern covered."""
+
+import json
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from raftstorm.harness.exploring.real_search import reduction
+from raftstorm.harness.exploring.real_shrink import candidate, search
+from raftstorm.harness.exploring.search_store import open_search
+from raftstorm.harness.nightly import real_run, session
+from tests.command import command
+from tests.harness.exploring.real_shrink import forgetful
+
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux"),
+    pytest.mark.usefixtures("in_tmp_path"),
+]
+OPTIONS = """
+system = "system.py"
+cluster = "local"
+nodes = 1
+rate = 100
+keys = 1
+concurrency = "2"
+call-timeout = 10
+param = ["bug=true"]
+"""
+SEARCH = f'{OPTIONS}nemesis = ["compact"]\ntime-limit = 3\n'
+
+
+def found():
+    return json.loads(Path("results/nights/latest/night.json").read_text())["found"]
+
+
+def test_a_reduced_bug_has_the_title_and_trigger_of_the_search_and_is_known_to_the_next(monkeypatch, capsys):
+    monkeypatch.setattr(search, "MEASURED_RUNS", 2)
+    monkeypatch.setattr(reduction, "TRIAL_S", 1.0)
+    monkeypatch.setattr(candidate, "GAP_S", 0.4)
+    shutil.copy(forgetful.__file__, "system.py")
+    Path("search.toml").write_text(SEARCH)
+    assert command("explore", "search.toml", "--keep-going", "--runs=1", "--minutes=10", "--name=done", "--json") == 1
+    output = capsys.readouterr().out.splitlines()[-1]
+    [bug], known, run_child = json.loads(output)["bugs"], [], real_run.run_child
+
+    def run_stored_search(arguments, should_abort):
+        """A child process would need minutes, because nothing can shorten its trials."""
+        if arguments[0] != "explore":
+            return run_child(arguments, should_abort)
+        assert "--keep-going" in arguments
+        store = open_search(Path(arguments[2].removeprefix("--resume=")))
+        known.append([each.schedule.recipe for each in store.reductions.read()])
+        if not known[-1]:
+            shutil.copytree("results/explore/done", store.folder, dirs_exist_ok=True, symlinks=True)
+        return real_run.ChildResult(int(not known[-1]), output, "", 0.0)
+
+    monkeypatch.setattr(real_run, "run_child", run_stored_search)
+    monkeypatch.setattr(session, "find_short_schedule", lambda *_: pytest.fail("it was shrunk again"))
+    Path("night.toml").write_text(f'[[cell]]\nname = "search"\nexplore = "1m"\n{SEARCH}')
+    assert command("nightly", "night.toml") == 1
+    [failure], summary = found(), capsys.readouterr().out
+    assert (failure["failure"]["id"], failure["trigger"]) == (bug["id"], bug["trigger"])
+    assert (failure["seen"], failure["of"], failure["patterns"]) == (1, 1, bug["patterns"])
+    assert f"FOUND  {bug['title']}, search" in summary
+    assert "fails in 2 of 2 runs" in failure["story"]
+    assert Path("results/nights/latest", failure["artifact"], "schedule.toml").exists()
+
+    assert command("nightly", "night.toml") == 1
+    assert [each["word"] for each in found()] == ["KNOWN"]
+    assert known == [[], [bug["trigger"]]]
+
+
+@pytest.mark.parametrize(("pattern", "code"), [("set: lost", 0), ("set: lost after a fault", 1)])
+def test_a_loss_without_faults_gets_a_warning_or_fails_the_night(monkeypatch, capsys, pattern, code):
+    monkeypatch.setattr(session, "find_short_schedule", lambda *_: "no time")
+    source = Path(forgetful.__file__).read_text()
+    Path("system.py").write_text(source.replace(".append(element)", ".extend([element] * (element % 5 > 0))"))
+    cell = f'[[cell]]\nname = "calm"\nworkload = "set"\nnemesis = "none"\ntime-limit = 1\nruns = 1\n{OPTIONS}'
+    Path("night.toml").write_text(f'expected = ["{pattern}"]\n{cell}')
+    assert command("nightly", "night.toml") == code
+    summary = capsys.readouterr().out
+    assert (" after no fault (runs/calm-0-" in summary) == (code == 0)
+    assert ("also hides a failure without any fault" in summary) == (code == 0)
+    assert ('to expect it: "set: lost' in summary) == (code == 1)
