@@ -389,8 +389,8 @@ def infer_map(table: Table, given: FieldMap) -> FieldMap:
     ):
         fields.pop("read", None)  # other tools use this name for other things
     _settle_ambiguous_names(table, given, fields, rows=rows)
-    if "offset" in fields and "offset" not in given.fields and "poll" not in deepcopy(mapping).column(table, "f"):
-        del fields["offset"]  # only a log has offsets
+    if "offset" in fields:
+        _settle_log_fields(table, given, mapping)
     for role in {scope.rpartition(":")[2] for scope in given.values} - fields.keys():
         raise BadOption(f"--map translates values of {role}, but no field has that role: add {role}=FIELD.")
     if fields.keys() >= {"start", "end", "duration"}:
@@ -415,6 +415,16 @@ def _settle_ambiguous_names(table: Table, given: FieldMap, fields: dict[str, str
             if others.keys() & {"value", "output"} and spellings(table, name) <= OUTCOMES.keys():
                 fields.clear()
                 fields |= others | {"status": name}
+
+
+def _settle_log_fields(table: Table, given: FieldMap, mapping: FieldMap) -> None:
+    """Only a log has offsets. Without a key, its topic and partition name it."""
+    if "offset" not in given.fields and "poll" not in deepcopy(mapping).column(table, "f"):
+        del mapping.fields["offset"]
+    elif "key" not in mapping.fields:
+        for name in mapping.unused(table.columns):
+            if _letters(name) in ("topic", "partition"):
+                mapping.add("key", name)
 
 
 def _match_outcomes(table: Table, mapping: FieldMap) -> None:

@@ -258,6 +258,9 @@ def _reject_shuffled(records: Sequence[Record]) -> None:
     for record in records:
         if record.time is not None and isinstance(record.process, int | str | None) and record.process != NEMESIS:
             if record.time < latest.get(record.process, 0):
-                why = "this event is earlier than the previous one of its process: pass --order time or --order lines"
+                why = (
+                    "this event is earlier than the previous one of its process: pass --order time if the times are "
+                    "right, or --order lines if the lines are in real-time order"
+                )
                 raise HistoryError(record.line, why)
             latest[record.process] = record.time

@@ -227,7 +227,7 @@ def check_both_orders(history: History, check: Check) -> list[Result]:
         raise HistoryError(
             _first_backward_line(history, history.conflicting_times) or 1,
             f"timestamps go backwards here, and the history is {by_lines} in line order but {by_time} in time order: "
-            "pass --order time if all clients shared one clock, or --order lines",
+            "pass --order time if all clients shared one clock, or --order lines if the lines are in real-time order",
         )
     return results
 

@@ -181,6 +181,14 @@ def test_other_layouts_of_rows():
     assert outcome(table(*ALL, row(0)), map="ignore=client").startswith("valid")  # it may be another consumer
 
 
+def test_topic_and_partition_are_the_key():
+    rows = [f"{f},a,{part},0,m{part}" for f in ("send", "poll") for part in (0, 1)]
+    text = "op,topic,partition,offset,value,start,end\n" + "".join(
+        f"{row},{2 * at},{2 * at + 1}\n" for at, row in enumerate(rows)
+    )
+    assert outcome(text).startswith("valid")
+
+
 def events(*steps):
     sent = [({"f": "send", "input": f"m{at}"}, {"f": "send", "output": at}) for at in range(3)]
     pairs = [*sent, *(({"f": "poll"} | request, {"f": "poll"} | response) for request, response in steps)]

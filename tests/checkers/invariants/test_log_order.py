@@ -35,11 +35,21 @@ def read(process: int, *messages: int) -> Any:
         ([lost(0, "send", 1), send(1, 2), send(2, 1), read(1, 1, 2)], "valid", []),  # the first send took effect
         ([send(0, 1), send(0, 2), send(0, 1), read(1, 2, 1)], "invalid", ["reordered"]),
         ([send(0, 1)], "unknown", []),
+        ([send(0, 1), lost(1, "read")], "unknown", []),
+        ([send(0, 1), read(1, 7, 1)], "valid", []),  # another checker reports 7
+        ([send(0, 1), send(0, 2), lost(2, "send", 3), read(1, 2, 3, 1)], "invalid", ["reordered"]),
+        ([lost(2, "send", 3), send(0, 1), send(0, 2), read(1, 2, 1, 3)], "invalid", ["reordered"]),
     ],
 )
 def test_examples(steps: Any, verdict: str, found: list[str]) -> None:
     result = check(LogOrder(), history(*steps))
     assert (result.verdict, kinds(result)) == (verdict, found)
+
+
+def test_a_reordering_cites_the_acknowledged_attempt_and_the_first_one() -> None:
+    steps = [lost(3, "send", 1), send(0, 1), send(0, 1), lost(4, "send", 2), send(0, 2), read(1, 2, 1)]
+    [anomaly] = check(LogOrder(), history(*steps)).anomalies
+    assert anomaly.operations == [2, 6, 10]
 
 
 def test_anomaly_text() -> None:

@@ -77,6 +77,12 @@ def redelivers_for_ever(node, seconds, found):
     return 1 if len(found) < seconds else None
 
 
+def is_late_to_answer(node, seconds, found):
+    """An empty queue is no progress."""
+    if seconds < 5 or node == "n1":
+        raise Definite("down")
+
+
 NEVER = 1000
 
 
@@ -97,6 +103,8 @@ NEVER = 1000
         (available(at=(0, NEVER), through="n1", others=Definite("down")), False, {1}, TIMEOUT_S),
         (available(at=(5, NEVER), through="n1", others=Definite("down")), True, {1}, 5 + 2 * TIMEOUT_S),
         (available(at=(0, NEVER), through="n1", others=Definite(NOT_LEADER)), True, {1}, TIMEOUT_S),
+        (available(at=(NEVER, NEVER), through="n1", others=Definite("down")), True, set(), 2 * TIMEOUT_S),
+        (is_late_to_answer, True, set(), 2 * TIMEOUT_S),
         (redelivers_for_ever, True, {1}, 2 * TIMEOUT_S),
     ],
 )
