@@ -100,10 +100,6 @@ class Scene:
         delay_s = min(max(LATENCY_S[0], self.timing.failover_s / FAILOVER_IN_LATENCIES), LATENCY_S[1])
         return exact("packets", links=[*map(list, permutations(self.replicas, 2))], delay_s=round(delay_s, 3))
 
-    def with_latency(self, episode: Episode) -> Episode:
-        """The latency ends with each episode, which then stands alone and is followed by a cluster without faults."""
-        return episode._replace(latency=self.latency) if self.background.has_latency else episode
-
     def allows(self, episode: Episode) -> bool:
         return self.space.allows(episode, self.replicas) and self.avoided.isdisjoint(labels_of(episode))
 

@@ -108,7 +108,7 @@ class Planner:
             family = min(usable, key=self._charged_s)
             entries = self._families[family]
             for choices in sorted(entries, key=lambda each: self._rank(entries[each], each)):
-                episode = scene.with_latency(entries[choices].episode(scene))
+                episode = entries[choices].episode(scene)
                 # A family whose episodes are too long to be played would otherwise always have had the least time.
                 fits = bool(compile_episodes([episode], scene.timing.ready, limit_s).faults)
                 if fits and scene.allows(episode):

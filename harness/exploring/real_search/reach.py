@@ -214,7 +214,8 @@ def _played(script: Script, planned: Sequence[Episode], faults: Sequence[Fault],
     for number, scripted in enumerate(script.faults, start=1):
         if scripted.episode:
             episodes.append((scripted.episode, []))
-        episodes[-1][1].append(f"f{number}")
+        if episodes:  # a fault before the first is their background
+            episodes[-1][1].append(f"f{number}")
     by_name = {episode.name: episode for episode in planned}
     starts_ns = [requested_ns[ids[0]] for _, ids in episodes if ids[0] in requested_ns]
     for (name, ids), (begin_ns, end_ns) in zip(episodes, pairwise([*starts_ns, main.end]), strict=False):

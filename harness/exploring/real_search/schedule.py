@@ -51,40 +51,36 @@ Steps = Sequence[Fault | Heal | Load | Condition | float]
 
 class Episode(NamedTuple):
     family: str
-    bare_name: str
+    name: str
     steps: Steps
     choices: tuple[str, ...] = ()
     """Identifies the entry of the tables that it comes from."""
     aim: tuple[str, str] | None = None
     """For a strike at a moment, this describes its action there, and then any action there."""
-    latency: Fault | None = None
-    """A fault that slows the links for as long as the steps last."""
-
-    @property
-    def name(self) -> str:
-        return f"{self.bare_name}, on slow links" if self.latency else self.bare_name
-
-    @property
-    def own_faults(self) -> list[Fault]:
-        return [step for step in self.steps if isinstance(step, Fault)]
 
     @property
     def faults(self) -> list[Fault]:
-        return [*filter(None, [self.latency]), *self.own_faults]
+        return [step for step in self.steps if isinstance(step, Fault)]
 
 
-def compile_episodes(episodes: Iterable[Episode], ready: Condition, limit_s: float) -> Script:
-    """Returns a schedule in which each episode waits for `ready`. Those that cannot end by `limit_s` are left out."""
+def compile_episodes(
+    episodes: Iterable[Episode], ready: Condition, limit_s: float, throughout: Fault | None = None
+) -> Script:
+    """Returns a schedule in which each episode waits for `ready`. Those that cannot end by `limit_s` are left out.
+
+    The fault `throughout` is active during all of them."""
     faults: list[ScriptedFault] = []
     loads: list[TimedCommand] = []
     clock_s = START_S
     for episode in episodes:
-        steps = [ready, *filter(None, [episode.latency]), *episode.steps]
-        (first, *others), own_loads, end_s = _compile(steps, clock_s)
+        (first, *others), own_loads, end_s = _compile([ready, *episode.steps], clock_s)
         if max([*(fault.until_s for fault in (first, *others)), *(load.at_s for load in own_loads)]) <= limit_s:
             faults += [replace(first, episode=episode.name), *others]
             loads += own_loads
             clock_s = end_s
+    if throughout is not None and faults:
+        entry = ScriptedFault(0.0, min(round(clock_s, 3), limit_s), throughout.kind, exact=throughout.details)
+        faults.insert(0, replace(entry, begin_when=Condition(), end_when=BRIEFLY))
     return Script(tuple(faults), timed_commands=tuple(loads))
 
 

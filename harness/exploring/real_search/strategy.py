@@ -180,7 +180,8 @@ class RealStrategy:
         else:
             episodes, limit_s = self._plan(planner, timing, is_short=is_early)
             choices |= self._unless_given({"time-limit": limit_s})
-        script = compile_episodes(episodes, scene.timing.ready, limit_s)
+        latency = scene.latency if scene.background.has_latency else None
+        script = compile_episodes(episodes, scene.timing.ready, limit_s, latency)
         script = script.with_power_semantics(strict=(number + 1) % STRICT_POWER_EVERY == 0)
         choices |= self._workloads_and_shapes(episodes, scene) | {"nemesis": list(script.kinds or self._space.kinds)}
         experiment = msgspec.structs.replace(self._space.plan.experiment, seed=seed)

@@ -214,7 +214,7 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
     symptoms = {position: msgspec.structs.replace(each, system="") for position, each in signatures({}, stored).items()}
     is_undecided = bool(unknown_reasons(results)) and not shortfalls(results)
     episodes = accumulate(bool(fault.episode) for fault in trial.script.faults)
-    episode_of = {f"f{number}": count - 1 for number, count in enumerate(episodes, start=1)}
+    episode_of = {f"f{number}": count - 1 for number, count in enumerate(episodes, start=1) if count}
     findings = []
     for finding in findings_in(verdict):
         positions = [position for position, symptom in symptoms.items() if symptom == finding.failure]

@@ -91,8 +91,10 @@ class Schedule:
     @property
     def recipe(self) -> str:
         """Says what the schedule does, as in "isolate the leader, 40 times"."""
-        counts = Counter(episode.kind for episode in split_episodes(self.script))
-        parts = (f"{kind}, {'once' if count == 1 else f'{count} times'}" for kind, count in counts.items())
+        episodes = split_episodes(self.script)
+        counts = Counter(episode.kind for episode in episodes if not episode.is_background)
+        parts = [f"{kind}, {'once' if count == 1 else f'{count} times'}" for kind, count in counts.items()]
+        parts += [episode.kind for episode in episodes if episode.is_background]
         restart = ["a restart of all nodes at the end"] if self.final_restart else []
         return "; ".join([*parts, *restart]) or "no fault"
 

@@ -55,20 +55,24 @@ class EpisodeShrinker(RealShrinker):
         episodes, suspects = self.recording.episodes, self.recording.suspect_episodes()
         likeliest: dict[str, int] = {}
         for position in suspects:
-            likeliest.setdefault(episodes[position].kind, position)
+            if not episodes[position].is_background:
+                likeliest.setdefault(episodes[position].kind, position)
+        background = [position for position, episode in enumerate(episodes) if episode.is_background]
         first, *others = likeliest.values()
         whole = whole_run(self.recording)
         other_workloads = frozenset(each for each in self.recording.settings if each.key == "workload")
         for attempt in range(GUESS_ROUNDS):
             seconds = self.trial_s * 2**attempt
-            alone = self._filling([first], seconds)
+            alone = self._filling([first, *background], seconds)
             # Other workloads take requests from the one that shows the failure, and long episodes take time.
-            focused = replace(self._filling([self._quickest_like(first)], seconds), removed=other_workloads)
+            focused = replace(
+                self._filling([self._quickest_like(first), *background], seconds), removed=other_workloads
+            )
             yield from dict.fromkeys([focused, alone])
             if self.recording.pinned_episode(first) != episodes[first]:
                 yield replace(alone, pinned=True)
             for positions in dict.fromkeys([(first, *others[:1]), (first, *others[:3])]):
-                yield self._filling(positions, seconds)
+                yield self._filling([*positions, *background], seconds)
             yield whole
 
     def _quickest_like(self, position: int) -> int:
@@ -81,9 +85,9 @@ class EpisodeShrinker(RealShrinker):
     def _filling(self, positions: Iterable[int], seconds: float) -> Candidate:
         """Repeats some episodes, in their recorded order, for about this long."""
         candidate = replace(whole_run(self.recording), episodes=tuple(sorted(positions)))
-        least = ceil(MIN_REPEATS / len(candidate.episodes))
-        chosen = [self.recording.episodes[position] for position in candidate.episodes]
-        once_s = sum(episode.took_s for episode in chosen if not episode.is_background) or seconds
+        chosen = (self.recording.episodes[position] for position in candidate.episodes)
+        lengths_s = [episode.took_s for episode in chosen if not episode.is_background] or [seconds]
+        least, once_s = ceil(MIN_REPEATS / len(lengths_s)), sum(lengths_s)
         return replace(candidate, repeats=max(least, round(seconds / once_s)))
 
     def _remove_kinds(self) -> None:

@@ -44,7 +44,9 @@ def split_episodes(script: Script) -> list[Episode]:
     backgrounds = []
     for number, scripted in enumerate(ordered, start=1):
         fault = replace(scripted, note=f"f{number}")
-        if not is_labelled and sum(each.until_s < fault.until_s for each in ordered[number:]) > MAX_OVERLAPPED:
+        outlasted = sum(each.until_s <= fault.until_s for each in ordered[number:])
+        precedes_all_labels = is_labelled and not groups and not fault.episode and outlasted == len(ordered[number:])
+        if precedes_all_labels or (not is_labelled and outlasted > MAX_OVERLAPPED):
             backgrounds.append(Episode(f"{_describe(fault)} throughout", (fault,), 0.0, is_background=True))
         elif groups and not fault.episode and (is_labelled or fault.at_s < _end_s(groups[-1])):
             groups[-1].append(fault)
@@ -84,6 +86,8 @@ def _describe(fault: ScriptedFault) -> str:
     details = fault.exact or {}
     if STEPS in details:
         return ", ".join(dict.fromkeys(f"{step.get('do')} on {step.get('on')}" for step in details[STEPS]))
+    if details.keys() == {"links", "delay_s"}:
+        return "slow links"
     targets = details.get("nodes") or details.get("groups") or details.get("links") or []
     separator = "->" if "links" in details else "+"
     names = [separator.join(map(str, each)) if isinstance(each, list) else str(each) for each in targets]

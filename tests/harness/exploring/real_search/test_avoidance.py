@@ -13,7 +13,7 @@ def at(point, action, **keys):
 
 
 def row(name, *faults):
-    return Episode("", name, faults, latency=exact("packets", links=[["leader", "n2"]]))
+    return Episode("", name, faults)
 
 
 @pytest.mark.parametrize(

@@ -196,8 +196,8 @@ def test_the_first_runs_are_saturated_and_later_ones_vary_the_load_the_latency_a
         rates = {each.command.per_second for each in trial.script.timed_commands}
         assert (trial.choices["rate"] < 20) == ("trickle" in trial.background)
         assert 0 not in rates or "idle" in trial.background
-        firsts = [fault for fault in trial.script.faults if fault.episode]
-        assert all("delay_s" in (fault.exact or {}) for fault in firsts) == ("latency" in trial.background)
+        backgrounds = [each.kind for each in split_episodes(trial.script) if each.is_background]
+        assert backgrounds == ["slow links throughout"] * ("latency" in trial.background)
     assert any(Load(0) in [each.command for each in trial.script.timed_commands] for trial in trials)
     assert 0 < sum(trial.script.has_strict_power for trial in trials) < len(trials) / 5
 
@@ -208,7 +208,7 @@ def test_a_given_rate_stays_as_it_is():
 
 def test_the_shrinker_keeps_each_change_of_the_load_with_its_episode():
     for trial in filter(lambda trial: trial.script.timed_commands, long_search()[0]):
-        for episode in split_episodes(trial.script):
+        for episode in (each for each in split_episodes(trial.script) if not each.is_background):
             planned = next(each for each in trial.episodes if each.name == episode.kind)
             twice = replace(trial, script=play([episode] * 2)[0])
             loads = [step for step in planned.steps if isinstance(step, Load)]
