@@ -15,6 +15,7 @@ from raftstorm.checkers.invariants import TotalQueue
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.invariants.histories import (
     Call,
+    Completion,
     call,
     check,
     completed,
@@ -141,6 +142,63 @@ def test_a_lost_element_that_was_delivered(count: int, text: str) -> None:
     (anomaly,) = check(TotalQueue(at_least_once=True), history(put(0, 1), *deliveries, drain(9))).anomalies
     assert f"It was delivered {text}" in anomaly.text
     assert anomaly.operations == [0, 2 * count, 2 * count + 2]
+
+
+def unacknowledged(process: int, element: Any) -> Any:
+    return [call(process, "dequeue"), Completion(process, EventType.INFO, element)]
+
+
+def through(node: str, f: str, response: Any = None, error: str | None = None) -> Any:
+    outcome = EventType.FAIL if error else EventType.OK
+    return [call(5, f), Completion(5, outcome, response, {"node": node, "error": error})]
+
+
+PUT_THROUGH_N1 = [call(0, "enqueue", 1), ok(0, node="n1")]
+
+
+@pytest.mark.parametrize(
+    ("steps", "verdict"),
+    [
+        ([through("n1", "drain", [])], "invalid"),
+        ([through("n2", "drain", [])], "unknown"),
+        ([through("n1", "dequeue"), through("n2", "drain", [])], "invalid"),
+        ([through("n1", "dequeue", error="not-leader"), through("n2", "drain", [])], "invalid"),
+        ([through("n1", "dequeue", error="down"), through("n2", "drain", [])], "unknown"),
+        ([[call(0, "enqueue", 2), ok(0, node="n1")], through("n2", "drain", [2])], "invalid"),
+        ([through("n3", "dequeue", error="down"), through("n1", "drain", [])], "invalid"),  # n3 never served
+    ],
+)
+def test_an_empty_drain_needs_every_node(steps: Any, verdict: str) -> None:
+    assert check(TotalQueue(at_least_once=True), history(PUT_THROUGH_N1, *steps)).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("steps", "verdict", "counts", "warnings"),
+    [
+        ([put(0, 1), unacknowledged(1, 1), drain(2)], "valid", {"unacknowledged": 1, "dequeued": 1, "excused": 0}, 1),
+        ([put(0, 1), unacknowledged(1, 1), drain(2, 1)], "valid", {"unacknowledged": 0, "dequeued": 1}, 0),
+        ([put(0, 1), put(0, 2), unacknowledged(1, 1), drain(2)], "invalid", {"findings": {"lost": 1}}, 1),
+        ([unacknowledged(1, 7)], "invalid", {"findings": {"unexpected": 1}}, 0),
+        ([completed(1, "abandon-delivery", response=7)], "invalid", {"findings": {"unexpected": 1}}, 0),
+        ([completed(1, "abandon-delivery", response=7), take(1, 7)], "invalid", {"findings": {"unexpected": 1}}, 0),
+        ([put(0, 1), completed(1, "abandon-delivery"), drain(2, 1)], "valid", {"enqueued": 1, "recovered": 0}, 0),
+        ([lost(0, "enqueue", 1), take(1, 1)], "valid", {"enqueued": 0, "recovered": 1}, 0),
+        ([put(0, 1), lost(1, "dequeue"), drain(2)], "valid", {"excused": 1, "excused_by_drains": 0}, 1),
+        ([put(0, 1), lost(1, "drain"), drain(2)], "unknown", {"excused": 1, "excused_by_drains": 1}, 0),
+        ([completed(0, "enqueue", 1, key=key) for key in "xy"], "unknown", {"undecided_key": "x", "unsettled": 2}, 0),
+        ([put(0, 1), take(1, 1), completed(0, "enqueue", 1, key="y")], "unknown", {"undecided_key": "y"}, 0),
+    ],
+)
+def test_counts(steps: Any, verdict: str, counts: dict[str, Any], warnings: int) -> None:
+    result = check(TotalQueue(at_least_once=True), history(*steps))
+    assert (result.verdict, len(result.details.get("warnings", ()))) == (verdict, warnings)
+    assert {name: result.details[name] for name in counts} == counts
+
+
+def test_an_extra_dequeue_cites_its_enqueues() -> None:
+    unexpected, duplicated = check(TotalQueue(), history(take(1, 7), put(0, 1), take(1, 1), take(2, 1))).anomalies
+    assert (unexpected.operations, duplicated.operations) == ([0], [2, 4, 6])
+    assert "never enqueued" in unexpected.text
 
 
 class Bag:
