@@ -394,3 +394,12 @@ def test_a_removed_file_is_freed_when_its_handle_is_released(disk):
 def test_an_asynchronous_direct_write_syncs_itself(disk):
     disk.write(b"new", flags=os.O_DIRECT | os.O_DSYNC)
     assert disk.stored == b"new"
+
+
+def test_a_listing_does_not_shift_until_it_is_rewound(disk):
+    disk.create(b"last")
+    handle = disk.open(ROOT)
+    assert b"log" in disk.call("readdir", ROOT, handle, 2, 4096).result
+    disk.call("unlink", ROOT, b"log")
+    assert b"last" in disk.call("readdir", ROOT, handle, 3, 4096).result
+    assert b"log" not in disk.call("readdir", ROOT, handle, 0, 4096).result
