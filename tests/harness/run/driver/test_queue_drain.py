@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from raftstorm.checkers.events import NOT_LEADER
+from raftstorm.checkers.events import NOT_LEADER, Event, EventType
 from raftstorm.checkers.history import decode
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.system import Definite, Indefinite, Response, Traits
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.driver.interpreter import Interpreter
-from raftstorm.harness.run.driver.queue_drain import QueueDrain
+from raftstorm.harness.run.driver.queue_drain import QueueDrain, UntilEmpty
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -51,7 +51,7 @@ class Drain:
         if invocation.value == "fails":
             raise Definite("rejected")
         if invocation.f == "drain":
-            return Response(value=[1, 2])
+            return Response(value=invocation.value or [1, 2])
         if invocation.f != "dequeue":
             return Response()
         element = self._respond(invocation.node, self.world.now() / 1e9, self.found)
@@ -149,3 +149,13 @@ def test_consumers_that_may_hold_messages_are_replaced(at_least_once):
 def test_a_workload_may_drain_by_itself():
     drain = Drain(available(), in_steps=False)
     assert (drain.dequeues, drain.seconds) == ([], 0)
+
+
+def test_a_drain_that_returns_no_list_removes_nothing():
+    assert Drain(available(), before=[("drain", 7)]).found == [1, 2]
+
+
+def test_the_responses_of_other_processes_are_ignored():
+    dequeues = UntilEmpty((), {0: Invocation(f="dequeue", key="queue0")})
+    other = Event(index=0, time=0, process=1, type=EventType.OK, f="dequeue", value=1)
+    assert dequeues.update(None, other) == dequeues
