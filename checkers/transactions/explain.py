@@ -42,13 +42,14 @@ def explain(cycle: Cycle, table: Table, explain_edge: EdgeExplainer) -> Anomaly:
     edges = [_edge(names, *edge, reason) for edge, reason in zip(ends, reasons, strict=True)]
     keys = {reason.key for reason in reasons} - {None}
     cycle_length = len(set(cycle.txns))
-    reasoning = "; ".join(edge["text"] for edge in edges)
+    brief = "; ".join(edge["text"] for edge in edges) + ": T1 would come before itself"
     return Anomaly(
         kind=classify(cycle),
-        text=f"{reasoning}: T1 would come before itself. {fmt.legend(operations)}",
+        text=f"{brief}. {fmt.legend(operations)}",
         operations=sorted(operation.invoked for operation in operations),
         key=keys.pop() if len(keys) == 1 else None,
         details={
+            "brief": brief,
             "nodes": nodes(operations)[:cycle_length],
             "edges": edges,
             "shown_by": nodes(operations)[cycle_length:],

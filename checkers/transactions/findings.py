@@ -39,7 +39,7 @@ def build_anomaly(table: Table, kind: str, txns: Iterable[int], text: str, key: 
         text=f"{text}. {fmt.legend(operations)}",
         operations=sorted(operation.invoked for operation in operations),
         key=None if key is None else fmt.name(key),
-        details={"nodes": nodes(operations)},
+        details={"brief": text, "nodes": nodes(operations)},
     )
 
 

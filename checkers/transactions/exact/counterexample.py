@@ -49,7 +49,7 @@ class Counterexample:
             text=f"{text}. {fmt.legend(operations[:MAX_LISTED])}{more}",
             operations=sorted(operation.invoked for operation in operations),
             key=self._key(keys.pop()) if len(keys) == 1 else None,
-            details=details,
+            details={"brief": text, **details},
         )
 
     def _kind(self, proof: Sequence[Edge]) -> str:

@@ -314,7 +314,8 @@ def simulation_result(simulation: Mapping[str, Any]) -> Result:
         Anomaly(
             kind=finding["kind"],
             text=violation_text(finding),
-            details={"rule": finding["rule"], **finding["details"]} if finding["rule"] else {},
+            details={"at_ns": finding["time"]}
+            | ({"rule": finding["rule"], **finding["details"]} if finding["rule"] else {}),
         )
         for finding in simulation["findings"]
     ]

@@ -258,13 +258,13 @@ def _describe_crash(fault: Fault) -> str:
 
 def _isolated_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a read on a node that has been cut off since the write that it missed, or was until just before."""
-    node, (begin, end) = miss.reader.node or "", miss.reader.span_ns
+    node, end = miss.reader.node or "", miss.reader.done_ns
     leaders = [each.node for each in last_leaders(miss.written, evidence)][-1:]
     if node == miss.write.node or any(
         are_connected(one, node, miss.written, evidence) for one in leaders if one != node
     ):
         return None
-    cut = evidence.isolation_at(node, end) or evidence.isolation_at(node, begin)
+    cut = evidence.isolation_at(node, end)
     if cut is not None and cut.since <= miss.written + REPLICATION_NS:
         return _behind(ISOLATED_NODE, _isolation_claim(node, cut, end, evidence), miss, evidence)
     cut = evidence.isolation_at(node, miss.written)

@@ -21,7 +21,7 @@ CANNOT_RESTART: Final = "cannot-restart"
 PROBING: Final = "probing"
 """The phase of the simulator's final checks."""
 ROUNDING_NS: Final = 1_000_000
-"""The simulator's findings state their time to the millisecond."""
+"""Earlier releases stored the time of a finding to the millisecond."""
 INDEX_CHECKERS: Final = ("sequential-by-index", "linearizable-by-index", "stale-by-index")
 _INDEX_KINDS: Final = ("index-behind", "index-went-back", "shared-index", "impossible-index")
 PROPERTIES: Final = {
@@ -89,7 +89,9 @@ def first_words(text: str) -> str:
 
 
 def stated_time(anomaly: StoredAnomaly) -> int | None:
-    """The simulator's findings have always stored their time only as the start of their text."""
+    """Returns the time of a simulator's finding. Earlier releases stored it only as the start of the text."""
+    if (time := whole(anomaly.details.get("at_ns"))) is not None:
+        return time
     timestamp = _AT.match(anomaly.text)
     return None if timestamp is None else round(float(timestamp[1]) * 1e9)
 

@@ -14,6 +14,7 @@ from raftstorm.results.analysis.cause.disruptions import (
     LOCAL_READS,
     NEAR_NS,
     REPLICATION_NS,
+    served_elsewhere,
     servers_of,
 )
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -42,6 +43,10 @@ def wrong_result(
     wrong = disappearance(miss, evidence)[1] if miss else max(operations, key=lambda operation: operation.done_ns)
     if not (servers := servers_of(wrong, evidence)):
         return [], Suspects({})
+    what = plain(wrong.f, 40) + ("" if wrong.key is None else f" of {plain(wrong.key, 200)}")
+    if served_elsewhere(wrong, evidence):
+        text = f"An unknown node served the {what} at {format_time(wrong.done_ns)}, while {wrong.node} was stopped"
+        return [replace(operation_claim(text, wrong), node=None)], Suspects({})
     election = recent_election(wrong.done_ns, evidence)
     is_forwarded = wrong.invoke.read not in LOCAL_READS and not evidence.isolation_at(servers[0], wrong.done_ns)
     if election and election.node and election.log_line and is_forwarded:  # polls may still show its predecessor
@@ -55,7 +60,6 @@ def wrong_result(
         node: (min(first_ns, (last or on_key[0]).invoke.time) - NEAR_NS, wrong.done_ns)
         for node, last in previous.items()
     }
-    what = plain(wrong.f, 40) + ("" if wrong.key is None else f" of {plain(wrong.key, 200)}")
     under = f", under the leader {servers[1]}," if len(servers) > 1 else ""
     claims = [operation_claim(f"{wrong.node}{under} served the {what} at {format_time(wrong.done_ns)}", wrong)]
     if election and election.node in servers:

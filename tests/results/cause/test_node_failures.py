@@ -211,3 +211,62 @@ def test_an_outage_is_traced_to_the_last_restart_since_the_node_served(details, 
     events = [read(1000), read(1500, "n3"), read(2000, "n2"), fault("kill", 3000, 3500, targets=["n1"])]
     events += [fault("pause", 4000, 4500, "f2", targets=["n1"]), fault("kill", 5000, 5500, "f3", targets=["n2"])]
     assert explained("stuck-node", events, "recovery", time=6000 * MS, **details).cause_text == text
+
+
+def logged_at(*lines):
+    return "\n".join(f"2023-11-14T22:13:{20 + time / 1000:06.3f}Z {text}" for time, text in ((0, "started"), *lines))
+
+
+def crash_story(events, lines, error="ERROR cannot load snapshots", lives=((0, 3000, 137), (8000, 9000, 1))):
+    """Returns the headline of the last exit of n1, which has logged these lines at these times."""
+    exits = [
+        ServerExit(node="n1", code=code, started=start * MS, earliest=end * MS, time=end * MS, log=[error])
+        for start, end, code in lives
+    ]
+    evidence = story(events)
+    run = {**evidence.run, "exits": msgspec.to_builtins(exits), "wall_base_ns": 1_700_000_000 * 10**9}
+    evidence = replace(evidence, run=run, logs={"n1": logged_at(*lines)})
+    return headlines(with_causes(verdict_object([check_exits(exits[-1:], [])], History([]), ()), evidence))[0]
+
+
+def power(at, *paths, names=(), number=1):
+    files = [{"path": path, "lost_bytes": 5} for path in paths]
+    events = fault("power", at, at + 100, f"f{number}", targets=["n1"])
+    return with_evidence(events, files=files, names=[*names], names_kept_by_ext4=[*names])
+
+
+@pytest.mark.parametrize(
+    ("events", "lines", "words", "has_caveat"),
+    [
+        ([power(3000, "d/7-1/a", "d/snapshots/b")], [(8500, "WARN bad id=7-1")], "d/7-1/a lost", False),
+        ([power(3000, "d/7-1/a")], [(8400, "WARN busy"), (8500, "WARN bad id=7-1")], "then logged: bad id=7-1", False),
+        ([power(3000, "d/7-1/a", names=["creating d/x"])], [(8500, "WARN bad id=7-1")], "d/7-1/a lost", False),
+        ([power(3000, "d/7-1/a")], [(8500, "INFO id=7-1")], "n1 lost power", False),
+        ([power(3000, "d/snapshots/b", names=["creating d/x"])], [], "d/snapshots/b lost", True),
+        ([power(3000, names=["removing d/snapshots/a", "creating d/snapshots/b"])], [], "creating d/snapshots/b", True),
+        ([power(3000, names=["creating d/x"]), power(5000, number=2)], [], "At 5.0 s, n1 lost power", False),
+        ([power(300, "d/snapshots/b", "d/7-1/a")], [(8500, "WARN bad id=7-1")], "n1 last responded", False),
+        ([power(3000), fault("pause", 8500, 8600, "f2", targets=["n1"])], [], "At 3.0 s, n1 lost power", False),
+        ([fault("pause", 8500, 8600, targets=["n1"])], [], "At 8.5 s, n1 was paused", False),
+        ([power(2990)], [], "n1 lost power. n1 responded until then, and failed at 9.0 s", False),
+    ],
+)
+def test_what_a_crash_is_traced_to(events, lines, words, has_caveat):
+    found = crash_story([read(2990), *events], lines)
+    assert words in found.cause_text
+    assert ("bytes" in found.cause_text) == (("d/" in words and "lost" in words) or "logged" in words)
+    assert bool(found.caveats) == has_caveat
+
+
+@pytest.mark.parametrize(
+    ("lines", "count"),
+    [([(8900, "ERROR no log")], 2), ([(9900, "ERROR no log")], 3), ([(9900, "INFO starting")], 2)],
+)
+def test_a_start_that_only_the_log_shows_is_counted(lines, count):
+    found = crash_story([read(500)], lines, "ERROR no log", [(0, 1000, 137), (5000, 6000, 1), (8000, 9000, 1)])
+    assert found.events[-1].text == f"failed to start, the first of at least {count} times"
+
+
+def test_kills_are_no_crash_loop():
+    found = crash_story([read(500)], [], "bye", [(0, 1000, 137), (5000, 6000, 137)])
+    assert (found.title, found.events[-1].as_event()) == ("n1 crashed", "6.00 s n1 crashed")
