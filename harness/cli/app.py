@@ -118,10 +118,11 @@ def cli() -> None:
     """Inject faults into a cluster and check that it keeps its guarantees.
 
     \b
-    raftstorm run                         five nodes, 30 s of faults, a verdict
-    raftstorm run --bug ack-before-sync   the same with a deliberate bug
-    raftstorm replay latest               reproduce the last run
-    raftstorm check FILE --model NAME     check a Jepsen or Porcupine history
+    raftstorm run                                 test the bundled server for 30 s
+    raftstorm init --compose docker-compose.yml   write a client for your own system
+    raftstorm explore raftstorm.toml              search that system for bugs
+    raftstorm replay latest                       reproduce the last run
+    raftstorm check FILE --model NAME             check a Jepsen or Porcupine history
 
     Exit codes: 0 valid, 1 invalid, 2 unknown, 3 could not run.
     """

@@ -49,9 +49,13 @@ NOT_OFFERED: Final = frozenset(
     {*OWN_OPTIONS, "schedule", "keep", "steered", "unattended", "opens", "fork", "focus", "simulator-version"}
 )
 VARIES: Final = "varies between runs"
+USUAL_OPTIONS: Final = (
+    *("compose", "system", "minutes", "keep-going", "expected", "param"),
+    *("workload", "nemesis", "jobs", "seed", "resume", "json"),
+)
 
 
-@click.command(cls=RunCommand)
+@click.command(cls=RunCommand, usual=USUAL_OPTIONS)
 @click.argument("experiment", metavar="[EXPERIMENT.toml]", required=False)
 @click.option(
     "--minutes", type=MINUTES, help="Time limit, in minutes or as in 30s.  [default: 10, unless --runs is given]"
@@ -78,7 +82,7 @@ VARIES: Final = "varies between runs"
         **dict.fromkeys(("load-shape", "sync-delay"), "none; varies on real nodes"),
         "call-timeout": "3s; measured on real nodes",
         "judge-time-limit": "300s; 10s on real nodes",
-        "longest-recovery": "none; on real nodes, 90% of the time allowed for start-up",
+        "longest-recovery": "none; on real nodes, the time allowed for start-up",
         "nemesis-interval": "as for `run`; on real nodes, no pause between episodes",
         "workload": "all",
         "nemesis": "all",
@@ -101,11 +105,11 @@ def explore(
 ) -> None:
     """Search for failures in many short runs, each with other workloads, faults and settings.
 
-    With a file, --system, --compose, --server or a real --cluster, it searches real nodes, and otherwise the
-    simulator. It chooses from the given workloads and faults, and keeps every other option that you give. Only the
-    run that measures a failover sets its own time limit.
+    \b
+    raftstorm explore --compose docker-compose.yml --system system.py --keep-going
 
-    Failing runs are stored in results/explore/NAME/runs. Use --resume to continue an interrupted search.
+    Without a file, --system, --compose, --server or a real --cluster, it searches the simulator. It chooses from the
+    given workloads and faults, and keeps every other option that you give. Results are in results/explore/NAME.
 
     Exit codes: 0 no failure, 1 a failure was found, 2 inconclusive (nearly all runs were unknown, or a harness error
     occurred), 3 could not run, 130 interrupted before anything failed.

@@ -36,15 +36,19 @@ _SHOWN_DEFAULTS: Final = {
 
 REOPEN_OPTIONS: Final = {"results", "name", "unattended", "node-command", "node-source", "system"}
 """The only options allowed with a stored run, which supplies all others."""
+USUAL_OPTIONS: Final = ("compose", "system", "param", "workload", "nemesis", "rate", "cluster", "nodes", "name", "join")
 
 
-@click.command(cls=RunCommand)
+@click.command(cls=RunCommand, usual=USUAL_OPTIONS)
 @click.argument("experiment", metavar="[EXPERIMENT.toml | RUN]", required=False)
 @click.option("--join", metavar="NAME", help="Connect to the run in progress with this name.")
 @run_options(OPTIONS.keys() - {"runs", "steered", "keep"}, _SHOWN_DEFAULTS)
 @debug_option
 def live(experiment: str | None, join: str | None, debug: bool, **given: Any) -> None:
     """Start a cluster, inject faults interactively, and check the history.
+
+    \b
+    raftstorm live --compose docker-compose.yml --system system.py
 
     Accepts the options of `raftstorm run`, but injects no faults of its own unless --nemesis is given. With --cluster
     sim you can step and rewind time, and a stored simulated RUN opens just before its first anomaly. Without a

@@ -16,7 +16,7 @@ from typing import Any, Final
 import click
 
 from raftstorm.harness import plugins
-from raftstorm.harness.cli.options import debug_option
+from raftstorm.harness.cli.options import HELP_ALL, debug_option
 from raftstorm.harness.errors import CannotRun
 
 SHARED = "share/doc/raftstorm"
@@ -95,6 +95,7 @@ def _show(text: str) -> None:
 def with_help(page: str, cli: click.Command) -> str:
     """Appends a section with the help of each command."""
     root = click.Context(cli, info_name="raftstorm", terminal_width=90, **cli.context_settings)
+    root.meta[HELP_ALL] = True
     return "\n".join([page, *_help_sections(root)])
 
 

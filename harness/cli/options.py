@@ -12,6 +12,7 @@ from raftstorm.checkers.formatting.durations import to_seconds
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.storage.store import DEFAULT_ROOT
 
+HELP_ALL: Final = "--help-all"
 EXIT_CODES: Final = {Verdict.VALID: 0, Verdict.INVALID: 1, Verdict.UNKNOWN: 2}
 
 

@@ -19,8 +19,13 @@ from raftstorm.harness.execution.batch.sequential_runs import run_series
 from raftstorm.harness.run.config.loading import load_file, override
 from raftstorm.harness.run.config.plan import Plan
 
+USUAL_OPTIONS: Final = (
+    *("compose", "system", "param", "workload", "nemesis", "schedule"),
+    *("time-limit", "rate", "seed", "runs", "name", "json"),
+)
 
-@click.command(cls=RunCommand)
+
+@click.command(cls=RunCommand, usual=USUAL_OPTIONS)
 @click.argument("experiment", metavar="[EXPERIMENT.toml]", required=False)
 @run_options()
 @verbose_option
@@ -28,6 +33,9 @@ from raftstorm.harness.run.config.plan import Plan
 @debug_option
 def run(experiment: str | None, verbose: bool, as_json: bool, debug: bool, **flags: Any) -> None:
     """Start a cluster, inject faults and check the history.
+
+    \b
+    raftstorm run --compose docker-compose.yml --system system.py
 
     Every option has a default. A TOML file may set options under the same names; flags override it. A DURATION is
     a number of seconds, or has units: 500ms, 10s, 2m.

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from copy import copy
 from typing import Any, Final
 
 import click
 
-from raftstorm.harness.cli.options import Command, Duration, split_names
+from raftstorm.harness.cli.options import HELP_ALL, Command, Duration, split_names
 from raftstorm.harness.run.config.experiment import OPTIONS
 from raftstorm.harness.run.config.option import DURATION, Heading, Option
 
@@ -18,22 +18,43 @@ SEARCH_OPTIONS: Final = {
     "node-command",
 }
 """The options that searches in the simulator accept."""
-_OUTPUT_FLAGS: Final = {"--verbose", "--json", "--debug", "--help"}
+_OUTPUT_FLAGS: Final = {"--verbose", "--json", "--debug", "--help", HELP_ALL}
 
 
 class RunCommand(click.Command):
-    """A command that lists its options under headings."""
+    """A command with many options. --help shows the `usual` ones, and --help-all lists all under headings."""
+
+    def __init__(self, *args: Any, usual: Sequence[str], **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._usual = [f"--{name}" for name in usual]
+        settings: dict[str, Any] = {"is_flag": True, "is_eager": True, "expose_value": False}
+        self.params.append(click.Option([HELP_ALL], help="Show all options.", callback=_show_complete_help, **settings))
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        options = (parameter for parameter in self.get_params(ctx) if isinstance(parameter, click.Option))
+        records = {option: record for option in options if (record := option.get_help_record(ctx))}
+        if not ctx.meta.get(HELP_ALL):
+            by_flag = {option.opts[0]: record for option, record in records.items()}
+            with formatter.section("Options"):
+                formatter.write_dl([by_flag[flag] for flag in self._usual])
+            formatter.write_paragraph()
+            formatter.write_text(f"`{ctx.command_path} {HELP_ALL}` lists all options.")
+            return
         sections: dict[Heading, list[tuple[str, str]]] = {heading: [] for heading in Heading}
-        for parameter in self.get_params(ctx):
-            if isinstance(parameter, click.Option) and (record := parameter.get_help_record(ctx)):
-                fallback = Heading.OUTPUT if _OUTPUT_FLAGS & set(parameter.opts) else Heading.COMMON
-                sections[getattr(parameter, "heading", fallback)].append(record)
-        for heading, records in sections.items():
-            if records:
+        for option, record in records.items():
+            fallback = Heading.OUTPUT if _OUTPUT_FLAGS & set(option.opts) else Heading.COMMON
+            sections[getattr(option, "heading", fallback)].append(record)
+        for heading, listed in sections.items():
+            if listed:
                 with formatter.section(heading.value):
-                    formatter.write_dl(records)
+                    formatter.write_dl(listed)
+
+
+def _show_complete_help(context: click.Context, parameter: click.Parameter, is_given: bool) -> None:
+    if is_given and not context.resilient_parsing:
+        context.meta[HELP_ALL] = True
+        click.echo(context.get_help())
+        context.exit()
 
 
 class _Flag(click.Option):

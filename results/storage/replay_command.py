@@ -25,6 +25,7 @@ _DATA_OPTIONS: Final = frozenset(
 _NAME_OPTIONS: Final = frozenset({"system", "workload", "nemesis", "checker", "bug"})
 """Options that are safe when they select something installed by its plain name, rather than a file or a module."""
 _DOCUMENTED_NAMES: Final = {
+    "expect": "guarantee",
     "judge-reads": "check-reads-as",
     "judge-time-limit": "check-timeout",
     "least-served": "min-availability",

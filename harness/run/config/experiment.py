@@ -73,7 +73,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     )] = None
     expect: Annotated[str | None, Option(
         CHECKS, "The isolation level that transactions must satisfy, such as read-committed.",
-        metavar="LEVEL", shown_default="the system's `isolation`, or strict-serializable",
+        name="guarantee", metavar="LEVEL", shown_default="the system's `isolation`, or strict-serializable",
     )] = None
     cluster: Annotated[str, Option(
         COMMON, "The backend: docker, local (processes), ssh (hosts) or sim (simulator).",
@@ -181,7 +181,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         CHECKS, "Additional checkers to run, comma-separated.", metavar="NAMES", repeatable=True,
     )] = ()
     expected: Annotated[tuple[str, ...], Option(
-        CHECKS, "A known failure, which searches pass over: 'NAME' or 'NAME containing TEXT'. Can be repeated.",
+        CHECKS, "A known failure for searches to pass over: 'NAME [after WHAT] [containing TEXT]'. Can be repeated.",
         metavar="PATTERN", verbatim=True,
     )] = ()
     seed: Annotated[int | None, Option(

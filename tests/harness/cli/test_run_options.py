@@ -127,9 +127,9 @@ def test_invalid_durations(text):
 
 
 def test_help_lists_documented_names_under_headings(capsys):
-    text = help_of(capsys, "run", "--help")
+    text = help_of(capsys, "run", "--help-all")
     assert re.findall(r"^(\w.*):$", text, re.MULTILINE)[:2] == ["Common options", "Your own system"]
-    listed = set(re.findall(r"^  --([\w-]+)", text, re.MULTILINE)) - {"help"}
+    listed = set(re.findall(r"^  --([\w-]+)", text, re.MULTILINE)) - {"help", "help-all"}
     assert listed == {option.name for option in OPTIONS.values() if option.heading} | {"verbose", "json", "debug"}
 
 
@@ -138,9 +138,17 @@ def test_help_lists_documented_names_under_headings(capsys):
     [("run", "partition", "30s"), ("live", "none", "1d"), ("explore", "all", "varies")],
 )
 def test_help_shows_the_commands_own_defaults(name, nemesis, time_limit, capsys):
-    text = " ".join(help_of(capsys, name, "--help").split())
+    text = " ".join(help_of(capsys, name, "--help-all").split())
     defaults = dict(re.findall(r"--(nemesis|time-limit) [A-Z]+ .*?\[default: (\w+)", text))
     assert defaults == {"nemesis": nemesis, "time-limit": time_limit}
+
+
+@pytest.mark.parametrize("name", ["run", "explore", "live"])
+def test_the_short_help_has_a_dozen_options_and_an_example_and_names_the_complete_one(name, capsys):
+    text = help_of(capsys, name, "--help")
+    assert 10 <= len(re.findall(r"^  --[\w-]+", text, re.MULTILINE)) <= 12
+    assert f"raftstorm {name} --compose docker-compose.yml --system system.py" in text
+    assert f"`raftstorm {name} --help-all`" in text
 
 
 def test_do_has_short_help(capsys):
