@@ -34,10 +34,6 @@ def test_assignment_does_not_depend_on_registration_order() -> None:
     assert assigned == {"gw0": ["waits.py"], "gw1": ["computes.py"]}
 
 
-def test_the_slow_tests_of_ci_exist_and_fit_in_twelve_minutes() -> None:
-    lines = (ROOT / ".ci/slow-tests.txt").read_text().splitlines()
-    rows = [line.split(maxsplit=1) for line in lines if not line.startswith("#")]
-    assert 0 < sum(int(limit_s) for limit_s, _ in rows) <= 720
-    for _, test in rows:
-        path, _, name = test.partition("[")[0].partition("::")
-        assert f"def {name}" in (ROOT / path).read_text()
+def test_the_slow_test_that_ci_names_exists() -> None:
+    [(path, name)] = re.findall(r"(tests/\S+\.py)::(\w+)", (ROOT / ".ci/run").read_text())
+    assert f"def {name}(" in (ROOT / path).read_text()

@@ -28,9 +28,6 @@ from raftstorm.results.storage.store import RunFolder, make_folder, write_atomic
 log = logging.getLogger("raftstorm")
 
 FILE: Final = "crash-points.json"
-UNSYNCED: Final = "unsynced: "
-REMOVED: Final = "(removed)"
-"""The disk reports this as the path of an open file that no longer has a name."""
 
 
 class Occurrences(msgspec.Struct, frozen=True):
@@ -47,18 +44,6 @@ class Occurrences(msgspec.Struct, frozen=True):
     @property
     def crash_point(self) -> crash_points.CrashPoint:
         return self.record or crash_points.read_crash_point(self.point)
-
-    @property
-    def call(self) -> str:
-        return self.point.partition(" ")[0]
-
-
-CrashPoint = Occurrences
-
-
-def unsynced_things(point: str) -> list[str]:
-    listed = point.partition(UNSYNCED)[2]
-    return listed.split(", ") if listed else []
 
 
 @asynccontextmanager

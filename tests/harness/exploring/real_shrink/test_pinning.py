@@ -2,16 +2,16 @@
 
 from types import SimpleNamespace
 
-from raftstorm.harness.execution.crash_points import CrashPoint
+from raftstorm.harness.execution.crash_points import Occurrences
 from raftstorm.harness.exploring.real_shrink.pinning import pinned_steps
 
 STEP = {"on": "disk sync", "node": "absent", "do": "power", "for": 0.05, "other_than": ["sync wal"]}
 BLAMED = "sync db; unsynced: new data of snap, truncation of wal"
 SEEN = [
-    CrashPoint("n1", "sync wal; unsynced: truncation of wal", 90, (140, 150)),
-    CrashPoint("n1", "rename snap; unsynced: new data of snap", 2, (90, 170)),
-    CrashPoint("n2", "rename snap; unsynced: new data of snap", 1, (175,)),
-    CrashPoint("n1", BLAMED, 1, (195,)),
+    Occurrences("n1", "sync wal; unsynced: truncation of wal", 90, (140, 150)),
+    Occurrences("n1", "rename snap; unsynced: new data of snap", 2, (90, 170)),
+    Occurrences("n2", "rename snap; unsynced: new data of snap", 1, (175,)),
+    Occurrences("n1", BLAMED, 1, (195,)),
 ]
 
 
