@@ -92,7 +92,7 @@ def checker_for(model: AnyModel, *, initial: Any = DEFAULT, expect: str | None =
 def _checker_for_level(model: Model, level: str, initial: Any) -> Checker:
     if model.checker_for_level is None:
         names = " and ".join(name for name, each in MODELS.items() if each.checker_for_level is not None)
-        raise UnknownLevel(f"--expect applies only to {names}: the {model.name} model has no isolation level.")
+        raise UnknownLevel(f"--guarantee applies only to {names}: the {model.name} model has no isolation level.")
     try:
         return model.checker_for_level(canonical_model(level), *([] if initial == model.initial else [initial]))
     except ValueError as error:

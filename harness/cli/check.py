@@ -79,7 +79,9 @@ def _positive(context: click.Context, parameter: click.Parameter, value: float) 
 @map_option
 @click.option("--initial", help="The object's initial value, as JSON.  [default: depends on the model]")
 @click.option(
+    "--guarantee",
     "--expect",
+    "expect",
     metavar="LEVEL",
     help="The isolation level that transactions must satisfy. For a run's history.jsonl, also at-least-once, "
     "exactly-once or lease-ttl=SECONDS, separated by commas.  [default: the run's level, or strict-serializable]",

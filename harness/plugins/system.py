@@ -339,7 +339,7 @@ class Traits:
     client_service: str | None = None
     """The service of the compose file that is the client program."""
     isolation: str | None = None
-    """The isolation level that transactions promise, such as "read-committed". It is the default of `--expect`."""
+    """The isolation level that transactions promise, such as "read-committed". It is the default of `--guarantee`."""
     watches_changes: bool = False
     """True if sessions have `change_keys`, with which the watch workload deletes keys and runs transactions."""
     renews_leases: bool = False

@@ -1,6 +1,6 @@
 """Checks a raftstorm history file without its run directory, using the workload that owns each key.
 
-A run's checkers depend on what its system has and guarantees. The operations show what it has. `--expect` states the
+A run's checkers depend on what its system has and guarantees. The operations show what it has. `--guarantee` states the
 guarantees, and one that is not stated must not matter: a history that violates only its strongest form is unknown.
 """
 
@@ -33,7 +33,7 @@ from raftstorm.harness.run.config.validation import check_isolation_level
 
 
 class Guarantee(NamedTuple):
-    """Something that a system promises and its history does not show, with two of its values for --expect."""
+    """Something that a system promises and its history does not show, with two of its values for --guarantee."""
 
     subject: str
     default: str
@@ -47,16 +47,19 @@ GUARANTEES: Final[Mapping[str, Guarantee]] = {
         "the delivery guarantee",
         "exactly-once",
         "at-least-once",
-        "--expect at-least-once if it may redeliver and reorder",
+        "--guarantee at-least-once if it may redeliver and reorder",
     ),
     "isolation": Guarantee(
-        "the isolation level", "strict-serializable", "read-uncommitted", "--expect LEVEL if it promises a weaker level"
+        "the isolation level",
+        "strict-serializable",
+        "read-uncommitted",
+        "--guarantee LEVEL if it promises a weaker level",
     ),
     "lease_ttl_s": Guarantee(
         "the leases' time to live",
         "lease-ttl=1",
         "lease-ttl=0",
-        "--expect lease-ttl=SECONDS with the run's --lease-ttl",
+        "--guarantee lease-ttl=SECONDS with the run's --lease-ttl",
     ),
 }
 """By the field of WorkloadOptions that holds each."""
@@ -76,7 +79,7 @@ def check_by_workload(
         )
     known = _implied_options(history) | _stated_options(expect)
     if "abandon-delivery" in history.functions and not known["at_least_once"]:
-        raise BadInput(f"{source} has abandoned deliveries, so --expect exactly-once does not apply.")
+        raise BadInput(f"{source} has abandoned deliveries, so --guarantee exactly-once does not apply.")
     with budgets(time_limit_s, len(history.operations), jobs) as budget:
         results = [
             result for workload in used for result in _with_any_guarantee(workload, history, budget, known, expect)
@@ -87,7 +90,7 @@ def check_by_workload(
         results = [result for result in results if result.checker != "leases: lease-expiry"]
         remarks.append("lease-expiry was left out, because it needs the run's status polls.")
         remarks.append(
-            None if "lease_ttl_s" in known else "Leases count as 1 s long; --expect lease-ttl=SECONDS sets that."
+            None if "lease_ttl_s" in known else "Leases count as 1 s long; --guarantee lease-ttl=SECONDS sets that."
         )
     results[0].details["remark"] = " ".join(filter(None, remarks))
     return results
@@ -105,7 +108,7 @@ def _implied_options(history: History) -> dict[str, Any]:
 
 
 def _stated_options(expect: str | None) -> dict[str, Any]:
-    """Parses --expect into fields of WorkloadOptions. Raises BadInput."""
+    """Parses --guarantee into fields of WorkloadOptions. Raises BadInput."""
     options: dict[str, Any] = {}
     for entry in () if expect is None else expect.split(","):
         if entry in ("exactly-once", "at-least-once"):
@@ -133,9 +136,9 @@ def _with_any_guarantee(
         if verdict_of(weaker) is not verdict:
             kinds = ", ".join(dict.fromkeys(anomaly.kind for result in results for anomaly in result.anomalies))
             advice = (
-                f"--expect {guarantee.default} if the system promises that ({verdict}{kinds and f': {kinds}'}), "
+                f"--guarantee {guarantee.default} if the system promises that ({verdict}{kinds and f': {kinds}'}), "
                 f"or {guarantee.otherwise}"
-            ).replace("--expect ", f"--expect {expect}," if expect else "--expect ")
+            ).replace("--guarantee ", f"--guarantee {expect}," if expect else "--guarantee ")
             reason = f"the verdict depends on {guarantee.subject}, which the file does not state: pass {advice}"
             return withhold([each for each in results if each.verdict is not Verdict.VALID][:1] or results, reason)
         if verdict is Verdict.INVALID:

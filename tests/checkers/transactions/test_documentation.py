@@ -90,6 +90,6 @@ def test_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytes
         PAGE.write_text(found)
     else:
         assert found == TEXT, "the output changed; set RAFTSTORM_WRITE_DOCS=1 to update the page"
-    expecting = re.findall(r"`--expect ([a-z-]+)`, and without", TEXT)
-    assert [command("check", "on-call.edn", "--model", "rw-register", "--expect", each) for each in expecting] == [1]
+    expecting = re.findall(r"`--guarantee ([a-z-]+)`, and without", TEXT)
+    assert [command("check", "on-call.edn", "--model", "rw-register", "--guarantee", each) for each in expecting] == [1]
     assert command("check", "on-call.edn", "--model", "rw-register") == 1

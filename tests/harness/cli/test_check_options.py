@@ -149,7 +149,7 @@ def test_used_or_rejected(model: str, capsys: pytest.CaptureFixture[str], monkey
         assert run(text, "--map", "key=absent") == 3
         ambiguous = model == "rw-register"  # its initial value is also written, which makes the verdict unknown
         assert run(text, "--initial", initial) == (2 if ambiguous else 1 - plain) or run.rejected("--initial")
-        assert run(text, "--expect", "serializable") == 1 - plain or run.rejected("--expect")
+        assert run(text, "--expect", "serializable") == 1 - plain or run.rejected("--guarantee")
         assert run(text, "--expect", "serializable", "--initial", initial) == (2 if ambiguous else 3)
         run(text, "--keyed")
         assert run.rejected("--keyed") or all(op.key == "1" for op in run.history.operations)

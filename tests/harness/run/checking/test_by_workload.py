@@ -29,7 +29,7 @@ def file_verdict(path, guarantees):
     bare, stated = (check_file("f", path.read_bytes(), CheckOptions(expect=each))[0] for each in (None, guarantees))
     if bare["verdict"] != stated["verdict"]:
         assert bare["verdict"] == "unknown"
-        assert any("pass --expect" in (checker["reason"] or "") for checker in bare["checkers"])
+        assert any("pass --guarantee" in (checker["reason"] or "") for checker in bare["checkers"])
     return stated["verdict"]
 
 
