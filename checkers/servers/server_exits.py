@@ -266,7 +266,8 @@ def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], l
         "exit_code": exited.code,
         "log": exited.log,
         "log_range": [lines_before + 1, lines_before + len(log)],
-        "how": exited.how + _after_upgrade(exited, nemesis),
+        "how": exited.how,
+        "after": _after_upgrade(exited, nemesis).strip(),
         **(crash.details if crash else {"site": exited.silent_site, "frames": []}),
     }
     return Anomaly(kind="node-failed", text=exited.describe(_circumstance(exited, nemesis), log), details=details)

@@ -85,7 +85,7 @@ class ExitWatcher:
         """Returns a node's whole log. An exit has only its last lines, which may be the end of a long stack trace."""
         self.on_failed_restart: Callable[[str, ServerExit], None] = lambda text, exited: None
         """Handles a fault's first failed attempt to start a server, long before the attempts run out."""
-        self._watchdog = Watchdog(world, system, self.is_held, self._follows_disk_fault)
+        self._watchdog = Watchdog(world, system, self.is_held, self._is_left_by_fault)
 
     @property
     def exits(self) -> list[ServerExit]:
@@ -102,13 +102,19 @@ class ExitWatcher:
         """Returns whether an active fault has taken this server down or may do so, and will start it when it heals."""
         return any(name in period.targets and period.end is None for period in self._downtimes)
 
-    def _follows_disk_fault(self, exited: ServerExit) -> bool:
-        """Returns whether a server that ran on an impaired disk has exited, which it may do after the repair."""
-        return any(
+    def _is_left_by_fault(self, exited: ServerExit) -> bool:
+        """Returns whether a fault should have started this server again, but was verified as healed too early.
+
+        A server may exit over an impaired disk after its repair, and a start may fail just after it has responded."""
+        return self._is_failed_restart(exited) or any(
             Effect.IMPAIRS_DISK in period.effects and period.covers(exited) and exited.started <= period.healing
             for period in self._downtimes
             if period.healing is not None
         )
+
+    def _is_failed_restart(self, exited: ServerExit) -> bool:
+        covering = [period for period in self._downtimes if period.covers(exited)]
+        return bool(covering) and not exited.expected and not any(period.caused(exited) for period in covering)
 
     async def guard_startup(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Awaits `work`, and raises CannotRun as soon as a server crashes. Call it before any other method."""
@@ -178,9 +184,8 @@ class ExitWatcher:
             await self._inspect([server for server in self._servers if self._is_due(server)])
 
     async def _notice_failed_restart(self, exited: ServerExit) -> None:
-        covering = [period for period in self._downtimes if period.covers(exited)]
-        if covering and not exited.expected and not any(period.caused(exited) for period in covering):
-            attempt = exited.node, covering[-1].healing
+        if self._is_failed_restart(exited):
+            attempt = exited.node, [period.healing for period in self._downtimes if period.covers(exited)][-1]
             if attempt not in self._failed_restarts:
                 self._failed_restarts.add(attempt)
                 self.on_failed_restart(await self.describe(exited), exited)
@@ -270,16 +275,16 @@ class _Server:
 class Watchdog:
     """Applies each node's restart policy. `is_held` tells whether a fault is responsible for a node.
 
-    A server that `follows_disk_fault` was right to exit, so it is started whatever its policy."""
+    A server that `is_left_by_fault` is started whatever its policy."""
 
     def __init__(
         self,
         world: World,
         system: System,
         is_held: Callable[[str], bool],
-        follows_disk_fault: Callable[[ServerExit], bool] = lambda exited: False,
+        is_left_by_fault: Callable[[ServerExit], bool] = lambda exited: False,
     ) -> None:
-        self._follows_disk_fault = follows_disk_fault
+        self._is_left_by_fault = is_left_by_fault
         self._world = world
         self._system = system
         self._is_held = is_held
@@ -304,7 +309,7 @@ class Watchdog:
         await cancel_all([task for task in self._tasks.values() if not task.done()])
 
     def _should_restart(self, node: Node, exited: ServerExit) -> bool:
-        if self._follows_disk_fault(exited):
+        if self._is_left_by_fault(exited):
             return True
         if exited.expected and (self.healing or node.server is None):
             return True

@@ -111,7 +111,8 @@ def _crash_headline(anomaly: StoredAnomaly, cause: Cause | None) -> tuple[str, s
     verb = "crashed" if how else "failed"
     if cause is not None and cause.circumstance == CANNOT_RESTART:
         verb = "cannot restart"
-    return f"{plain(anomaly.details.get('node'), 200)} {verb}", error or f"it {how}"
+    title = f"{anomaly.details.get('node')} {verb} {anomaly.details.get('after', '')}".strip()
+    return plain(title, 600), error or f"it {how}"
 
 
 def _headline_title(anomaly: StoredAnomaly) -> str:

@@ -82,7 +82,7 @@ def test_a_version_that_refuses_the_old_data_is_invalid(tmp_path):
     write_version(tmp_path / "v2", data_format="2")
     code, out = random_upgrade(tmp_path)
     assert code == 1
-    assert "exited with code 1 after its upgrade from v1 to v2" in out
+    assert "cannot restart after its upgrade from v1 to v2" in " ".join(out.split())
     assert "unknown data format 1" in out
 
 

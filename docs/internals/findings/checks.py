@@ -4,8 +4,6 @@ import re
 
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
-SILENCE_S = 15
-
 
 class Check:
     def __init__(self, name, find):
@@ -33,14 +31,6 @@ def find_reused_etcd_ids(recording, node):
             yield f"started with an empty disk under the id {member}, which its predecessor had"
 
 
-def find_silence(recording, node):
-    """Only suits schedules whose faults all end long before the run does."""
-    responses = [poll for poll in recording.statuses if "error" not in poll]
-    own = [poll["time"] for poll in responses if poll["node"] == node]
-    if own and (silence_s := (responses[-1]["time"] - own[-1]) / 1e9) > SILENCE_S:
-        yield f"last responded at {own[-1] / 1e9:.1f} s, while other nodes did for another {silence_s:.0f} s"
-
-
 def find_zookeeper_digest_mismatches(recording, node):
     if mismatch := re.search("First digest mismatch.*", recording.logs[node]):
         yield f"logged: {mismatch[0]}"
@@ -49,4 +39,3 @@ def find_zookeeper_digest_mismatches(recording, node):
 DIGEST_MISMATCH = Check("digest-mismatch", find_zookeeper_digest_mismatches)
 REMOVED_PANIC = Check("panic-after-removal", find_etcd_panics_after_removal)
 REUSED_ID = Check("reused-member-id", find_reused_etcd_ids)
-STOPPED_RESPONDING = Check("stopped-responding", find_silence)

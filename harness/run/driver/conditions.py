@@ -159,6 +159,8 @@ class ConditionalSchedule:
 
     async def _wait_to_begin(self, condition: Condition) -> bool:
         """Returns False if a node is stuck. The next failover or restart would often cure it, and hide the bug."""
+        if condition.all_nodes and condition.timeout_s is None and not await self._has_recovered():
+            return False  # the condition itself would wait for that node forever
         holds = await self._wait_for(condition)
         is_outage = not holds and condition.writes > 0 and self._ending.issuperset(self._active)
         if (condition.all_nodes or is_outage) and not await self._has_recovered():

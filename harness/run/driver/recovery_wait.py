@@ -81,6 +81,7 @@ class RecoveryWait:
     async def between_faults(self) -> bool:
         """Waits while the main phase goes on without a fault. Returns False if the limit has passed."""
         if not self._terms.assisted:
+            self._observe_polls()
             await self._wait(first_probe_ns=PROBE_INTERVAL_NS)  # the load usually settles it sooner
         return not self.unrecovered
 

@@ -94,7 +94,7 @@ def _caveats(cause: Cause, suspects: Suspects, evidence: Evidence) -> list[Claim
     if not suspects.events or (key := suspects.events[-1].key) is None:
         return []
     cited = cited_faults(cause.claims, evidence) if cause.circumstance == LOST_IN_POWER_LOSS else []
-    caveats = caveats_of(each for fault in cited for node in suspects.periods for each in damage_of(fault, node))
+    caveats = caveats_of([each for fault in cited for node in suspects.periods for each in damage_of(fault, node)])
     if "" not in evidence.groups and not evidence.timelines:
         text = f"The replication group of {plain(key, 200)} is unknown, and so is its leader"
         caveats.append(Claim(text=text, fact=CAVEAT))
@@ -221,6 +221,6 @@ def _occasion(fault: Fault, node: str, evidence: Evidence) -> str:
         fired = mapping(trigger.begun and trigger.begun.evidence)
         if (fired.get("fault"), fired.get("node")) == (fault.id, node):
             report = {**fired, **report}
-    if report.get("call") and report.get("path"):
-        return f" at a {plain(report['call'], 20)} call on {display_path(report['path'])}"
+    if report.get("call"):
+        return f" at a {plain(report['call'], 20)} call on {display_path(report.get('path'))}"
     return f' on logging "{plain(log_message(str(report["line"])), 80)}"' if report.get("line") else ""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.crash_points import CREATING, REMOVING, Unsynced, lost_names, lost_only_under_posix
@@ -45,15 +45,14 @@ def damage_of(fault: Fault, node: str) -> Iterator[Damage]:
             yield Damage(fault, path, f"{path} was damaged")
 
 
-def caveats_of(damages: Iterable[Damage]) -> list[Claim]:
+def caveats_of(damages: Sequence[Damage]) -> list[Claim]:
     """Returns the main reason why a real disk might not have done this damage, if there is one."""
-    limitations = []
-    for each in damages:
-        if each.only_under_posix and each.undone != REMOVING:  # a file that returns is mostly harmless
-            return [Claim(text=f"In the power failure, {each.text}. {DIRECTORY_CAVEAT}", fact=CAVEAT)]
-        if each.limitation:
-            limitations.append(Claim(text=each.limitation, fact=LIMITATION))
-    return limitations[:1]
+    # A file that is gone says more than an undone rename, and one that returns is mostly harmless.
+    lost = [each for each in damages if each.only_under_posix and each.undone != REMOVING]
+    if lost:
+        first = min(lost, key=lambda each: each.undone != CREATING)
+        return [Claim(text=f"In the power failure, {first.text}. {DIRECTORY_CAVEAT}", fact=CAVEAT)]
+    return [Claim(text=each.limitation, fact=LIMITATION) for each in damages if each.limitation][:1]
 
 
 def _describe_loss(file: Mapping[str, Any]) -> str:

@@ -13,6 +13,7 @@ from raftstorm.harness.backends.compose.service_definition import parse_service
 from raftstorm.harness.execution import exit_watcher
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.world.real import RealWorld
+from tests.checkers.test_server_logs_and_exits import S, fault
 from tests.command import RUN_NAME
 from tests.end_to_end.processes import run_extended
 from tests.harness.execution.test_server_failures import ON_WRITE, RUN, checker, outcome, write_system
@@ -97,3 +98,12 @@ def test_healing_starts_a_server_without_a_policy():
 def test_a_fault_keeps_its_node_down_even_if_it_begins_during_the_delay():
     answers = iter([False])
     assert count_restarts({"restart": "always"}, 1, held=lambda name: next(answers, True)) == 0
+
+
+@pytest.mark.parametrize(("started_s", "time_s", "expected"), [(0, 11, False), (21, 29, True), (21, 50, False)])
+def test_a_start_that_fails_just_before_its_healing_is_verified_is_repeated(started_s, time_s, expected):
+    watcher = exit_watcher.ExitWatcher(None, None, [], None)
+    for event in fault("kill", 10, 20, 30):
+        watcher.observe(event)
+    exited = ServerExit(node="n1", code=1, started=started_s * S, earliest=time_s * S, time=time_s * S)
+    assert watcher._watchdog._should_restart(SimpleNamespace(server=None), exited) == expected

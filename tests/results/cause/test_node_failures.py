@@ -236,26 +236,32 @@ def power(at, *paths, names=(), number=1):
 
 
 @pytest.mark.parametrize(
-    ("events", "lines", "words", "has_caveat"),
+    ("events", "lines", "words", "caveat"),
     [
-        ([power(3000, "d/7-1/a", "d/snapshots/b")], [(8500, "WARN bad id=7-1")], "d/7-1/a lost", False),
-        ([power(3000, "d/7-1/a")], [(8400, "WARN busy"), (8500, "WARN bad id=7-1")], "then logged: bad id=7-1", False),
-        ([power(3000, "d/7-1/a", names=["creating d/x"])], [(8500, "WARN bad id=7-1")], "d/7-1/a lost", False),
-        ([power(3000, "d/7-1/a")], [(8500, "INFO id=7-1")], "n1 lost power", False),
-        ([power(3000, "d/snapshots/b", names=["creating d/x"])], [], "d/snapshots/b lost", True),
-        ([power(3000, names=["removing d/snapshots/a", "creating d/snapshots/b"])], [], "creating d/snapshots/b", True),
-        ([power(3000, names=["creating d/x"]), power(5000, number=2)], [], "At 5.0 s, n1 lost power", False),
-        ([power(300, "d/snapshots/b", "d/7-1/a")], [(8500, "WARN bad id=7-1")], "n1 last responded", False),
-        ([power(3000), fault("pause", 8500, 8600, "f2", targets=["n1"])], [], "At 3.0 s, n1 lost power", False),
-        ([fault("pause", 8500, 8600, targets=["n1"])], [], "At 8.5 s, n1 was paused", False),
-        ([power(2990)], [], "n1 lost power. n1 responded until then, and failed at 9.0 s", False),
+        ([power(3000, "d/7-1/a", "d/snapshots/b")], [(8500, "WARN bad id=7-1")], "d/7-1/a lost", ""),
+        ([power(3000, "d/7-1/a")], [(8400, "WARN busy"), (8500, "WARN bad id=7-1")], "then logged: bad id=7-1", ""),
+        ([power(3000, "d/7-1/a", names=["creating d/x"])], [(8500, "WARN bad id=7-1")], "d/7-1/a lost", ""),
+        ([power(3000, "d/7-1/a")], [(8500, "INFO id=7-1")], "n1 lost power", ""),
+        ([power(3000, "d/snapshots/b", names=["creating d/x"])], [], "d/snapshots/b lost", "creating d/x"),
+        (
+            [power(3000, names=["removing d/snapshots/a", "creating d/snapshots/b"])],
+            [],
+            "creating d/snapshots/b",
+            "ext4",
+        ),
+        ([power(3000, names=["creating d/x"]), power(5000, number=2)], [], "At 5.0 s, n1 lost power", ""),
+        ([power(3000, names=["renaming d/t to d/x", "creating d/log"])], [], "At 3.0 s", "creating d/log"),
+        ([power(300, "d/snapshots/b", "d/7-1/a")], [(8500, "WARN bad id=7-1")], "n1 last responded", ""),
+        ([power(3000), fault("pause", 8500, 8600, "f2", targets=["n1"])], [], "At 3.0 s, n1 lost power", ""),
+        ([fault("pause", 8500, 8600, targets=["n1"])], [], "At 8.5 s, n1 was paused", ""),
+        ([power(2990)], [], "n1 lost power. n1 responded until then, and failed at 9.0 s", ""),
     ],
 )
-def test_what_a_crash_is_traced_to(events, lines, words, has_caveat):
+def test_what_a_crash_is_traced_to(events, lines, words, caveat):
     found = crash_story([read(2990), *events], lines)
     assert words in found.cause_text
     assert ("bytes" in found.cause_text) == (("d/" in words and "lost" in words) or "logged" in words)
-    assert bool(found.caveats) == has_caveat
+    assert [caveat in text for text in found.caveats] == ([True] if caveat else [])
 
 
 @pytest.mark.parametrize(

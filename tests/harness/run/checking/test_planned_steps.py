@@ -16,7 +16,7 @@ RUNS = ROOT.parent / "shared" / "inputs" / "runs"
     ("name", "kind", "text"),
     [
         ("restart-skipped", "skipped-steps", "Not done: restarting all nodes"),
-        ("never-recovers", "unrecovered-node", "garage1 failed all 21 reads after the final restart"),
+        ("never-recovers", "unrecovered-node", "garage1 served nothing in the 3 s after 91.8 s"),
     ],
 )
 def test_the_run_is_not_a_pass(tmp_path, name, kind, text):
