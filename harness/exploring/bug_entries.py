@@ -136,16 +136,17 @@ def _is_run(path: Path) -> bool:
 
 
 def _as_stored(group: FailureGroup, paths: Sequence[Path]) -> FailureGroup:
-    """Returns a failure as the first of these runs that has it describes it. A journal has no cause and no events."""
+    """Returns a failure as one of these runs describes it, if possible with a cause. A journal has none."""
+    described = []
     for path in paths:
         with suppress(StoreError):
             stored = [each for each in failure_groups({}, RunFolder(path).verdict() or {}) if not each.primary.pattern]
-            same = [each for each in stored if each.text == group.text or each.primary.id == group.primary.id]
-            same = [each for each in same if each.text == group.text or each.title == group.title]
-            if same:
-                first = msgspec.structs.replace(same[0].evidence[0], failure=group.primary)
-                return combine_groups([FailureGroup((first,)), group])
-    return group
+            alike = [each for each in stored if (each.primary.id, each.title) == (group.primary.id, group.title)]
+            described += [each for each in stored if each.text == group.text] or alike
+    if not described:
+        return group
+    best = min(described, key=lambda each: not each.cause)
+    return combine_groups([FailureGroup((msgspec.structs.replace(best.evidence[0], failure=group.primary),)), group])
 
 
 def _with_trigger(group: FailureGroup, circumstance: str) -> FailureGroup:

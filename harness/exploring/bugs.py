@@ -99,8 +99,14 @@ class Bug:
         """What the schedule brings about, or else what all occurrences have in common."""
         if schedule := self.schedule:
             return schedule.circumstance
-        common = set.intersection(*({*each.after} for each in self.occurrences))
-        return triggers.narrowest(common)
+        return self._narrowest(self.occurrences)
+
+    def _narrowest(self, occurrences: Iterable[Occurrence]) -> str:
+        """Without a schedule, a fault that came before the failure among many others is no more than a bystander."""
+        common = set.intersection(
+            *({*each.after} for each in occurrences), *({*e.circumstances} for e in self.schedules)
+        )
+        return triggers.FAILOVER if triggers.FAILOVER in common and not self.schedule else triggers.narrowest(common)
 
     @property
     def rank(self) -> tuple[object, ...]:
@@ -120,12 +126,10 @@ class Bug:
     @property
     def patterns(self) -> list[str]:
         """The narrowest `--expected` patterns that cover every occurrence. What needs no fault cannot be narrowed."""
-        patterns = []
+        patterns, needs_no_fault = [], self.circumstance == triggers.NO_FAULT
         for symptom in self.main_symptoms:
-            afters = [{*each.after} for each in self.occurrences if each.failure.has_name_of(symptom)]
-            common = set.intersection(*afters, *({*each.circumstances} for each in self.schedules))
-            is_general = self.circumstance == triggers.NO_FAULT
-            patterns.append(narrowest_pattern(symptom, "" if is_general else triggers.narrowest(common)))
+            own = [each for each in self.occurrences if each.failure.has_name_of(symptom)]
+            patterns.append(narrowest_pattern(symptom, "" if needs_no_fault else self._narrowest(own)))
         return [*dict.fromkeys(patterns)]
 
     def share_of(self, symptom: Failure) -> float:
@@ -146,10 +150,8 @@ def list_bugs(failed: Iterable[Outcome], reductions: Sequence[Reduction] = ()) -
     bugs.sort(key=lambda bug: (bug.rank, bug.schedule is None))
     seen = [bug for bug in bugs if bug.occurrences]
     for position, bug in enumerate(seen):
-        candidates = [
-            *seen[:position],
-            *(other for other in seen[position + 1 :] if other.schedule and not bug.schedule),
-        ]
+        earlier = [other for other in seen[:position] if other.schedule or not bug.schedule]
+        candidates = earlier if bug.schedule else [*earlier, *(other for other in seen[position:] if other.schedule)]
         bug.possibly_same_as = next((other for other in candidates if _may_be_same(bug, other)), None)
         bug.has_namesake = any(
             other is not bug and other.group.primary.has_name_of(bug.group.primary) for other in seen
@@ -192,12 +194,14 @@ def _account_for(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
 
 
 def _has_trigger(occurrence: Occurrence, schedule: ShortSchedule) -> bool:
-    """A schedule that restarts the leader does not show whether the restart or the failover matters."""
-    if schedule.circumstance == triggers.FAILOVER and triggers.RESTART in {*schedule.circumstances} & {
-        *occurrence.after
-    }:
+    after = {*occurrence.after}
+    if schedule.circumstance in (triggers.NO_FAULT, *after):
         return True
-    return schedule.circumstance in (triggers.NO_FAULT, *occurrence.after)
+    if schedule.circumstance != triggers.FAILOVER or triggers.FAULT not in after:
+        return False
+    # Status polls miss a leader that steps down briefly. And a schedule that restarts the leader does not show whether
+    # the restart or the failover matters.
+    return triggers.RESTART not in after or triggers.RESTART in schedule.circumstances
 
 
 def _by_symptom(occurrences: Sequence[Occurrence], attempts: Sequence[Reduction]) -> Iterator[Bug]:

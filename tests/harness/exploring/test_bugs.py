@@ -72,6 +72,8 @@ LOST = reduced("lost", "isolate", "failover", low=0.8)
         (["lost/failover", "lost/restart"], [LOST], "lost:1 lost:1=1?"),
         (["lost/failover", "lost/restart"], [reduced("lost", "kill", "failover+restart")], "lost:2"),
         (["lost/failover", "low/failover"], [LOST, reduced("crash", "vote", "failover", low=1)], "lost+low:2 crash:0"),
+        (["lost/failover", "lost/packets"], [LOST], "lost:2"),
+        (["lost/failover", "lost/none"], [LOST], "lost:1=2? lost:1"),
         (["lost/failover stale/failover"], [LOST], "lost:1 stale:1=1?"),
         (["lost/failover", "lost/none"], [reduced("lost", "", "no fault")], "lost:2"),
         (["lost/failover", "lost/restart"], [LOST, reduced("lost", "kill", "restart")], "lost:1 lost:1=1?"),
