@@ -112,10 +112,14 @@ class ConvergentSet:
         for op in recording.history.operations:
             if op.f == "read" and op.outcome is EventType.OK and not isinstance(op.value, list | tuple):
                 raise ModelMismatch(op.invoked, f"a read must return a list, not {value(op.value)}")
-        result = SetFull(linearizable=False, name=self.name).check(recording, budget)
+        keys = by_key(recording.history.operations)
+        unsettled = {key for key, operations in keys.items() if _awaits_final_reads(operations)}
+        result = SetFull(linearizable=False, name=self.name, unsettled_keys=unsettled).check(recording, budget)
         if result.verdict is Verdict.INVALID:
             return result
-        for operations in by_key(recording.history.operations).values():
+        if result.details.get("lost"):
+            result.verdict, result.reason = Verdict.UNKNOWN, "elements were still missing, and no final read succeeded"
+        for operations in keys.values():
             reads = _final_reads(operations)
             result.anomalies += filter(None, (_missing_element(operations, read) for read in reads))
             if not reads and not _last_reads(operations):
@@ -125,6 +129,11 @@ class ConvergentSet:
         if result.anomalies:
             result.verdict, result.reason = Verdict.INVALID, None
         return result
+
+
+def _awaits_final_reads(operations: Sequence[Operation]) -> bool:
+    """Returns True if a run is still going or has ended early. Imported histories have no read modes."""
+    return any(op.invoke.read == "eventual" for op in operations) and not _final_reads(operations)
 
 
 def _missing_element(operations: Sequence[Operation], read: Operation) -> Anomaly | None:

@@ -15,6 +15,7 @@ checked separately; without removes, this is all that linearizability implies fo
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -42,6 +43,8 @@ class SetFull:
 
     linearizable: bool = True
     name: str = "set-full"
+    unsettled_keys: Collection[str | None] = ()
+    """The keys whose missing elements may still arrive, and so are not reported as lost."""
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings, tally = Findings(), _Tally()
@@ -50,7 +53,7 @@ class SetFull:
             observations = SetObservations(operations, budget)
             checked += observations.reads
             tally.count(key, observations)
-            _Reporter(findings, key, observations).report_all(self.linearizable)
+            _Reporter(findings, key, observations).report_all(self.linearizable, key not in self.unsettled_keys)
         return findings.result(
             self.name,
             GUARANTEE + (STRICT if self.linearizable else ""),
@@ -143,9 +146,10 @@ class _Reporter:
         self._outcomes = Outcomes(observations)
         self._names = list(observations.numbers)
 
-    def report_all(self, linearizable: bool) -> None:
-        for number in np.flatnonzero(self._outcomes.lost):
-            self._report_missing("lost", int(number))
+    def report_all(self, linearizable: bool, is_settled: bool) -> None:
+        if is_settled:
+            for number in np.flatnonzero(self._outcomes.lost):
+                self._report_missing("lost", int(number))
         if linearizable:
             for number in np.flatnonzero(self._outcomes.stale):
                 self._report_missing("stale", int(number))
