@@ -57,6 +57,11 @@ class _NodeClock(ABC):
     def total_s(self) -> float:
         return sum(self.offsets_s.values())
 
+    @property
+    def may_be_idle(self) -> bool:
+        """True for a node that no request of ours can make read its clock, such as a worker."""
+        return self.node.layout.supporting_ports is not None
+
     @abstractmethod
     async def write(self) -> None:
         """Applies the sum of all offsets to the node's clock."""
@@ -82,7 +87,7 @@ class _VdsoClock(_NodeClock):
     async def read(self) -> float | None:
         recorded = await self._call("read", RECORD_TIMEOUTS_S[0])
         for timeout_s in RECORD_TIMEOUTS_S[1:]:
-            if recorded or await self.process_state() in (GONE, STOPPED):
+            if recorded or await self.process_state() in (GONE, STOPPED) or (self.may_be_idle and not self.total_s):
                 break
             # An idle server may read no clock until a request wakes it.
             await wake(self.world, self.system, self.node, timeout_s=STATUS_TIMEOUT_S)
@@ -163,15 +168,18 @@ async def _shift(clock: _NodeClock, fault: str, seconds: float, prove: bool) -> 
             return details
         if (offset_s := await clock.read()) is not None:
             return details | _compare(clock, offset_s, clock.total_s)
-        # Healing accepts a dead, paused or starting server, since it sees the new offset once it runs.
+        # Healing accepts a dead, paused, starting or idle server, since it sees the new offset once it runs.
         state = await clock.process_state()
-        if seconds or not (state in (GONE, STOPPED) or not await is_listening(clock.node)):
+        if seconds or not (state in (GONE, STOPPED) or clock.may_be_idle or not await is_listening(clock.node)):
             raise FaultError(f"{clock.node.name}: {await clock.explain_silence()} (process state {state})")
         return details | {"process": state}
 
 
 async def _verify_healed(clock: _NodeClock) -> Details:
     if (offset_s := await clock.read()) is None:
+        if clock.may_be_idle and not clock.offsets_s:
+            await clock.write()
+            return {"set_s": 0.0}
         raise FaultError(f"{clock.node.name}: {await clock.explain_silence()}")
     return _compare(clock, offset_s, 0.0)
 
