@@ -1,6 +1,7 @@
 """set: elements are added, removed and looked up, and the whole set is read.
 
-Every add has its own element, so that the history shows which add a read missed.
+Every add has its own element, so that the history shows which add a read missed. If the system is `idempotent`,
+adds are repeated, as its real clients would: after an unknown outcome, and sometimes while the first is in progress.
 """
 
 from __future__ import annotations
@@ -8,13 +9,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+import msgspec
+
 from raftstorm.checkers.checker import Checker
+from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.invariants import SetFull
 from raftstorm.checkers.invariants.convergence import ConvergentSet
 from raftstorm.checkers.objects import ObjectLinearizability
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.plugins.generator import Context, Source
+from raftstorm.harness.plugins.generator import PENDING, Context, Generator, Source, Step
 from raftstorm.harness.plugins.session import Sets
 from raftstorm.harness.plugins.system import Response
 from raftstorm.harness.plugins.workload import WorkloadOptions
@@ -23,6 +27,8 @@ from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload, half_read,
 
 REMOVE_SHARE: Final = 0.15
 """Share of the updates that remove an element."""
+DUPLICATE_SHARE: Final = 0.2
+"""Share of the idempotent adds that are sent twice at once."""
 
 
 def updates(number: int, context: Context) -> Invocation:
@@ -35,7 +41,31 @@ def additions(number: int, context: Context) -> Invocation:
     return Invocation(f="add", value=number)
 
 
+class RepeatedAdditions(msgspec.Struct, frozen=True):
+    """Adds the elements in `repeats` again, and then the new element `number`."""
+
+    number: int = 0
+    repeats: tuple[int, ...] = ()
+
+    def next(self, context: Context) -> Step:
+        if not context.free:
+            return PENDING
+        if self.repeats:
+            element, rest = self.repeats[0], RepeatedAdditions(self.number, self.repeats[1:])
+        else:
+            repeats = (self.number,) if context.rng.fraction() < DUPLICATE_SHARE else ()
+            element, rest = self.number, RepeatedAdditions(self.number + 1, repeats)
+        return gen.fill(additions(element, context), context), rest
+
+    def update(self, context: Context, event: Event) -> Generator:
+        if event.f == "add" and event.type is EventType.INFO and event.value not in self.repeats:
+            return RepeatedAdditions(self.number, (*self.repeats, event.value))
+        return self
+
+
 def operations(options: WorkloadOptions, processes: int) -> Source:
+    if options.idempotent:
+        return half_read(RepeatedAdditions(), options, processes)
     # Without an order of updates, a remove need not affect an add that its node has not seen.
     update = additions if "set_remove" in options.omitted_operations or mode_of(options) == EVENTUAL else updates
     return half_read(gen.numbered(update), options, processes)

@@ -38,7 +38,7 @@ class MySystem(Client):
     not_leader_errors = ()
 
     def connect(self):
-        """Connect to self.host and self.port within self.timeout seconds. Turn automatic retries off."""
+        """Connect to self.host and self.port within self.timeout seconds. Turn retries off, unless they are safe."""
         raise NotImplementedError("fill in connect()")
 
     def close(self):
@@ -64,6 +64,8 @@ class MySystem(Client):
     #
     # # A message broker has enqueue, receive and acknowledge, or publish, poll, commit_offset and committed_offset,
     # # instead of read and write. See `raftstorm docs brokers`.
+    #
+    # # An application has set_add and set_read, or operations of its own. See `raftstorm docs applications`.
     #
     # def status(self):
     #     """Return this node's role, "leader" or "follower", so that faults can target the leader."""

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.nemesis.process import ProcessFault
 from raftstorm.harness.nemesis.variant_subset import KindWrapper
 from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, FaultKind, Injection, NoTarget, Variant, is_opt_in
 from raftstorm.harness.plugins.topology import Topology
@@ -52,8 +53,8 @@ class ByRole(KindWrapper):
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> Injection:
         name, _, role = variant.partition(IN_ROLE)
-        nodes = self._cluster.tiers[role] if role else self._cluster.replicas
-        return self.kind.plan(name, replace(view, topology=self.topology).within(nodes), rng)
+        view = replace(view, topology=self.topology)
+        return self.kind.plan(name, view.in_role(role) if role else view.within(self._cluster.replicas), rng)
 
     def from_schedule(self, details: Mapping[str, Any], view: ClusterView) -> Injection:
         view = replace(view, topology=self.topology)
@@ -81,6 +82,8 @@ class ByRole(KindWrapper):
             view = replace(view, leader=nodes[0], deposed=nodes[-1])
         elif self.kind.needs in SYSTEM_CAPABILITIES:
             return False
+        elif any(node.reports_leader for node in self.topology if node.name in nodes):
+            view = replace(view, leader=nodes[0])
         try:
             self.kind.plan(variant, view, Random(0))
         except NoTarget:
@@ -99,6 +102,11 @@ def by_role(
     for _, qualified, role in entries:
         if qualified and role not in roles:
             raise plugins.unknown("role", role, roles)
+    if topology is not None and topology.sidecars:
+        kinds = {
+            name: replace(kind, sidecars=topology.sidecars) if isinstance(kind, ProcessFault) else kind
+            for name, kind in kinds.items()
+        }
     if topology is None or len(roles) == 1:
         return dict(kinds)
     for name, qualified, role in entries:

@@ -74,7 +74,9 @@ def target_names(view: ClusterView) -> list[str]:
 def is_target(word: object, view: ClusterView) -> bool:
     """Returns whether a word may stand in a list of nodes. Whether its group exists shows only during the run."""
     position = _POSITION.fullmatch(word) if isinstance(word, str) else None
-    return word in target_names(view) or (position is not None and position[1] in roles(view.replicas))
+    if position is None:
+        return word in target_names(view)
+    return word in target_names(view) or position[1] in roles(view.tiers.get(position[2], view.replicas))
 
 
 def named_groups(details: object) -> Iterator[str | None]:
@@ -84,6 +86,11 @@ def named_groups(details: object) -> Iterator[str | None]:
             yield from named_groups(part)
     elif isinstance(details, str) and (position := _POSITION.fullmatch(details)):
         yield position[2]
+
+
+def is_tier(name: str, view: ClusterView) -> bool:
+    """Returns whether the name in "leader@NAME" is that of a role, and not that of a replication group."""
+    return name in view.tiers and name not in view.groups
 
 
 def select_group(group: str, view: ClusterView) -> ClusterView:
@@ -105,10 +112,15 @@ def _resolve(word: str, view: ClusterView) -> tuple[str, ...]:
     if word in view.nodes:
         return (word,)
     role, _, group = word.partition("@")
-    if role not in roles(view.replicas):
+    if word in view.tiers and role not in roles(view.replicas):
         return view.tiers[word]
-    view = (select_group(group, view) if group else view).members_only()
-    leader, replicas = known_leader(view), view.replicas
+    if is_tier(group, view):
+        view = view.in_role(group)
+        if not view.replicas and not any(node.reports_leader for node in view.topology or () if node.role == group):
+            raise BadInput(f"the leader of {group} is unknown: add that role to the client's leader_commands")
+    else:
+        view = (select_group(group, view) if group else view).members_only()
+    leader, replicas = known_leader(view), view.replicas or view.nodes
     found = tuple(node for node in replicas if role_of(node, leader, replicas, view.leaders) == role)
     if not found or (view.several_leaders and role != LEADER and found[0] in view.leaders):
         raise NoTarget(f"there is no {role}" + (f" in the group {view.group}" if view.group else ""))

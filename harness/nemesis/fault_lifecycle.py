@@ -11,7 +11,7 @@ injection, and is retried when the nemesis heals everything.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import count
@@ -24,10 +24,19 @@ from raftstorm.checkers.events import NEMESIS, EventType
 from raftstorm.checkers.fault_effects import Effect, Effects
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
-from raftstorm.harness.nemesis.fault_arguments import EXACT, KEY, named_groups, select_group
+from raftstorm.harness.nemesis.fault_arguments import EXACT, KEY, is_tier, named_groups, select_group
 from raftstorm.harness.nemesis.targets import choose_leader, without_leader
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
-from raftstorm.harness.plugins.fault import ClusterView, FaultKind, Finished, Injection, NoTarget, declared_by, stage_of
+from raftstorm.harness.plugins.fault import (
+    IN_ROLE,
+    ClusterView,
+    FaultKind,
+    Finished,
+    Injection,
+    NoTarget,
+    declared_by,
+    stage_of,
+)
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, PowerSemantics
 from raftstorm.harness.world import Cancelled, Task, World
 from raftstorm.harness.world.sync import Event, cancel_all
@@ -128,6 +137,8 @@ class FaultContext:
     """Called when a random fault has been injected on links that carry no traffic so far."""
     locate: Callable[[Sequence[str]], Awaitable[None]] | None = None
     """Looks up the groups of these keys, for the next view."""
+    find_leaders: Callable[[Collection[str | None], ClusterView], Awaitable[None]] | None = None
+    """Looks up the leaders of these roles, for the next view."""
     effective: set[str] = field(default_factory=set)
     """The kinds of fault that have taken effect."""
     met_traffic: set[str] = field(default_factory=set)
@@ -191,7 +202,12 @@ class FaultLifecycle:
 
     @property
     def _recorded_variant(self) -> str:
-        return without_leader(self._variant) if self._view.leaderless else self._variant
+        is_leaderless = self._view.leaderless and self._role not in self._view.role_leaders
+        return without_leader(self._variant) if is_leaderless else self._variant
+
+    @property
+    def _role(self) -> str:
+        return self._variant.partition(IN_ROLE)[2]
 
     @property
     def is_given_up(self) -> bool:
@@ -269,6 +285,8 @@ class FaultLifecycle:
         keys = [group.removeprefix(KEY) for group in self._groups if group and group.startswith(KEY)]
         if keys and self._context.locate is not None:
             await self._context.locate(keys)
+        if (roles := {self._role, *self._groups} - {"", None}) and self._context.find_leaders is not None:
+            await self._context.find_leaders(roles, self._context.get_view())
         self._view = self._context.get_view()
         try:
             self._view = self._choose_group(self._view, rng)
@@ -286,7 +304,7 @@ class FaultLifecycle:
 
     def _choose_group(self, view: ClusterView, rng: Random) -> ClusterView:
         """A bare "leader" or "follower-1" refers to the one group that the fault names, or else to a random one."""
-        if len(named := [group for group in self._groups if group]) == 1:
+        if len(named := [group for group in self._groups if group and not is_tier(group, view)]) == 1:
             return select_group(named[0], view)
         return choose_leader(view, rng) if self._command.exact is None or None in self._groups else view
 

@@ -7,20 +7,24 @@ so that no operation waits for it. Without groups, several leaders count as heal
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.leadership import of_highest_term, polled_groups
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.plugins.client import keys_of
 from raftstorm.harness.plugins.fault import ClusterView, Group
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import READY, SUPPORTING, UNAVAILABLE, LocatesKeys, Status, System
+from raftstorm.harness.plugins.system import READY, SUPPORTING, UNAVAILABLE, LocatesKeys, Status, System, traits
+from raftstorm.harness.shell.server import run_beside_server
 from raftstorm.harness.world import World
+from raftstorm.harness.world.sync import gather
 
 LEADER: Final = "leader"
 LOOKUP_TIMEOUT_S: Final = 1.0
+COMMAND_TIMEOUT_S: Final = 3.0
 RECENT_USE_NS: Final = 1_000_000_000
 """A group is in use if one of its keys was used within this time of the latest operation."""
 POLLS_KEPT_PER_NODE: Final = 30
@@ -49,6 +53,7 @@ class Leadership:
         self._used_ns: dict[str, int] = {}
         self._unrecorded: dict[str, str] = {}
         self.key_groups: dict[str, str] = {}
+        self._role_leaders: dict[str, str] = {}
 
     def record(self, node: str, status: Status | None, line: dict[str, Any]) -> None:
         """Takes note of a poll, and adds the groups and the newly located keys to its line of status.jsonl."""
@@ -134,7 +139,19 @@ class Leadership:
             leaderless=self.leaderless,
             groups=self.groups(),
             key_groups=self.key_groups,
+            role_leaders=dict(self._role_leaders),
         )
+
+    async def find_role_leaders(self, roles: Collection[str | None], view: ClusterView) -> None:
+        """Runs the system's `leader_commands` of these roles. A command costs too much to be polled."""
+        for role, command in traits(self._system).leader_commands.items():
+            if role in roles and role in view.tiers:
+                nodes = [node for node in self._nodes if node.name in view.in_role(role).free]
+                claims = await gather(self._world, {n.name: _succeeds(n, command) for n in nodes}, name="leader")
+                previous = self._role_leaders.pop(role, None)
+                if leaders := [name for name, claim in claims.items() if claim]:
+                    # If two nodes claim to lead, the one that led before has probably been deposed.
+                    self._role_leaders[role] = min(leaders, key=lambda name: name == previous)
 
     async def locate_used_keys(self) -> None:
         await self.locate([key for key in self._used_ns if key not in self.key_groups])
@@ -152,6 +169,13 @@ class Leadership:
                     self.key_groups[key] = self._unrecorded[key] = group
                     break
                 nodes = [*(other for other in nodes if other is not node), node]
+
+
+async def _succeeds(node: Node, command: str | Sequence[str]) -> bool:
+    try:
+        return (await run_beside_server(node, command, timeout_s=COMMAND_TIMEOUT_S)).exit_code == 0
+    except RaftstormError:  # the node is down, or does not respond
+        return False
 
 
 def _recorded(status: Status) -> dict[str, Any]:

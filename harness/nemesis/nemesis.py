@@ -79,8 +79,9 @@ class Nemesis:
         self._statuses = statuses
         self._topology = topology
         self._leadership = leadership
-        locate = None if leadership is None else leadership.locate
-        self._context = FaultContext(world, capabilities, sink, self.look, self._on_idle, locate)
+        self._context = FaultContext(world, capabilities, sink, self.look, self._on_idle)
+        if leadership is not None:
+            self._context = replace(self._context, locate=leadership.locate, find_leaders=leadership.find_role_leaders)
         self._quorum_recovery = QuorumRecovery()
         self._leader: str | None = None
         self._deposed: str | None = None

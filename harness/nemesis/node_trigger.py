@@ -213,6 +213,7 @@ class NodeTrigger(FaultLifecycle):
     def _is_watched(self, step: Step, name: str) -> bool:
         view = self._context.get_view()
         named: Mapping[str, Collection[str | None]] = {
+            **{role: nodes for role, nodes in view.tiers.items() if role not in view.nodes},
             "any": view.nodes,
             "leader": [view.leader],
             "follower": [each for each in view.replicas if each != view.leader],

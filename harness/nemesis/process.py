@@ -8,7 +8,7 @@ killed while paused, or started twice.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from random import Random
@@ -73,6 +73,8 @@ class ProcessFault:
     weights: Mapping[str, int]
     needs: str = "processes"
     exclusive: bool = True
+    sidecars: Sequence[str] = ()
+    """The services that are hit only if a schedule or a command names them."""
 
     @property
     def effects(self) -> Effects:
@@ -87,7 +89,12 @@ class ProcessFault:
 
     def from_schedule(self, details: Mapping[str, Any], view: ClusterView) -> Kill | Pause:
         check_names(details, ["nodes"], f"a {self.name} fault")
-        return self.injection(require_free(node_set(details, "nodes", view), view))
+        named = details.get("nodes")
+        sidecars = tuple(name for name in self.sidecars if isinstance(named, list | tuple) and name in named)
+        if sidecars:
+            details = {"nodes": [name for name in details["nodes"] if name not in sidecars]}
+        nodes = () if sidecars and not details["nodes"] else node_set(details, "nodes", view)
+        return self.injection(require_free((*nodes, *sidecars), view))
 
     def to_schedule(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
         return node_details(value)

@@ -123,7 +123,7 @@ class TriggerFault:
         if not steps:
             raise BadInput("'steps' takes at least one step")
         for step in steps:
-            _check_step(step, view.nodes)
+            _check_step(step, view)
         if _depends_on_previous(steps[0]):
             raise BadInput("the first step has no previous step to refer to")
         return Chain(steps, EXACT_TIMEOUT_S, optional)
@@ -183,12 +183,13 @@ def _depends_on_previous(step: Step) -> bool:
     return step.on in CHAIN_EVENTS or "same" in (step.node, step.target)
 
 
-def _check_step(step: Step, nodes: Sequence[str]) -> None:
+def _check_step(step: Step, view: ClusterView) -> None:
     _check_event(step)
+    nodes = view.nodes
     faults = [name for name in plugins.names("fault") if name != FAULT.name]
     fields = [
         ("do", step.do, tuple(dict.fromkeys((*ACTIONS, *FOCUS_ACTIONS, *CALL_ACTIONS, *faults)))),
-        ("node", step.node, (*NODE_FILTERS, *nodes)),
+        ("node", step.node, tuple(dict.fromkeys((*NODE_FILTERS, *nodes, *view.tiers)))),
         ("target", step.target, (*TARGETS, *nodes)),
         *([] if step.only is None else [("only", step.only, MESSAGE_KINDS)]),
         *(("voters", name, nodes) for name in step.voters),

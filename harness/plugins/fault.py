@@ -75,6 +75,8 @@ class ClusterView:
     group: str | None = None
     """The group that the fault is planned for. `leader`, `leaders` and `deposed` then describe that group."""
     key_groups: Mapping[str, str] = field(default_factory=dict, compare=False)
+    role_leaders: Mapping[str, str] = field(default_factory=dict, compare=False)
+    """The leaders of roles without clients. Each is looked up just before a fault that is aimed at its role."""
 
     @property
     def free(self) -> tuple[str, ...]:
@@ -115,6 +117,12 @@ class ClusterView:
         group = self.groups[name]
         leader = next((node for node in group.leaders if node not in self.busy), None)
         return replace(self, group=name, leader=leader, leaders=group.leaders, deposed=group.deposed)
+
+    def in_role(self, role: str) -> ClusterView:
+        """Returns the view of only the nodes of one role, with that role's leader."""
+        view = self.within(self.tiers[role])
+        leader = self.role_leaders.get(role)
+        return view if leader is None or leader in self.busy else replace(view, leader=leader)
 
     def members_only(self) -> ClusterView:
         """Returns the view of only the nodes in `group`, or this view if it has none of them."""

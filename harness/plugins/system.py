@@ -279,6 +279,8 @@ class Traits:
     """The default workloads. If empty, they follow from the operations and read modes that the system supports."""
     at_least_once: bool = False
     """True if queues may deliver an element more than once, and in any order, and streams may store it twice."""
+    idempotent: bool = False
+    """True if a repeated `set_add` takes effect once, because its element is an idempotency key."""
     broker_operations: Sequence[str] = ()
     """The optional session methods that queues and streams use: "abandon", "poll" and "commit_offset"."""
     startup_timeout_s: float = 0.0
@@ -352,6 +354,8 @@ class Traits:
     """Variables for the compose file and for the environment of its nodes. A client's parameters add theirs."""
     log_events: Mapping[str, str] = field(default_factory=dict)
     """Regular expressions, by name, for lines of a server's log at which a search should interrupt the server."""
+    leader_commands: Mapping[str, str | Sequence[str]] = field(default_factory=dict)
+    """For each role without clients that has a leader, a command that succeeds only on that node."""
 
 
 def traits(system: object) -> Traits:

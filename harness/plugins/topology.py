@@ -7,7 +7,7 @@ only to the nodes that are marked for them. A topology is plain data, and run.js
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final, NamedTuple, Protocol, runtime_checkable
 
 import msgspec
@@ -31,6 +31,14 @@ class TopologyNode(msgspec.Struct, frozen=True):
     peer_ports: Sequence[int] = ()
     guessed: Sequence[str] = ()
     """Which of "role", "clients" and "port" the backend had to guess."""
+    sidecars: Sequence[str] = ()
+    """The services that share its network. A fault that names one can kill, stop or pause it."""
+    calls: Sequence[str] = ()
+    """The other roles that its configuration refers to."""
+    stateless: bool = False
+    """True if it keeps no data, like the servers of an application."""
+    reports_leader: bool = False
+    """True if its role has no clients, and the system can tell which of the role's nodes leads."""
 
     @property
     def connection_guessed(self) -> bool:
@@ -63,6 +71,10 @@ class Topology(tuple[TopologyNode, ...]):
         return [node.name for node in self if node.role not in serving]
 
     @property
+    def sidecars(self) -> list[str]:
+        return [name for node in self for name in node.sidecars]
+
+    @property
     def ports(self) -> dict[str, DeclaredPorts]:
         supporting = self.supporting_nodes
         return {node.name: DeclaredPorts(node.client_ports, node.peer_ports, node.name in supporting) for node in self}
@@ -74,6 +86,14 @@ class AssignsRoles(Protocol):
 
     def assign_roles(self, nodes: Sequence[TopologyNode]) -> Iterable[TopologyNode]:
         """Returns the backend's nodes in the same order, with other roles, ports or `clients`. Raises BadInput."""
+
+
+def with_role_leaders(topology: Topology, roles: Collection[str]) -> Topology:
+    """Marks the roles that a system's `leader_commands` name. Raises BadInput for one that serves clients."""
+    for node in topology:
+        if node.role in roles and node.clients:
+            raise BadInput(f"The role {node.role} has clients, so status() reports its leader, not leader_commands.")
+    return Topology(msgspec.structs.replace(node, reports_leader=node.role in roles) for node in topology)
 
 
 def numbered_nodes(count: int) -> list[str]:

@@ -63,6 +63,8 @@ class WorkloadOptions:
     """The optional session methods that the system has for queues and streams."""
     nodes: Sequence[str] = ()
     """The nodes that final reads should go through. Simulations have none."""
+    idempotent: bool = False
+    """True if additions to a set may be sent again."""
 
 
 class Workload(Protocol):

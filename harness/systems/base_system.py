@@ -80,6 +80,11 @@ class BaseSystem(ABC):
         if not isinstance(events, Mapping):
             raise BadInput(f"log_events of {self.name} must be a dict of regular expressions by name, not {events!r}.")
         _check_patterns(f"log_events of {self.name}", list(events.values()))
+        commands = traits(self).leader_commands
+        if not isinstance(commands, Mapping) or not all(
+            isinstance(each, str | list | tuple) for each in commands.values()
+        ):
+            raise BadInput(f"leader_commands of {self.name} must be a dict of commands by role, not {commands!r}.")
         if options.get("source") is not None:
             raise BadInput(f"--system {self.name} does not support --node-source: it does not run from source.")
         bug, bugs = options.get("bug"), self.bugs(options)

@@ -4,10 +4,13 @@ import psycopg
 
 from raftstorm.client import Client, parameter
 
+METRICS = 'import urllib.request as r; print(r.urlopen("http://localhost:2379/metrics").read())'
+
 
 class Patroni(Client):
     synchronous = parameter(False)
     client_ports = (5432,)
+    leader_commands = {"etcd": f"python3 -c '{METRICS}' | grep -q 'etcd_server_is_leader 1'"}  # noqa: RUF012
     startup_timeout_s = 120
     not_leader_errors = (psycopg.errors.ReadOnlySqlTransaction, psycopg.errors.FeatureNotSupported)
 

@@ -21,6 +21,7 @@ from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.roles import find_jobs, may_be_job
 from raftstorm.harness.backends.compose.server_process import ContainerServer
+from raftstorm.harness.backends.compose.sidecars import ProcessesWithSidecars
 from raftstorm.harness.backends.compose.startup import READY_TIMEOUT_S, Startup, read_sockets
 from raftstorm.harness.backends.compose.topology import doubtful_nodes, infer_topology
 from raftstorm.harness.backends.compose.volumes import COPY_TO_DISK, MARK_SEEDED, SYNC_DISK, Volumes
@@ -120,7 +121,11 @@ class ComposeCluster(DockerCluster):
         unsupported = self._project.unsupported_capabilities(
             self._traits.data_directory, lambda name: image_volumes(self._images[name])
         )
-        return super().capabilities(world, system).without(unsupported)
+        capabilities = super().capabilities(world, system)
+        if sidecars := {name: self._containers[name] for name in self._topology.sidecars}:
+            processes = ProcessesWithSidecars(world, self.nodes, system, sidecars)
+            capabilities = replace(capabilities, processes=processes, shutdowns=processes)
+        return capabilities.without(unsupported)
 
     async def finish_startup(self) -> None:
         """Makes the first boot durable.

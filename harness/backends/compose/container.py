@@ -9,8 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from math import ceil
 from threading import Thread
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Literal, TypeVar
 
 import docker
 from docker.types import LogConfig, Mount
@@ -91,6 +92,7 @@ class ServiceContainer:
                 entrypoint=spec.argv,
                 environment=spec.environment,
                 labels={**disowned, **labels},
+                stop_signal=self.service.stop_signal,
                 detach=not spec.attached,
                 healthcheck={"Test": ["NONE"]},  # see `is_healthy`
                 host_config=self._api.create_host_config(
@@ -110,6 +112,12 @@ class ServiceContainer:
 
     async def start(self) -> None:
         await self.call("start", partial(self._api.start, self.name))
+
+    async def change_state(self, action: Literal["kill", "stop", "start", "pause", "unpause"]) -> None:
+        """Does what the Docker command of that name does."""
+        grace_s = self.service.stop_grace_period_s
+        options = {"timeout": ceil(grace_s)} if action == "stop" and grace_s is not None else {}
+        await self.call(action, partial(getattr(self._api, action), self.name, **options))
 
     async def inspect(self) -> dict[str, Any]:
         return dict(await self.call("inspect", partial(self._api.inspect_container, self.name)))

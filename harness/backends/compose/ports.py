@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 from raftstorm.harness.backends.compose.project import Project
@@ -23,6 +24,7 @@ _INTERNAL_SETTING: Final = re.compile(
 _CLIENT_SETTING: Final = re.compile(r"client|sql|external|(^|[-_.])api")
 _LOCAL_HOSTS: Final = frozenset({"", "0.0.0.0", "[::]", "*"})
 _ADDRESS: Final = re.compile(r"(?:(\w+)://)?(?:[^\s,/@]*@)?([\w.-]*|\[::\]|\*):(\d{2,5})\b(?![.:]\d)")
+_EXPOSED: Final = re.compile(r"([1-9][0-9]{0,4})(/tcp)?")
 _OWN_PORT: Final = re.compile(r"(^|[-_.]|client)port(_number)?$")
 _REMOTE_PORT: Final = re.compile(r"master|primary|backend|upstream|remote|announce|advertise|(^|_)(db|database)_")
 
@@ -41,13 +43,16 @@ class Ports:
     internal: frozenset[int]
     dialed: frozenset[int]
     """Those at which the other nodes of its role reach it."""
+    exposed: tuple[int, ...] = ()
+    """From its Dockerfile, which other services may share."""
 
     @property
     def candidates(self) -> list[int]:
         """The ports that clients might use, best first."""
         ports = [port for port in (*self.listed, *self.configured) if port not in self.internal]
         ranked = sorted(dict.fromkeys(ports), key=self._rank)
-        return ranked or ([self.default] if self.default and self.default not in self.internal else [])
+        implied = [self.default] if self.default else self.exposed
+        return ranked or [port for port in implied if port not in self.internal]
 
     @property
     def ambiguous(self) -> bool:
@@ -75,7 +80,27 @@ def find_ports(project: Project, name: str) -> Ports:
         preferred=frozenset(preferred),
         internal=frozenset(internal),
         dialed=frozenset(port for other in peers for _, port, _ in _uses(project.services[other], service)),
+        exposed=_exposed_ports(service),
     )
+
+
+def _exposed_ports(service: Service) -> tuple[int, ...]:
+    """Returns the TCP ports that the built stage of a service's Dockerfile exposes, or inherits from another stage."""
+    build = service.build or {}
+    try:
+        path = Path(build["context"], build.get("dockerfile", "Dockerfile"))
+        text = build.get("dockerfile_inline") or path.read_text("utf-8-sig", errors="replace")
+    except (KeyError, OSError):  # it has no build, or a remote one
+        return ()
+    stages: dict[str, list[int]] = {}
+    ports: list[int] = []
+    for line in re.sub(r"\\\s*\n", " ", text.lower()).splitlines():
+        instruction, *words = [word for word in line.split() if not word.startswith("--")] or [""]
+        if instruction == "from" and words:
+            ports = stages[words[-1]] = [*stages.get(words[0], ())]
+        elif instruction == "expose":
+            ports += [int(match[1]) for word in words if (match := _EXPOSED.fullmatch(word))]
+    return tuple(stages.get(str(build.get("target")).lower(), ports))
 
 
 def _uses(source: Service, target: Service) -> Iterator[tuple[str, int, bool]]:

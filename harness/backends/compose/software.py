@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from enum import IntEnum
-from itertools import takewhile
+from itertools import dropwhile, takewhile
 from typing import Final, NamedTuple
 
 from raftstorm.harness.backends.compose.service_definition import Service
@@ -65,6 +65,7 @@ _TIER_NAME: Final = re.compile(
 _FRONT_NAME: Final = re.compile(r"\b(frontend|gateway)\b")
 _ROLE_VARIABLE: Final = re.compile(r"(^|[_.])(roles?|target|service_?type|node_?type)$", re.IGNORECASE)
 _WAITING: Final = frozenset({"wait", "sleep", "tail", "done", "fi"})
+_INTERPRETER: Final = re.compile(r"python[\d.]*|node|bun|ruby|php|perl|dotnet")
 _SHELLS: Final = frozenset({"sh", "bash", "ash", "exec", "env", "tini", "dumb-init"})
 
 
@@ -92,6 +93,8 @@ def program(service: Service) -> tuple[str, ...]:
         del argv[0]
     if not argv or argv[0].startswith("-"):
         return ()
+    if _INTERPRETER.fullmatch(argv[0].rpartition("/")[2]):  # one image often has the scripts of several services
+        argv = [*dropwhile(lambda word: word.startswith("-"), argv[1:])] or argv
     subcommands = takewhile(lambda word: re.fullmatch(r"[a-z][a-z-]*", word) and word not in service.aliases, argv[1:])
     return (argv[0].rpartition("/")[2], *subcommands)
 

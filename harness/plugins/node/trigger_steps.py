@@ -85,7 +85,7 @@ Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e6)]
 class Step(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
     on: str
     node: str = "any"
-    """Where the event must occur: one of `NODE_FILTERS`, or a node's name. "same" is the previous step's target."""
+    """Where the event must occur: one of `NODE_FILTERS`, a node or a role. "same" is the previous step's target."""
     skip: Annotated[int, msgspec.Meta(ge=0)] = 0
     """The number of matching events to let pass."""
     delay_s: Seconds = msgspec.field(default=0.0, name="after")

@@ -21,7 +21,13 @@ from raftstorm.harness.plugins.backend import Backend, Limitation
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.session import unsupported_capabilities
 from raftstorm.harness.plugins.system import System, traits
-from raftstorm.harness.plugins.topology import AssignsRoles, Topology, numbered_nodes, parse_selection
+from raftstorm.harness.plugins.topology import (
+    AssignsRoles,
+    Topology,
+    numbered_nodes,
+    parse_selection,
+    with_role_leaders,
+)
 from raftstorm.harness.plugins.workload import Workload
 from raftstorm.harness.run.config.clock_drift import clock_rates
 from raftstorm.harness.run.config.experiment import Experiment
@@ -140,7 +146,11 @@ def read_topology(backend: Backend) -> Topology:
     topology = Topology(system.assign_roles(nodes) if isinstance(system, AssignsRoles) else nodes)
     if topology.names != (names := list(backend.node_names())):
         raise BadInput(f"The topology must list the nodes {', '.join(names)}, not {', '.join(topology.names)}.")
-    return topology
+    led, roles = traits(system).leader_commands, sorted({node.role for node in topology})
+    for role in led:
+        if role not in roles and not backend.other_services():  # otherwise, it may have been left out
+            raise plugins.unknown("role in leader_commands", role, roles)
+    return with_role_leaders(topology, led)
 
 
 def find_limitations(experiment: Experiment, backend: Backend) -> dict[str, Limitation]:

@@ -17,10 +17,10 @@ from raftstorm.checkers.fault_effects import Effects, effects_of
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Command, End, Load, Note, check_command
-from raftstorm.harness.nemesis.fault_arguments import FOLLOWER, KEY, node_list, select_group, target_names
+from raftstorm.harness.nemesis.fault_arguments import FOLLOWER, KEY, named_groups, node_list, select_group, target_names
 from raftstorm.harness.nemesis.nemesis import leader_of
 from raftstorm.harness.nemesis.targets import LEADER, without_leader
-from raftstorm.harness.plugins.fault import ClusterView, FaultKind, NoTarget, all_variants
+from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, FaultKind, NoTarget, all_variants
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.run.driver.status_monitor import Monitor
@@ -290,8 +290,11 @@ class Controller:
         if len(rest) not in (1, 2) or not count.isdecimal() or not 0 < int(count) <= MAX_LOG_LINES:
             raise BadInput(f"logs takes a node, and optionally up to {MAX_LOG_LINES} lines. Example: `logs leader 40`")
         view = ClusterView(self._nodes, leader_of(self._monitor.view()), topology=self._topology)
+        word = parser.with_leader_aliases(rest[0], view)
+        await self._leadership.find_role_leaders([*named_groups(word)], view)
         try:
-            nodes = node_list([rest[0]], "logs", self._leadership.refine(view))
+            is_sidecar = word in parser.sidecars_of(view)
+            nodes = (word,) if is_sidecar else node_list([word], "logs", self._leadership.refine(view))
         except NoTarget as error:
             raise BadInput(f"No log is available, because {error}.") from None
         lines = []
@@ -328,11 +331,13 @@ class Controller:
 
     def _variants(self) -> dict[str, list[str]]:
         """Returns the variants to offer for each kind. Those that need a leader are only offered if there is one."""
-        leaderless = self._leadership.leaderless
-        return {
-            name: [variant for variant in all_variants(kind) if not leaderless or without_leader(variant) == variant]
-            for name, kind in self._kinds.items()
-        }
+        led = {node.role for node in self._topology or () if node.reports_leader}
+
+        def is_offered(variant: str) -> bool:
+            has_leader = not self._leadership.leaderless or variant.partition(IN_ROLE)[2] in led
+            return has_leader or without_leader(variant) == variant
+
+        return {name: [*filter(is_offered, all_variants(kind))] for name, kind in self._kinds.items()}
 
     async def _words(self, rest: Sequence[str]) -> dict[str, Any]:
         parser.check_no_arguments("words", rest)
@@ -344,6 +349,7 @@ class Controller:
             "nodes": [
                 *target_names(ClusterView(self._nodes, topology=self._topology)),
                 *(f"{LEADER}@{group}" for group in self._leadership.groups()),
+                *(self._topology.sidecars if self._topology else ()),
             ],
             "load": self._initial_load,
         }

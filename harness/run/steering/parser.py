@@ -7,7 +7,7 @@ Common cases have shorter forms, which help_text.py lists.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from difflib import get_close_matches
 from typing import Any, Final, NamedTuple
@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 from raftstorm.checkers.formatting.durations import to_seconds
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import is_target, roles, target_names
+from raftstorm.harness.nemesis.targets import LEADER
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, all_variants
 from raftstorm.harness.plugins.topology import Topology
 
@@ -30,6 +31,7 @@ DEFAULT_DURATION_S: Final = 30.0
 MAX_DURATION_S: Final = 86_400.0
 _DURATION: Final = re.compile(r"[+-]?\d[\d.]*([dhms][\d.dhms]*)?")
 """Matches the words that are meant as durations."""
+_LEADER_ALIAS: Final = re.compile(r"(?<![^=,/>])(primary|master)(?![^,/>@])")
 
 
 class FaultRequest(NamedTuple):
@@ -61,7 +63,7 @@ def fault(
 ) -> FaultRequest:
     view = ClusterView(tuple(nodes), topology=topology, several_leaders=several_leaders)
     rest, seconds = split_duration(words)
-    name, *details = rest
+    name, details = rest[0], [with_leader_aliases(word, view) for word in rest[1:]]
     if name in SHORTCUTS:
         kind, exact = SHORTCUTS[name](details, view)
         _check_kind(kind, kinds)
@@ -75,6 +77,18 @@ def fault(
     if not details:
         raise BadInput(f"{name} takes a variant ({_abbreviate(variants)}) or target nodes: {', '.join(nodes)}.")
     return FaultRequest(name, None, _exact(kinds[name], details, view), seconds)
+
+
+def with_leader_aliases(word: str, view: ClusterView) -> str:
+    """Replaces "primary" and "master" with "leader" where a node is expected, unless something has that name."""
+    if "=" in word and not word.startswith(("nodes=", "links=", "groups=")):
+        return word
+    names = [*target_names(view), *sidecars_of(view)]
+    return _LEADER_ALIAS.sub(lambda alias: alias[0] if alias[0] in names else LEADER, word)
+
+
+def sidecars_of(view: ClusterView) -> list[str]:
+    return view.topology.sidecars if view.topology else []
 
 
 def check_no_arguments(verb: str, rest: Sequence[str]) -> None:
@@ -131,14 +145,14 @@ def _exact(kind: FaultKind, words: Sequence[str], view: ClusterView) -> dict[str
         name, equals, value = word.partition("=")
         if equals:
             details[name] = _value(name, value)
-        elif is_target(word, view):
+        elif is_target(word, view) or word in getattr(kind, "sidecars", ()):
             details.setdefault("nodes", []).append(word)
         elif getattr(kind, "positional", None) == "offset_s" and _DURATION.fullmatch(word):
             details["offset_s"] = duration(word)
         elif any(variant.startswith(f"{word}-") for variant in variants):
             details["shape"] = word
         else:
-            raise unknown_word(word, [*variants, *target_names(view)])
+            raise _unknown_target(word, view, variants)
     return details
 
 
@@ -193,8 +207,15 @@ def _groups(words: Sequence[str], view: ClusterView) -> list[list[str]]:
 
 def _node(word: str, view: ClusterView) -> str:
     if not is_target(word, view):
-        raise unknown_word(word, target_names(view))
+        raise _unknown_target(word, view)
     return word
+
+
+def _unknown_target(word: str, view: ClusterView, variants: Iterable[str] = ()) -> BadInput:
+    for node in view.topology or ():
+        if word in node.sidecars:
+            return BadInput(f"{word} shares the network of {node.name}, so only kill, terminate and pause can name it.")
+    return unknown_word(word, [*variants, *target_names(view)])
 
 
 # Shorthands.

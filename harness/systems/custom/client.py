@@ -26,12 +26,13 @@ class Client:
     """A connection to one node of your system. Subclass it and add the operations that the system supports.
 
     Methods may be blocking or `async`. Each instance has its own thread and handles one call at a time. After a timeout
-    or an indeterminate error, the harness closes the instance and creates a new one. Never retry a write.
+    or an indeterminate error, the harness closes the instance and creates a new one. Retry a write
+    only if the server deduplicates it.
 
     The common operations are `read(key)`, `write(key, value)` and `cas(key, expected, new)`; `raftstorm docs
     test-your-system` lists all of them. An optional `status()` returns the node's role, such as "leader". The
     optional hooks `setup_cluster()` and `after_start()` run once per cluster, and after every start of a node.
-    `before_final_reads()` runs on every node after healing, for example to start a repair.
+    `before_final_reads()` runs on every node after healing, to start a repair or to wait for background work.
     """
 
     client_ports: Sequence[int] = ()
@@ -56,6 +57,10 @@ class Client:
     """Regular expressions for lines of a server's log that are known to be harmless."""
     log_events: Mapping[str, str] = {}
     """Regular expressions, by name, for lines of a server's log at which a search should interrupt the server."""
+    leader_commands: Mapping[str, str | Sequence[str]] = {}
+    """For each role without clients that has a leader, a command that succeeds only on that node."""
+    idempotent: bool = False
+    """True if `set_add` sends its element as an idempotency key. The harness then repeats some additions."""
     expected_exit_codes: Sequence[int] = ()
     """The codes with which a server exits by design, for example to fence itself. Any other exit is an anomaly."""
     rejoins_empty: bool = False

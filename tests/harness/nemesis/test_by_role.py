@@ -1,21 +1,27 @@
 """Faults in a cluster of three database nodes, five nodes of a lock service and one proxy."""
 
+from dataclasses import replace
 from random import Random
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 
 import raftstorm
 from raftstorm.harness import plugins
-from raftstorm.harness.errors import BadInput
+from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.harness.nemesis import leadership
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.nemesis import QuorumRecovery
 from raftstorm.harness.plugins.fault import ClusterView, NoTarget, all_variants
-from raftstorm.harness.plugins.topology import Topology, TopologyNode
+from raftstorm.harness.plugins.node import CommandResult
+from raftstorm.harness.plugins.system import Status
+from raftstorm.harness.plugins.topology import Topology, TopologyNode, with_role_leaders
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.steering import parser
 from raftstorm.harness.systems.raft.system import RaftSystem
+from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.results.storage.replay_command import replay_command
 
 PG, ETCD = ("pg1", "pg2", "pg3"), ("e1", "e2", "e3", "e4", "e5")
@@ -131,3 +137,73 @@ def test_one_role_changes_nothing_and_an_unknown_one_is_refused():
     assert read_plan({"nemesis": "kill"}).kinds["kill"] is PLAIN["kill"]
     with pytest.raises(BadInput, match="no role named 'etcd'"):
         read_plan({"nemesis": "kill@etcd"})
+
+
+LED = with_role_leaders(TOPOLOGY, ["etcd"])
+SIDECARS = Topology([TopologyNode("r1", sidecars=("s1",)), TopologyNode("master")])
+
+
+def targets_of(command, topology, view):
+    kinds = by_role(PLAIN, topology)
+    request = parser.fault(command.split(), kinds, view.nodes, topology)
+    kind = kinds[request.kind]
+    injection = (
+        kind.from_schedule(request.exact, view) if request.exact else kind.plan(request.variant, view, Random(0))
+    )
+    return set(getattr(injection, "links", injection.targets))
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [
+        ("kill leader@etcd", {"e4"}),
+        ("kill primary@etcd master", {"e4", "pg2"}),
+        ("kill primary", {"pg2"}),
+        ("kill nodes=leader@pg,follower-4@etcd", {"pg2", "e5"}),
+        ("pause followers@etcd", {"e1", "e2", "e3", "e5"}),
+        ("cut primary leader@etcd", links(["pg2"], ["e4"])),
+    ],
+)
+def test_a_role_without_clients_can_have_a_leader(command, expected):
+    assert targets_of(command, LED, replace(VIEW, role_leaders={"etcd": "e4"})) == expected
+
+
+def test_the_leader_of_a_role_needs_a_command_that_has_found_it():
+    with pytest.raises(NoTarget):
+        targets_of("kill leader@etcd", LED, VIEW)
+    with pytest.raises(BadInput, match="leader_commands"):
+        targets_of("kill leader@etcd", TOPOLOGY, VIEW)
+    with pytest.raises(BadInput, match="pg has clients"):
+        with_role_leaders(TOPOLOGY, ["pg"])
+
+
+@pytest.mark.parametrize(("rounds", "leader"), [([["e2"]], "e2"), ([["e2"], []], None), ([["e1"], ["e1", "e3"]], "e3")])
+def test_the_node_on_which_the_command_succeeds_leads(rounds, leader, monkeypatch):
+    async def run_command(node, command, timeout_s):
+        assert command == "am-i-leader"
+        if node.name == "e5":
+            raise CannotRun("it is down")
+        return CommandResult(int(node.name not in claims), "", "")
+
+    monkeypatch.setattr(leadership, "run_beside_server", run_command)
+    world, system = VirtualWorld(1), SimpleNamespace(leader_commands={"etcd": "am-i-leader"})
+    known = leadership.Leadership(world, system, [SimpleNamespace(name=name) for name in VIEW.nodes], dict)
+    known.record("pg1", Status(role="leader"), {"node": "pg1", "time": 0})
+    known.expect_faults()
+    for claims in rounds:  # noqa: B007 - run_command reads it
+        world.run(known.find_role_leaders(["etcd"], replace(VIEW, topology=LED)))
+    assert known.refine(VIEW).role_leaders.get("etcd") == leader
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"), [("kill s1", {"s1"}), ("pause r1 s1", {"r1", "s1"}), ("kill master", {"master"})]
+)
+def test_a_command_can_name_a_sidecar_or_a_node_that_is_called_master(command, expected):
+    assert targets_of(command, SIDECARS, ClusterView(("r1", "master"), "r1")) == expected
+
+
+def test_a_sidecar_has_no_links_and_is_not_killed_twice():
+    with pytest.raises(BadInput, match="shares the network of r1"):
+        targets_of("isolate s1", SIDECARS, ClusterView(("r1", "master")))
+    with pytest.raises(NoTarget):
+        targets_of("kill s1", SIDECARS, ClusterView(("r1", "master"), busy=frozenset({"s1"})))

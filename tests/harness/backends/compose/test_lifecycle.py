@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.shell.server import run_beside_server
+from raftstorm.harness.shell.server import run_beside_server, server_pid
+from raftstorm.harness.world.real import RealWorld
 from tests.harness.backends.compose.test_cluster import create_cluster
 
 pytestmark = [pytest.mark.docker, pytest.mark.usefixtures("compose_installed")]
@@ -39,6 +41,40 @@ def test_commands_run_in_the_container_of_the_service(tmp_path: Path, name: str,
             assert "executable file not found" in missing.stdout
             with pytest.raises(CannotRun, match="timed out"):
                 await run_beside_server(node, ["sleep", "600"], timeout_s=0.2)
+        finally:
+            await cluster.down()
+
+    asyncio.run(exercise())
+
+
+SIDECAR = """
+  agent:
+    image: IMAGE
+    network_mode: service:db
+    restart: always
+    command: sleep 600
+    stop_signal: SIGKILL
+"""
+
+
+def test_a_sidecar_is_killed_stopped_and_paused_without_its_node(tmp_path: Path, name: str, node_image: str) -> None:
+    cluster = create_cluster(tmp_path, PROJECT + SIDECAR, name, node_image)
+
+    async def exercise() -> None:
+        try:
+            await cluster.up()
+            capabilities = cluster.capabilities(RealWorld(1), SimpleNamespace())
+            processes, pid = capabilities.processes, await server_pid(cluster.nodes[0])
+            for action, state in [
+                (processes.kill, "exited"),
+                (processes.restart, "running"),
+                (processes.pause, "paused"),
+                (processes.resume, "running"),
+                (capabilities.shutdowns.stop, "exited"),
+            ]:
+                assert (await action(["agent"])).details == {"agent": {"state": state}}
+            assert not (await processes.kill(["agent"])).effective
+            assert await server_pid(cluster.nodes[0]) == pid
         finally:
             await cluster.down()
 

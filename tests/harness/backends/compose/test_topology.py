@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.project import Project, parse_project
 from raftstorm.harness.backends.compose.topology import infer_topology, pin_selection
 from raftstorm.harness.cli.topology_table import format_topology
@@ -182,3 +183,37 @@ def test_other_services_cannot_take_a_static_address() -> None:
 def test_bad_input(services: dict[str, Any], selection: str, message: str) -> None:
     with pytest.raises(BadInput, match=message):
         load(services, selection, networks=LAN)
+
+
+@pytest.mark.parametrize(
+    ("dockerfile", "target", "expected"),
+    [
+        ("FROM x\nEXPOSE 8000\n", None, [8000]),
+        ("\ufeffFROM x\r\n# EXPOSE 1\r\nexpose 53/udp \\\r\n 81/tcp $PORT 82", None, [81, 82]),
+        ("FROM x AS build\nEXPOSE 1\nFROM y\nEXPOSE 2", None, [2]),
+        ("FROM --platform=p x AS a\nEXPOSE 1\nFROM a AS B\nEXPOSE 2\nFROM y\nEXPOSE 3", "B", [1, 2]),
+        (None, None, []),
+    ],
+)
+def test_a_dockerfile_suggests_the_port(tmp_path, dockerfile, target, expected):
+    if dockerfile:
+        (tmp_path / "Dockerfile").write_bytes(dockerfile.encode())
+    project = load({"web": {"build": {"context": str(tmp_path), "target": target}}})
+    assert find_ports(project, "web").candidates == expected
+    assert not expected or summary(project) == f"web/web:{expected[0]}?"
+
+
+def test_the_services_of_an_application_have_their_own_roles_and_dependencies():
+    image = {"build": {"context": "/src"}}
+    services = {
+        "shop": {**image, "command": "python3 -u shop.py", "environment": {"DB": "db:5432"}, "volumes": ["/src:/app"]},
+        "mailer": {**image, "command": "python3 -u mailer.py", "depends_on": ["db"], "volumes": ["/spool"]},
+        "db": {"image": "postgres"},
+        "agent": {"image": "agent", "network_mode": "service:shop"},
+    }
+    topology = infer_topology(load(services, "shop:80 mailer db"), DeclaredPorts())
+    assert [(node.role, node.calls, node.stateless, node.sidecars) for node in topology] == [
+        ("shop", ("db",), True, ("agent",)),
+        ("mailer", ("db",), False, ()),
+        ("db", (), False, ()),
+    ]

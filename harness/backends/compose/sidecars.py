@@ -1,0 +1,68 @@
+"""Kills, stops and pauses the services that share a node's network.
+
+A sidecar has processes of its own, which the node's holder cannot see, so the Docker engine acts on them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import Final, Literal
+
+from raftstorm.harness.backends.compose.container import POLL_INTERVAL_S, ServiceContainer
+from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.node.capabilities import Evidence
+from raftstorm.harness.plugins.system import System
+from raftstorm.harness.shell.execution import Details, FaultError, on_each
+from raftstorm.harness.shell.process_faults import ShellProcesses
+from raftstorm.harness.world import World
+
+POLLS: Final = 30
+_CHANGES: Final[Mapping[str, tuple[Literal["kill", "stop", "start", "pause", "unpause"], str]]] = {
+    "kill": ("kill", "exited"),
+    "stop": ("stop", "exited"),
+    "restart": ("start", "running"),
+    "pause": ("pause", "paused"),
+    "resume": ("unpause", "running"),
+}
+"""The engine's command for each action on processes, and the state that it must lead to."""
+
+
+class ProcessesWithSidecars(ShellProcesses):
+    def __init__(
+        self, world: World, nodes: Iterable[Node], system: System, sidecars: Mapping[str, ServiceContainer]
+    ) -> None:
+        super().__init__(world, nodes, system)
+        self._sidecars = sidecars
+        self._disturbed: set[str] = set()
+        """Healing starts only these. One that had finished by itself stays as it is."""
+
+    async def _each(self, names: Iterable[str], action: Callable[[Node], Awaitable[Details]], name: str) -> Evidence:
+        actions = {
+            target: self._change(target, name) if target in self._sidecars else action(self._nodes[target])
+            for target in names
+        }
+        return await on_each(self._world, actions, name=name)
+
+    async def _change(self, name: str, action: str) -> Details:
+        container, (command, wanted) = self._sidecars[name], _CHANGES[action]
+        try:
+            state = await _state(container)
+            if wanted == "running" and (state == wanted or name not in self._disturbed):
+                self._disturbed.discard(name)
+                return {"state": state}
+            if wanted != "running" and state != "running":
+                raise FaultError(f"{name}: its container is {state}")
+            self._disturbed.add(name)
+            await container.change_state(command)
+            for _ in range(POLLS):
+                if (state := await _state(container)) == wanted:
+                    return {"state": state}
+                await self._world.sleep(POLL_INTERVAL_S)
+        except CannotRun as error:
+            raise FaultError(str(error)) from error
+        raise FaultError(f"{name}: its container is {state}, not {wanted}")
+
+
+async def _state(container: ServiceContainer) -> str:
+    return str((await container.inspect())["State"]["Status"])
