@@ -66,6 +66,10 @@ class State(NamedTuple):
     phase: str = ""
     """Names the family of the simple crash points in this state. Without it, no composition is simple."""
     needs_leader: bool = False
+    role: str = ""
+    """The role that the state is about, unless it is about the replicas."""
+    makes_calls: bool = False
+    """The role is at work and calls others, so that a line of its log may come between two calls."""
 
 
 def _healthy(scene: Scene) -> Setup:
@@ -92,6 +96,12 @@ def _catching_up_after_restart(scene: Scene) -> Setup:
 def _restarting(scene: Scene) -> Setup:
     away = scene.any_outage(scene.any_follower(), ("kill", "power", "terminate"))
     return Setup([away, scene.timing.served], [Heal(away)])
+
+
+def _restarting_in(role: str, scene: Scene) -> Setup:
+    node = scene.rng.choice([name for name, own in scene.space.roles.items() if own == role])
+    away = scene.any_outage(node, ("kill", "power", "terminate"))
+    return Setup([away], [Heal(away)])
 
 
 def _behind(scene: Scene) -> Setup:
@@ -193,6 +203,8 @@ class Composition(NamedTuple):
         is_simple = self.victim == NODE and bool(self.state.phase)
         if moment.event in ROLE_CHANGES:
             return AT_ROLE_CHANGE
+        if self._is_between_calls:
+            return f"crash between the calls of {self.state.role}"
         if moment.point is None:
             return "log event" if is_simple else AT_LOG_EVENT
         if not is_simple or (self.action in CALL_ACTIONS and self._is_routine_in_rare_state):
@@ -202,15 +214,22 @@ class Composition(NamedTuple):
         return "power failure with unsynced data" if moment.point.unsynced else f"crash point {self.state.phase}"
 
     @property
+    def _is_between_calls(self) -> bool:
+        is_line = self.moment is not None and self.moment.event.startswith(LOG)
+        return is_line and self.state.makes_calls and (self.action, self.victim) == ("kill", NODE)
+
+    @property
     def _is_routine_in_rare_state(self) -> bool:
         return self.moment is not None and STEADY in self.moment.situations and self.state.watched == ABSENT
 
     @property
     def priority(self) -> tuple[int, ...]:
-        """Orders equally new compositions. A crash is best at a rare moment, and an error at a usual one."""
+        """Orders equally new compositions. A crash is best at a rare moment, unless it is to interrupt a request. An
+        error is best at a usual one."""
         if self.moment is None:
             return ()
-        return (-self.moment.occurrences,) if self.action in CALL_ACTIONS else self.moment.rarity
+        prefers_usual = self.action in CALL_ACTIONS or self._is_between_calls
+        return (-self.moment.occurrences,) if prefers_usual else self.moment.rarity
 
     @property
     def name(self) -> str:
@@ -299,10 +318,35 @@ def _applies(action: str, victim: str, moment: Moment, state: State) -> bool:
 
 def _states(scene: Scene) -> Iterator[State]:
     """A kind of fault that starts a task in a server, such as a compaction, is a state too."""
-    yield from (state for state in STATES if scene.followers or not state.needs_leader)
+    table = (HEALTHY,) if scene.is_stateless else STATES
+    yield from (state for state in table if scene.followers or not state.needs_leader)
     for kind in scene.space.kinds:
         if kind not in scene.space.staged_kinds:
             yield State("any", "a node", f"during {kind}", (kind,), partial(_during, kind), OTHER_TIMES)
+
+
+def _states_of_roles(scene: Scene) -> Iterator[State]:
+    """Yields the states of the roles whose nodes are neither leaders nor followers, in a cluster of several."""
+    space = scene.space
+    callers = {caller for caller, _ in space.dependencies}
+    for role in space.supporting_roles if scene.followers else dict.fromkeys(space.roles.values()):
+        state = State(role, role, "", (STEADY, CATCH_UP), _healthy, OTHER_TIMES, role=role)
+        yield state._replace(makes_calls=role in callers)
+        if role in space.supporting_roles:
+            yield State(
+                ABSENT, role, "as it restarts", (START_UP,), partial(_restarting_in, role), "during start-up", role=role
+            )
+
+
+def _can_occur(moment: Moment, state: State, scene: Scene) -> bool:
+    """Returns whether a moment has been seen in a state's situations, and on the nodes that it watches."""
+    if moment.situations.isdisjoint(state.situations):
+        return False
+    if state.role:
+        return moment.event not in ROLE_CHANGES and (state.role in moment.roles or not moment.roles)
+    if state is HEALTHY and scene.space.roles and not scene.followers:  # the replicas have the state of their role
+        return False
+    return state.watched == "any" or not moment.roles or not moment.roles.issubset(scene.space.supporting_roles)
 
 
 def compositions(scene: Scene, moments: list[Moment]) -> Iterator[Composition]:
@@ -312,9 +356,11 @@ def compositions(scene: Scene, moments: list[Moment]) -> Iterator[Composition]:
         if STEADY in state.situations and state.watched != LEADER:
             usable = [each for each in ACTIONS[action].victims if each in victims and each != NODE]
             yield from (Composition(state, None, action, victim) for victim in usable)
-    for moment, state in product(moments, states):
-        if not moment.situations.isdisjoint(state.situations):
-            for action in scene.space.actions:
+    for moment, state in product(moments, [*states, *_states_of_roles(scene)]):
+        if _can_occur(moment, state, scene):
+            for action, kind in scene.space.actions.items():
+                if state.role and not scene.space.can_target(kind, state.role):
+                    continue
                 for victim in _action(action).victims:
                     if victim in victims and _applies(action, victim, moment, state):
                         yield Composition(state, moment, action, victim)

@@ -7,7 +7,7 @@ The families share the time equally, so a new row takes time only from its own f
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import permutations
 from random import Random
@@ -17,7 +17,7 @@ from raftstorm.checkers.fault_effects import Effect
 from raftstorm.harness.exploring.real_search.avoidance import labels_of, labels_of_fault
 from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Heal, Steps
 from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind
-from raftstorm.harness.exploring.real_search.timing import MAX_WRITING_S, Timing
+from raftstorm.harness.exploring.real_search.timing import CALIBRATION_S, MAX_WRITING_S, Timing
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.fault import IN_ROLE, stage_of
@@ -77,6 +77,11 @@ class Scene:
         if count and self.space.resizable:  # the measured runs may have had fewer nodes
             count = len(self.replicas) - 1
         return [f"follower-{number}" for number in range(1, count + 1)]
+
+    @property
+    def is_stateless(self) -> bool:
+        """True for an application. Its replicas neither lead nor fall behind."""
+        return self.space.keeps_data_elsewhere and not self.followers
 
     def any_follower(self) -> str:
         """Returns a random follower, or any replica of a system that has no leader."""
@@ -142,6 +147,7 @@ def strike(on: str, action: str, seconds: float = BRIEF_S, **keys: Any) -> dict[
 
 
 ISOLATE_LEADER: Final = Fault("partition", "isolate-leader")
+KILL_LEADER: Final = Fault("kill", "leader")
 PAUSE_LEADER: Final = Fault("pause", "leader")
 STALL_LEADER: Final = exact("disk", nodes=["leader"], shape="stall")
 
@@ -311,12 +317,44 @@ def _rows_of_kinds(space: SearchSpace) -> Iterator[Row]:
         for role in dict.fromkeys(variant.partition(IN_ROLE)[2] for variant in kind.variants):
             steps = partial(single_fault, name, role=role)
             if role:
-                yield Row(f"fault in {role}", f"inject {name} in {role}", steps, needs_leader=False)
+                # An application has many roles, and its time is better spent on the calls between them.
+                where = "another role" if space.keeps_data_elsewhere else role
+                yield Row(f"fault in {where}", f"inject {name} in {role}", steps, needs_leader=False)
             else:
                 yield Row(family, f"inject {name}", steps, needs_leader=False)
 
 
+def _drop_responses(caller: str, dependency: str, scene: Scene) -> Steps:
+    """The dependency acts on a request, and its caller times out."""
+    return _long_outage(exact("partition", links=[[dependency, caller]]), scene)
+
+
+def _delay_requests(caller: str, dependency: str, scene: Scene) -> Steps:
+    """The caller gives up on a connection, whose request arrives after it has been repeated on another."""
+    return _long_outage(exact("packets", links=[[caller, dependency]], connection=1), scene)
+
+
+def _failover_in_role(fault: Fault, scene: Scene) -> Steps:
+    """No run measures how long this takes, so it lasts until writes are served again."""
+    return [fault, scene.timing.outage_s, replace(scene.timing.served, timeout_s=CALIBRATION_S[-1])]
+
+
+def _rows_of_roles(space: SearchSpace) -> Iterator[Row]:
+    """Yields the rows for each role that calls another, and for each role without clients whose leader is known."""
+    for pair in space.dependencies:
+        caller, dependency = pair
+        row = partial(Row, f"calls from {caller} to {dependency}", needs_leader=False)
+        yield row(f"drop the responses of {dependency} to {caller}", partial(_drop_responses, *pair))
+        yield row(f"hold a connection from {caller} to {dependency}", partial(_delay_requests, *pair))
+    for role in dict.fromkeys(node.role for node in space.plan.topology if node.reports_leader):
+        for verb, fault in (("kill", KILL_LEADER), ("isolate", ISOLATE_LEADER), ("pause", PAUSE_LEADER)):
+            steps = partial(_failover_in_role, Fault(fault.kind, f"{fault.variant}{IN_ROLE}{role}"))
+            yield Row(f"failover in {role}", f"{verb} the leader of {role}", steps, needs_leader=False)
+
+
 def applicable_rows(scene: Scene) -> list[Row]:
     """Returns the rows that suit the cluster, and whose faults the search may inject."""
-    rows = [row for row in (*TABLE, *_rows_of_kinds(scene.space)) if scene.followers or not row.needs_leader]
+    table = [row for row in TABLE if not (scene.is_stateless and row.family == LAG)]
+    rows = [*table, *_rows_of_kinds(scene.space), *_rows_of_roles(scene.space)]
+    rows = [row for row in rows if scene.followers or not row.needs_leader]
     return [row for row in rows if scene.allows(row.episode(scene))]

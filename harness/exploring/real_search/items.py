@@ -31,6 +31,8 @@ class Moment(NamedTuple):
     point: CrashPoint | None
     situations: frozenset[str]
     occurrences: int
+    roles: frozenset[str] = frozenset()
+    """The roles in which it has occurred. If there are none, it may occur in any."""
 
     @property
     def replaces_a_file(self) -> bool:
@@ -91,11 +93,15 @@ def _may_depend_on_its_thing(point: CrashPoint) -> bool:
 def list_moments(runs: Sequence[Observed], changed: frozenset[str], declared: Iterable[str] = ()) -> list[Moment]:
     """Returns the moments that can occur in a run that changes these parameters. `declared` events always can."""
     needed: dict[str, frozenset[str]] = {}
+    roles: defaultdict[str, set[str]] = defaultdict(set)
     for run in runs:
+        for seen, own in run.reach.event_roles.items():
+            for event in listed_events(seen):
+                roles[event].update(own)
         for event in {event for seen in run.reach.events for event in listed_events(seen)}:
             needed[event] = needed.get(event, run.changed) & run.changed
     moments = [
-        Moment(event, crash_point_in(event), _usual_situations(counts), counts.total())
+        Moment(event, crash_point_in(event), _usual_situations(counts), counts.total(), frozenset(roles[event]))
         for event, counts in count_situations(runs).items()
         if needed[event] <= changed
     ]

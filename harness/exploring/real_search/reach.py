@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from itertools import pairwise, zip_longest
 from typing import Any, Final, NamedTuple
 
@@ -101,6 +101,8 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Identifies the tested servers, because another version may log other events."""
     events: dict[str, dict[str, int]] = {}
     """For each event, the number of its occurrences in each situation."""
+    event_roles: dict[str, tuple[str, ...]] = {}
+    """The roles in which each event occurred, if the cluster has several."""
     armed: tuple[tuple[str, str], ...] = ()
     """The event and action of every trigger that waited for one particular event."""
     interrupted: tuple[tuple[str, str], ...] = ()
@@ -133,7 +135,8 @@ def measure(
     faults = [fault for fault in run.faults if fault.effective and STEPS not in fault.details]
     calm = _calm_latencies_ns(service, faults, main)
     elections = _elections(run, main)
-    seen = _count_situations(_moments(run, folder, main), [*_periods(faults, elections, service)])
+    occurrences = [*_moments(run, folder, main)]
+    seen = _count_situations(occurrences, [*_periods(faults, elections, service)])
     if elections:
         seen |= {event: Counter({ELECTION: len(elections)}) for event in STATUS_EVENTS}
     # If there are too many, the chance combinations of unsynced things go first, and then the lines that never recur.
@@ -153,9 +156,22 @@ def measure(
         episodes=tuple(_played(script, episodes, run.faults, main)),
         build=_build(run),
         events={event: dict(seen[event]) for event in events},
+        event_roles=_event_roles(occurrences, {*events}, run.roles),
         armed=tuple(pair for trigger in triggers for pair in awaited_by(trigger.details)),
         interrupted=tuple(pair for trigger in triggers for pair in _fired(trigger)),
     )
+
+
+def _event_roles(
+    occurrences: Iterable[_Occurrence], events: Set[str], roles: Mapping[str, str]
+) -> dict[str, tuple[str, ...]]:
+    if len({*roles.values()}) < 2:
+        return {}
+    found: defaultdict[str, set[str]] = defaultdict(set)
+    for each in occurrences:
+        if each.event in events and each.node in roles:
+            found[each.event].add(roles[each.node])
+    return {event: tuple(sorted(own)) for event, own in found.items()}
 
 
 def _has_several_unsynced(event: str) -> bool:

@@ -74,6 +74,32 @@ class SearchSpace:
     def own_kinds(self) -> set[str]:
         return _own_kinds(self.plan) & self.kinds.keys()
 
+    @cached_property
+    def roles(self) -> dict[str, str]:
+        """The role of each node. It is empty if the whole cluster has one role."""
+        roles = {node.name: node.role for node in self.plan.topology}
+        return roles if len({*roles.values()}) > 1 else {}
+
+    @cached_property
+    def supporting_roles(self) -> list[str]:
+        return [*dict.fromkeys(self.roles[name] for name in self.plan.topology.supporting_nodes)]
+
+    @cached_property
+    def dependencies(self) -> list[tuple[str, str]]:
+        """Each role that calls another one, with that other role."""
+        pairs = {(node.role, called) for node in self.plan.topology for called in node.calls}
+        return sorted(pair for pair in pairs if {*self.roles.values()}.issuperset(pair))
+
+    @cached_property
+    def keeps_data_elsewhere(self) -> bool:
+        """True if clients connect to stateless nodes, in front of other roles."""
+        return bool(self.supporting_roles) and all(node.stateless for node in self.plan.topology if node.clients)
+
+    def can_target(self, kind: str, role: str) -> bool:
+        """Returns whether the pool has this kind of fault for a role."""
+        named = {variant.partition(IN_ROLE)[2] for variant in self.kinds[kind].variants}
+        return role in named or ("" in named and role not in self.supporting_roles)
+
     @property
     def staged_kinds(self) -> list[str]:
         """The kinds that must visit every node, in the order of their stages."""

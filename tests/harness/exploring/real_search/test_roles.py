@@ -1,0 +1,84 @@
+"""The episodes of a search of an application: stateless servers, a worker and a database with a leader."""
+
+from dataclasses import replace
+from random import Random
+
+import msgspec
+import pytest
+
+from raftstorm.harness.exploring.real_search.compositions import compositions
+from raftstorm.harness.exploring.real_search.episodes import LAG, Scene, applicable_rows
+from raftstorm.harness.exploring.real_search.items import list_moments
+from raftstorm.harness.exploring.real_search.reach import START_UP, STEADY, Reach
+from raftstorm.harness.exploring.real_search.space import read_space
+from raftstorm.harness.exploring.real_search.timing import Observed, estimate_timing
+from raftstorm.harness.run.config.loading import normalize
+from raftstorm.harness.systems.raft.system import RaftSystem
+
+API = {"role": "api", "stateless": True, "calls": ("db",)}
+WORKER = {"role": "worker", "clients": False, "calls": ("db",)}
+DB = {"role": "db", "clients": False}
+EVENTS = {
+    "log stored": ("api", {STEADY: 50}),
+    "log retrying": ("worker", {STEADY: 2}),
+    "log charging": ("worker", {STEADY: 50}),
+    "log checkpoint": ("db", {STEADY: 3}),
+    "log redo": ("db", {START_UP: 3}),
+}
+
+
+class Application(RaftSystem):
+    leader_commands = {"db": "true"}  # noqa: RUF012
+
+    def assign_roles(self, nodes):
+        return [
+            msgspec.structs.replace(node, **own) for node, own in zip(nodes, [API, API, WORKER, DB, DB], strict=True)
+        ]
+
+
+def scene_of(nemesis):
+    options = {"system": f"{__name__}:Application", "cluster": "local", "nodes": 5, "nemesis": nemesis}
+    return Scene(
+        read_space(normalize(options))[0], replace(estimate_timing([], ()), followers=0), ["n1", "n2"], Random(1)
+    )
+
+
+def strikes(scene):
+    reach = Reach(
+        seconds=1,
+        events={event: counts for event, (_, counts) in EVENTS.items()},
+        event_roles={event: (role,) for event, (role, _) in EVENTS.items()},
+    )
+    found = compositions(scene, list_moments([Observed(frozenset(), reach)], frozenset()))
+    ordered = sorted((each for each in found if each.moment and each.victim == "node"), key=lambda each: each.priority)
+    return [episode for each in ordered if scene.allows(episode := each.episode(scene))]
+
+
+def test_each_service_is_struck_at_its_own_lines_and_a_caller_first_at_its_usual_ones():
+    families = {}
+    for episode in strikes(scene_of("kill")):
+        families.setdefault(episode.family, []).append(episode.name)
+    assert families == {
+        "crash between the calls of api": ['kill api when it logs "stored"'],
+        "crash between the calls of worker": [
+            'kill worker when it logs "charging"',
+            'kill worker when it logs "retrying"',
+        ],
+        "log event": ['kill db when it logs "checkpoint"', 'kill db when it logs "redo" as it restarts'],
+    }
+
+
+@pytest.mark.parametrize(("nemesis", "watched"), [("kill@worker", {"worker"}), ("kill@api,pause@db", {"api", "db"})])
+def test_a_role_that_the_pool_spares_is_not_struck(nemesis, watched):
+    assert {episode.faults[0].details["steps"][0]["node"] for episode in strikes(scene_of(nemesis))} == watched
+
+
+def test_dependencies_and_leaders_of_roles_have_rows_and_stateless_replicas_do_not_lag():
+    scene = scene_of("kill,partition")
+    rows = applicable_rows(scene)
+    faults = {row.name: row.episode(scene).faults[0] for row in rows}
+    assert faults["drop the responses of db to worker"].details == {"links": [["db", "worker"]]}
+    assert faults["kill the leader of db"].variant == "leader@db"
+    assert faults["isolate the leader of db"].variant == "isolate-leader@db"
+    assert "pause the leader of db" not in faults
+    assert LAG not in {row.family for row in rows}
