@@ -194,6 +194,8 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
         return f"was paused {until}"
     if Effect.CUTS_LINKS in fault.effects and links_of(fault):
         return f"{_describe_cut(fault, node)} {until}"
+    if "connection" in fault.details and (receivers := [to for sender, to in links_of(fault) if sender == node]):
+        return f"had a connection to {plain(join_and(receivers), 400)} held {until}"
     if Effect.CUTS_CLIENTS in fault.effects:
         lossy = "probability" in fault.details
         return f"{'had its responses to clients dropped' if lossy else 'was cut off from clients'} {until}"

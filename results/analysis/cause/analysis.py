@@ -51,6 +51,7 @@ from raftstorm.results.analysis.cause.incorrect_responses import (
     read_behind_client,
     read_index_ahead_of_state,
 )
+from raftstorm.results.analysis.cause.interrupted_requests import follow_request, is_application
 from raftstorm.results.analysis.cause.log_messages import BEFORE_NS, REPLACED_DATA, last_line
 from raftstorm.results.analysis.cause.lost_entries import Losses
 from raftstorm.results.analysis.cause.misapplied_commands import (
@@ -156,7 +157,8 @@ def _by_circumstance(
     doubtful = []
     for position, operations in involved.items():
         kind, own = records[position].kind, evidence.about(operations)
-        circumstance = found[position] = find_circumstance(kind, operations, own) if evidence.nodes else None
+        explain = follow_request if is_application(evidence) else find_circumstance
+        circumstance = found[position] = explain(kind, operations, own) if evidence.nodes else None
         # Unless a read missed a write, a partition that merely coincides says less than a hypothesis does.
         if circumstance is None or (kind not in DUPLICATES and find_miss(kind, operations, own) is None):
             doubtful.append(position)
@@ -246,7 +248,8 @@ class _Search:
         self._evidence = evidence
         self._node_violations = (Losses(evidence), Elections(evidence))
         """Node-level violations, to which all later client-visible anomalies are attributed."""
-        may_repeat = mapping(evidence.run.get("system")).get("at_least_once")
+        # An application's duplicates are left to `follow_request`, which names their faults.
+        may_repeat = mapping(evidence.run.get("system")).get("at_least_once") or is_application(evidence)
         self._rules = [
             rule for rule in RULES if not (may_repeat and rule in (executed_twice, conflicting_retry_responses))
         ]

@@ -4,6 +4,7 @@
     w: 1100 n1 add 7 index=3            an operation with a label, which takes 10 ms unless it has an end
     kill 1500-2000 n1 n2                a fault with its targets and details; `isolate` is a partition
     log n1 3000 Installed snapshot      a line of a node's log
+    application                         n1 and n2 are stateless and serve the clients; nobody leads
     model counter                       the model against which hypotheses are tested
     anomaly lost w r                    its kind, and the labels of its operations
 
@@ -72,7 +73,7 @@ def polls(leaders, *, terms=False, silent="0-0", group=None):
 
 def tell(script):
     events, labels, anomalies, logs, checkers = [], {}, [], {}, []
-    statuses = [*polls(["n1", "0-"])]
+    statuses, topology = [*polls(["n1", "0-"])], []
     for number, line in enumerate(script.splitlines()[1:], 1):
         if line.startswith("log "):
             _, node, time, text = line.split(" ", 3)
@@ -85,6 +86,10 @@ def tell(script):
         options = {name: parse(value) for name, value in (word.split("=", 1) for word in rest if "=" in word)}
         if head == "leaders":
             statuses = [*polls(words, **options)]
+        elif head == "application":
+            statuses = [*polls([])]
+            topology = [{"name": node, "role": "api", "clients": True, "stateless": True} for node in NODES[:2]]
+            topology += [{"name": node, "role": node, "clients": False} for node in NODES[2:]]
         elif head == "model":
             checkers = [ObjectLinearizability(words[0], name="own: linearizable")]
         elif head == "anomaly":
@@ -95,7 +100,7 @@ def tell(script):
         else:
             events.append(injected(number, head, *words, **options))
     evidence = story(events)
-    run = {**evidence.run, "wall_base_ns": 1_700_000_000 * 10**9}
+    run = {**evidence.run, "wall_base_ns": 1_700_000_000 * 10**9, "topology": topology}
     evidence = replace(evidence, run=run, logs=logs, statuses=statuses, checkers={"own": checkers})
     invoked = {op.process: op.invoked for op in evidence.operations}
     records = [

@@ -1,0 +1,162 @@
+"""Explains an anomaly of an application by the faults that were active while its request was in progress.
+
+An application's servers keep no data, so their crashes at other times explain nothing. A request passes through other
+services, possibly long after its response, so a fault on any of them counts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import Final
+
+from msgspec.structs import replace
+
+from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import ADDITIONS, READS, is_read_only
+from raftstorm.results.analysis.cause.account import fault_event
+from raftstorm.results.analysis.cause.circumstances import DUPLICATES, Circumstance, repeated_requests
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, REPLICATION_NS, links_of, victims
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, operation_claim
+from raftstorm.results.analysis.cause.missed_writes import find_miss
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.storage.claims import Claim
+from raftstorm.results.storage.untrusted_values import mappings, plain
+
+INTERRUPTED_REQUEST: Final = "interrupted-request"
+CONCURRENT_REQUESTS: Final = "concurrent-requests"
+MAX_FAULTS: Final = 2
+
+
+def is_application(evidence: Evidence) -> bool:
+    """Returns True if clients connect to stateless nodes without a leader, in front of other roles."""
+    nodes = mappings(evidence.run.get("topology"))
+    has_data = any(node.get("clients") and not node.get("stateless") for node in nodes)
+    return len({*evidence.roles.values()}) > 1 and not has_data and not evidence.leaderships
+
+
+def follow_request(kind: str, operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
+    """Describes the updates of an anomaly and the faults meanwhile. Returns None if nothing disturbed them."""
+    miss = find_miss(kind, operations, evidence)
+    if not operations or (miss is not None and miss.sightings):  # any later fault may undo what was completed
+        return None
+    if kind in DUPLICATES:
+        return _follow(repeated_requests(operations, evidence), ", and it took effect more than once", evidence)
+    if miss is not None and miss.is_lost:
+        found = _follow(_attempts(miss.write, evidence), ", but no read ever showed it", evidence)
+        return found and found._replace(subject=miss.write, is_loss=True)
+    if updates := [*filter(_is_update, operations)]:
+        return _follow(updates, "", evidence)
+    return _follow_key(operations[-1], evidence)
+
+
+def _follow(updates: Sequence[Operation], outcome: str, evidence: Evidence) -> Circumstance | None:
+    if not updates:
+        return None
+    rivals = next(([one, other] for one, other in pairwise(updates) if other.invoke.time < one.done_ns), [])
+    claims = _describe_rivals(*rivals) if rivals else _describe_updates(updates)
+    claims += [Claim(text=outcome)] if outcome else []
+    begin, end = updates[0].invoke.time, _passed_ns(updates, evidence)
+    found = _with_faults(Circumstance(INTERRUPTED_REQUEST, updates[0], claims, _servers(updates)), begin, end, evidence)
+    if found or not rivals:
+        return found
+    calm = Claim(text=". No fault was active", fact="no-fault", time=begin, until=end)
+    return Circumstance(CONCURRENT_REQUESTS, updates[0], [*claims, calm], _servers(updates))
+
+
+def _follow_key(read: Operation, evidence: Evidence) -> Circumstance | None:
+    """An anomaly that consists of reads may come from any earlier update of their key."""
+    updates = [op for op in evidence.on_key(read.key) if _is_update(op) and op.invoked < read.returned]
+    if not updates or read.key is None:
+        return None
+    begin, end = updates[0].invoke.time, max(op.done_ns for op in updates)
+    text = f"{plain(read.key)} had {plural(len(updates), 'update')} from {format_time(begin)} to {format_time(end)}"
+    claim = Claim(text=text, count=len(updates), key=read.key, time=begin, until=end)
+    found = Circumstance(INTERRUPTED_REQUEST, updates[0], [claim], _servers(updates))
+    return _with_faults(found, begin, min(end + NEAR_NS, read.done_ns), evidence)
+
+
+def _with_faults(found: Circumstance, begin: int, end: int, evidence: Evidence) -> Circumstance | None:
+    """Adds the faults of a period, or returns None if there was none."""
+    faults = [fault for fault in evidence.during(begin, end, evidence.faults) if victims(fault)]
+    if not faults:
+        return None
+    events = [fault_event(fault, _victim(fault, found.nodes), evidence) for fault in faults]
+    nodes = [*dict.fromkeys([*(str(event.node) for event in events), *found.nodes])]
+    return found._replace(claims=[*found.claims, *_describe_faults(events)], nodes=nodes)
+
+
+def _is_update(op: Operation) -> bool:
+    return not is_read_only(op.f, op.invoke.value, op.invoke.read)
+
+
+def _servers(updates: Sequence[Operation]) -> list[str]:
+    return [*dict.fromkeys(op.node for op in updates if op.node)]
+
+
+def _attempts(write: Operation, evidence: Evidence) -> list[Operation]:
+    """Returns the attempts at a request that may have had an effect, up to the first that was acknowledged."""
+    same = [op for op in evidence.on_key(write.key) if (op.f, op.invoke.value) == (write.f, write.invoke.value)]
+    acknowledged = next((op for op in same if op.outcome is EventType.OK), write)
+    return [op for op in same if op.invoked <= acknowledged.invoked and op.outcome is not EventType.FAIL]
+
+
+def _passed_ns(updates: Sequence[Operation], evidence: Evidence) -> int:
+    """Returns when the services had got past these updates: a read showed an addition that was sent after them."""
+    done_ns = max(op.done_ns for op in updates)
+    if updates[0].f not in ADDITIONS:
+        return done_ns + NEAR_NS
+    first_sent_ns: dict[object, int] = {}
+    for op in evidence.operations:
+        if op.f in ADDITIONS:
+            first_sent_ns.setdefault((op.key, canonical(op.invoke.value)), op.invoke.time)
+        elif op.f in READS and op.outcome is EventType.OK and op.done_ns > done_ns and isinstance(op.value, list):
+            sent_ns = (first_sent_ns.get((op.key, canonical(element)), 0) for element in op.value)
+            if max(sent_ns, default=0) > done_ns:
+                return op.done_ns + REPLICATION_NS
+    return evidence.end_ns
+
+
+def _victim(fault: Fault, servers: Sequence[str]) -> str:
+    """Returns the node from whose side a fault is described: one that served the request, or else a sender."""
+    senders = [sender for sender, _ in links_of(fault)]
+    return min(victims(fault), key=lambda node: (node not in servers, node not in senders))
+
+
+def _describe_rivals(one: Operation, other: Operation) -> list[Claim]:
+    nodes = join_and(_servers([one, other]))
+    what = f"{describe_operation(one)} and {describe_operation(other)} were in progress"
+    if describe_operation(one) == describe_operation(other):
+        what = f"{describe_operation(one)} was in progress twice"
+    return [operation_claim(f"{what} at once, on {nodes} at {format_time(other.invoke.time)}", other)]
+
+
+def _describe_updates(updates: Sequence[Operation]) -> list[Claim]:
+    first, last = updates[0], updates[-1]
+    claims = [operation_claim(_describe_response(first, describe_operation(first)), first)]
+    if last is not first:
+        what = "a repetition" if describe_operation(last) == describe_operation(first) else describe_operation(last)
+        claims.append(operation_claim(f", {_describe_response(last, what)}", last))
+    return claims
+
+
+def _describe_response(update: Operation, what: str) -> str:
+    verb = {EventType.OK: "acknowledged", EventType.FAIL: "refused"}.get(update.outcome, "gave no definite response to")
+    error = update.completion and update.completion.error
+    return f"{update.node} {verb} {what} at {format_time(update.done_ns)}" + (f" ({plain(error, 60)})" if error else "")
+
+
+def _describe_faults(events: Sequence[Claim]) -> list[Claim]:
+    first, *others = events[:MAX_FAULTS]
+    claims = [replace(first, text=f". {first.as_sentence()}")]
+    claims += [
+        replace(each, text=f", and at {format_time(each.moment_ns)}, {each.node} {each.text}") for each in others
+    ]
+    if (rest := len(events) - MAX_FAULTS) > 0:
+        claims.append(Claim(text=f" ({plural(rest, 'other fault')} meanwhile)"))
+    return claims
