@@ -50,6 +50,7 @@ nav:
       - guides/one-file.md
       - guides/client-programs.md
       - guides/topologies.md
+      - guides/applications.md
       - guides/brokers.md
       - guides/live.md
       - guides/testing.md

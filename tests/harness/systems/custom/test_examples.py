@@ -19,7 +19,7 @@ from raftstorm.harness.cli.init import CLIENT
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.run.config.loading import load_file, read_plan
-from tests.end_to_end.processes import run
+from tests.end_to_end.processes import run, start
 from tests.paths import ROOT, manual_page
 
 pytestmark = pytest.mark.usefixtures("in_tmp_path")
@@ -181,3 +181,32 @@ def test_mongodb_needs_a_majority_write_concern(tmp_path: Path, write_concern: s
     )
     options = ["--schedule=faults.toml", "--time-limit=22", f"--param=write_concern={write_concern}"]
     assert run_example("mongodb", tmp_path, "", *options)["verdict"] == expected
+
+
+def test_the_client_of_the_application_is_short() -> None:
+    path = EXAMPLES / "orders/system.py"
+    assert len(path.read_text().splitlines()) <= 80
+    assert plugins.load("system", str(path)).workloads == ["set"]
+
+
+@pytest.mark.docker
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("mistake", "symptom"),
+    [
+        ("no-outbox", "no read ever showed it"),
+        ("early-ack", "worker was stopped"),
+        ("retry-without-key", "took effect more than once"),
+        ("check-then-insert", "took effect more than once"),
+        ("none", None),
+    ],
+)
+def test_a_search_finds_each_mistake_of_the_application(
+    tmp_path: Path, node_image: str, mistake: str, symptom: str | None
+) -> None:
+    shutil.copytree(EXAMPLES / "orders", tmp_path, dirs_exist_ok=True)
+    command = ["explore", "raftstorm.toml", "--minutes=5", "--jobs=1", f"--param=mistake={mistake}"]
+    search = start(tmp_path, *command, environment={"BASE": node_image})
+    out, err = search.communicate(timeout=900)
+    assert search.returncode == (1 if symptom else 0), err
+    assert symptom is None or symptom in " ".join(out.split())
