@@ -20,7 +20,9 @@ from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.cause.circumstances import DEPOSED_LEADER, TWO_LEADERS
 from raftstorm.results.analysis.cause.consequences import may_cause, restates
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, ROUNDING_NS, from_simulator
+from raftstorm.results.analysis.cause.disruptions import cited_faults
 from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.interrupted_requests import follow_request, is_application
 from raftstorm.results.analysis.cause.missed_writes import find_miss
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_failures
 from raftstorm.results.analysis.expected_patterns import matching_pattern
@@ -57,8 +59,11 @@ def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Eviden
     faults = evidence.during(0, end_ns)
     elections_ns = [each.begin for group in evidence.groups.values() for each in group.elections]
     in_failover = cause is not None and cause.circumstance in (DEPOSED_LEADER, TWO_LEADERS)
-    miss = find_miss(anomaly.kind, evidence.operations_at(anomaly.operations), evidence)
-    if miss is not None and (
+    operations = evidence.operations_at(anomaly.operations)
+    miss = find_miss(anomaly.kind, operations, evidence)
+    if is_application(evidence) and (request := follow_request(anomaly.kind, operations, evidence)):
+        faults = cited_faults(request.claims, evidence)
+    elif miss is not None and (
         miss.is_lost or anomaly.kind in _LOSSES
     ):  # the read that proves a loss may come much later
         sent_ns, written_ns = miss.write.span_ns
