@@ -48,7 +48,7 @@ _LINE_PREFIX: Final = re.compile(
 """A timestamp, and the fields that Redis and Open vSwitch put around it."""
 _COMPLAINT: Final = re.compile(
     r"\b(?:error|fail(?:ed|ure|s)?|cannot|can't|could not|couldn't|unable|invalid|corrupt\w*|bad|unexpected|no such"
-    r"|denied|already in use)\b",
+    r"|denied|already in use|unknown|unsupported|missing|not found|mismatch|refus\w+)\b",
     re.IGNORECASE,
 )
 _VARIABLE: Final = re.compile(r"(?<![\w.])/[\w./-]+|'[^'\s]*'|(?:\b[a-f]{8,}\b|\w*\d\w*)(?:[-+:., ]+\w*\d\w*)*")

@@ -13,6 +13,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     crash_error,
     is_declared_failure,
 )
+from raftstorm.results.analysis.cause.log_messages import log_message
 from raftstorm.results.analysis.failure_signature import amount_of, brief_text, failure, failure_groups, failure_title
 from raftstorm.results.storage.claims import CAVEAT, FRAME, LIMITATION, Cause, Claim
 from raftstorm.results.storage.stored_verdict import (
@@ -21,7 +22,7 @@ from raftstorm.results.storage.stored_verdict import (
     StoredVerdict,
     decode_verdict,
 )
-from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.storage.untrusted_values import listing, plain, whole
 
 _VIOLATION_TITLES: Final = {
     "safety": "Safety violation",
@@ -111,8 +112,11 @@ def _crash_headline(anomaly: StoredAnomaly, cause: Cause | None) -> tuple[str, s
     verb = "crashed" if how else "failed"
     if cause is not None and cause.circumstance == CANNOT_RESTART:
         verb = "cannot restart"
-    title = f"{anomaly.details.get('node')} {verb} {anomaly.details.get('after', '')}".strip()
-    return plain(title, 600), error or f"it {how}"
+    title = f"{anomaly.details.get('node')} {verb} {anomaly.details.get('upgrade', '')}".strip()
+    last = [*filter(None, map(str, listing(anomaly.details.get("log"))))][-1:]
+    gave_up = 0 < (whole(anomaly.details.get("exit_code")) or 0) < 128  # a signal is unrelated to the last line
+    ending = f'it {how} after logging "{log_message(last[0])}"' if last and gave_up else f"it {how}"
+    return plain(title, 600), error or ending
 
 
 def _headline_title(anomaly: StoredAnomaly) -> str:

@@ -61,7 +61,8 @@ def wrong_result(
         for node, last in previous.items()
     }
     under = f", under the leader {servers[1]}," if len(servers) > 1 else ""
-    claims = [operation_claim(f"{wrong.node}{under} served the {what} at {format_time(wrong.done_ns)}", wrong)]
+    verb = "served" if wrong.outcome is EventType.OK else "did not complete"
+    claims = [operation_claim(f"{wrong.node}{under} {verb} the {what} at {format_time(wrong.done_ns)}", wrong)]
     if election and election.node in servers:
         delay, who = format_duration(wrong.done_ns - election.span_ns[0]), election.node if under else "it"
         claims.append(replace(election, text=f", {delay} after {who} {election.text}"))

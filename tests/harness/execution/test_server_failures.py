@@ -76,9 +76,12 @@ def test_kills_and_the_final_restart_are_not_crashes(tmp_path):
 
 
 def test_a_server_that_cannot_recover_from_a_kill_has_crashed(tmp_path):
-    write_system(tmp_path, server='os.path.exists("once") and os.abort()\nopen("once", "w").close()')
+    panic = "print('panic: log not found', *map('goroutine {}'.format, range(30)), sep=chr(10), flush=True); os.abort()"
+    write_system(tmp_path, server=f"if os.path.exists('once'): {panic}\nopen('once', 'w').close()")
     code, verdict, err = outcome(tmp_path, *RUN, *kill_schedule(tmp_path))
     assert (code, "n1 keeps crashing" in err) == (1, True)
+    assert (err.count("panic: log not found"), "goroutine" in err) == (1, False)
+    assert [each["title"] for each in verdict["failures"]] == ["cannot restart: panic: log not found"]
     assert "signal 6 (SIGABRT)" in checker(verdict, "server-exits")["anomalies"][0]["text"]
     report = next(tmp_path.rglob("report.html")).read_text()
     assert ("n1 keeps crashing" in report, "Harness error" in report) == (True, False)

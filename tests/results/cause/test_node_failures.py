@@ -140,7 +140,9 @@ def test_stored_crashes_match_those_of_this_release(stored, tonight, matches):
 def test_the_title_of_a_crash_without_an_error_says_how_it_ended():
     assert failure_title(crash("was terminated by signal 11 (SIGSEGV)")) == "crash: terminated by signal 11 (SIGSEGV)"
     [found] = headlines(explain([(0, 1000, 7)], [read(500)], log=["serving"]))
-    assert found.sentence == "n1 crashed: it exited with code 7"
+    assert found.sentence == 'n1 crashed: it exited with code 7 after logging "serving"'
+    [found] = headlines(explain([(0, 1000, 139)], [read(500)], log=["serving"]))
+    assert found.text == "it was terminated by signal 11 (SIGSEGV)"
 
 
 @pytest.mark.parametrize(
