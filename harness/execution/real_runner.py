@@ -362,11 +362,11 @@ class Runner:
         return len((await asyncio.to_thread(checker.check, recording, Budget())).anomalies)
 
     async def _read_log(self, cluster: Cluster, name: str) -> str | None:
-        """Returns a node's log so far, or None if it cannot be read."""
-        node = next(node for node in cluster.nodes if node.name == name)
+        """Returns the log of a node or a sidecar so far, or None if it cannot be read."""
         try:
             output = (await cluster.container_logs()).get(name)
             if output is None:
+                node = {node.name: node for node in cluster.nodes}[name]
                 output = await node.control.read_file(self._system.log_files(node)[LOG])
         except (CannotRun, KeyError):
             return None

@@ -21,8 +21,9 @@ from raftstorm.harness.nemesis.commands import Load, Note
 from raftstorm.harness.nemesis.fault_arguments import DELAYED_DETAILS, STEPS
 from raftstorm.harness.nemesis.method_fault import METHOD, MethodFault
 from raftstorm.harness.nemesis.power import cuts_power
+from raftstorm.harness.nemesis.targets import LEADER
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.plugins.fault import stage_of
+from raftstorm.harness.plugins.fault import IN_ROLE, stage_of
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.schedules.timeline import Script, ScriptedFault, TimedCommand
 
@@ -57,6 +58,8 @@ def script_from_history(
             applied_ns = event.time if event.time < ends_ns else max(start_ns, begins_ns)
             fault = event.fault.partition(".")[0]  # retries have the ids f1.2, f1.3, ...
             exact = (requests or {}).get(fault) or _details(event, roles(start_ns) if by_role(fault) else {})
+            if by_role(fault) and not (requests or {}).get(fault):
+                exact = _on_leader_of_role(exact, event)
             at_ns = max(start_ns, begins_ns) if start_at_request or DELAYED_DETAILS & exact.keys() else applied_ns
             until_ns = max(min(ended_ns.get(event.fault, ends_ns), ends_ns), applied_ns + 1)
             at_s, until_s = (at_ns - begins_ns) / NS, (until_ns - begins_ns) / NS
@@ -154,6 +157,15 @@ def _details(event: Event, names: Mapping[str, str]) -> Mapping[str, Any]:
         raise BadInput(
             f"Event {event.index} cannot be replayed: it does not record the targets of the {event.f} fault."
         ) from error
+
+
+def _on_leader_of_role(details: Mapping[str, Any], event: Event) -> Mapping[str, Any]:
+    """Aims a variant such as "leader@etcd" at that role's leader again. No status poll shows who that was."""
+    variant, _, role = str(event.value.get("variant")).partition(IN_ROLE)
+    if not role or not variant.endswith(LEADER):
+        return details
+    leader = [f"{LEADER}{IN_ROLE}{role}"]
+    return {**details, **{name: value for name, value in (("nodes", leader), ("groups", [leader])) if name in details}}
 
 
 def _substitute_roles(value: Any, names: Mapping[str, str]) -> Any:

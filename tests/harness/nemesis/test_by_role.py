@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 import raftstorm
+from raftstorm.checkers.history import History
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.nemesis import leadership
@@ -20,9 +21,11 @@ from raftstorm.harness.plugins.system import Status
 from raftstorm.harness.plugins.topology import Topology, TopologyNode, with_role_leaders
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.steering import parser
+from raftstorm.harness.schedules.from_history import script_from_history
 from raftstorm.harness.systems.raft.system import RaftSystem
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.results.storage.replay_command import replay_command
+from tests.results.cause.story import fault
 
 PG, ETCD = ("pg1", "pg2", "pg3"), ("e1", "e2", "e3", "e4", "e5")
 ROLES = {"etcd": ETCD, "pg": PG, "proxy": ("proxy",)}
@@ -207,3 +210,20 @@ def test_a_sidecar_has_no_links_and_is_not_killed_twice():
         targets_of("isolate s1", SIDECARS, ClusterView(("r1", "master")))
     with pytest.raises(NoTarget):
         targets_of("kill s1", SIDECARS, ClusterView(("r1", "master"), busy=frozenset({"s1"})))
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "expected"),
+    [
+        ("kill", {"variant": "leader@etcd", "targets": ["e1"]}, {"nodes": ["leader@etcd"]}),
+        ("kill", {"variant": "one@etcd", "targets": ["e1"]}, {"nodes": ["e1"]}),
+        (
+            "partition",
+            {"variant": "isolate-leader@etcd", "groups": [["e1"], ["e2"]], "cut": ["e1->e2", "e2->e1"]},
+            {"groups": [["leader@etcd"]]},
+        ),
+    ],
+)
+def test_a_replay_hits_whichever_node_leads_the_role(kind, value, expected):
+    [replayed] = script_from_history(History(fault(kind, 10, 50, **value)), begins_ns=0, ends_ns=10**9).faults
+    assert replayed.exact == expected
