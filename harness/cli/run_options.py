@@ -22,18 +22,23 @@ _OUTPUT_FLAGS: Final = {"--verbose", "--json", "--debug", "--help", HELP_ALL}
 
 
 class RunCommand(click.Command):
-    """A command with many options. --help shows the `usual` ones, and --help-all lists all under headings."""
+    """A command with many options. --help shows the `usual` ones, and --help-all lists all under headings.
 
-    def __init__(self, *args: Any, usual: Sequence[str], **kwargs: Any) -> None:
+    Without usual options, --help lists all."""
+
+    def __init__(self, *args: Any, usual: Sequence[str] = (), **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self._usual = [f"--{name}" for name in usual]
         settings: dict[str, Any] = {"is_flag": True, "is_eager": True, "expose_value": False}
-        self.params.append(click.Option([HELP_ALL], help="Show all options.", callback=_show_complete_help, **settings))
+        if usual:
+            self.params.append(
+                click.Option([HELP_ALL], help="Show all options.", callback=_show_complete_help, **settings)
+            )
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         options = (parameter for parameter in self.get_params(ctx) if isinstance(parameter, click.Option))
         records = {option: record for option in options if (record := option.get_help_record(ctx))}
-        if not ctx.meta.get(HELP_ALL):
+        if self._usual and not ctx.meta.get(HELP_ALL):
             by_flag = {option.opts[0]: record for option, record in records.items()}
             with formatter.section("Options"):
                 formatter.write_dl([by_flag[flag] for flag in self._usual])

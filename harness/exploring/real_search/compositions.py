@@ -35,7 +35,7 @@ from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Hea
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.nemesis.targets import ALL, FOLLOWERS, LEADER, log_uniform
-from raftstorm.harness.plugins.node.trigger_steps import ABSENT, CALL_ACTIONS, DISK_CALLS, HEALED
+from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, CALL_ACTIONS, DISK_CALLS
 
 DELAY_S: Final = (0.0003, 0.02)
 """A line is often logged just before the step that it describes, so half of the strikes wait about this long."""
@@ -211,7 +211,8 @@ class Composition(NamedTuple):
             return AT_CRASH_POINT
         if self.action in CALL_ACTIONS:
             return "disk error at a crash point"
-        return "power failure with unsynced data" if moment.point.unsynced else f"crash point {self.state.phase}"
+        is_at_risk = moment.point.unsynced and not moment.completes_a_rename
+        return "power failure with unsynced data" if is_at_risk else f"crash point {self.state.phase}"
 
     @property
     def _is_between_calls(self) -> bool:
@@ -225,11 +226,12 @@ class Composition(NamedTuple):
     @property
     def priority(self) -> tuple[int, ...]:
         """Orders equally new compositions. A crash is best at a rare moment, unless it is to interrupt a request. An
-        error is best at a usual one."""
+        error is best at a usual one, and most likely at a write."""
         if self.moment is None:
             return ()
-        prefers_usual = self.action in CALL_ACTIONS or self._is_between_calls
-        return (-self.moment.occurrences,) if prefers_usual else self.moment.rarity
+        if self.moment.point is not None and self.action in CALL_ACTIONS:
+            return self.moment.point.call != "write", -self.moment.occurrences
+        return (-self.moment.occurrences,) if self._is_between_calls else self.moment.rarity
 
     @property
     def name(self) -> str:
@@ -287,7 +289,8 @@ class Composition(NamedTuple):
         keys: dict[str, Any] = {"node": self.state.watched, "target": self.victim}
         if moment.point is not None:
             keys["points"] = [str(moment.point)]
-            if moment.point.unsynced and moment.point.call == "sync" and not moment.replaces_a_file:
+            is_only_chance = moment.replaces_a_file or moment.completes_a_rename
+            if moment.point.unsynced and not is_only_chance:
                 keys["skip"] = scene.rng.randint(0, MAX_SKIPPED)  # the later the sync, the more may depend on the thing
         elif scene.rng.random() < 0.5:
             keys["after"] = round(log_uniform(scene.rng, *DELAY_S), 4)
@@ -295,7 +298,7 @@ class Composition(NamedTuple):
         steps = [strike(POINT.strip() if moment.point else moment.event, self.action, seconds, **keys)]
         if self.action in DISK_ERRORS and "kill" in scene.space.actions:
             # What a server has made of an error shows when it next reads its files, unless it has replaced them.
-            steps.append(strike(HEALED, "kill"))
+            steps.append(strike(APPLIED, "kill"))
         return trigger(*steps)
 
 
@@ -311,6 +314,8 @@ def _applies(action: str, victim: str, moment: Moment, state: State) -> bool:
         return False
     if moment.point is None:
         return action not in CALL_ACTIONS
+    if moment.completes_a_rename:  # a power failure there is like one at the rename
+        return action == "kill"
     if moment.point.unsynced:  # only a power failure on that node loses it
         return action == "power" and victim == NODE
     return victim != NODE or moment.point.call in _action(action).calls

@@ -3,7 +3,7 @@
 Tasks of a server that overlap by chance make hundreds of crash points from a few calls and a few unsynced things. So a
 point is listed as its call and file alone. It is listed once more for each thing that is regularly unsynced when a
 server renames a file or syncs another one, because that is what a missing sync looks like. So is a file that is
-being rewritten in place, whose own sync comes too late.
+being rewritten in place, whose own sync comes too late, and the sync of a directory that completes a rename.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Final, NamedTuple
 
-from raftstorm.checkers.crash_points import TRUNCATION, CrashPoint, Unsynced
+from raftstorm.checkers.crash_points import RENAMING, TRUNCATION, CrashPoint, Unsynced
 from raftstorm.harness.exploring.real_search.log_events import crash_point_in, point_event
 from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, START_UP, STEADY
 from raftstorm.harness.exploring.real_search.timing import Observed
@@ -42,9 +42,16 @@ class Moment(NamedTuple):
         return self.point.call == "rename" or self.point.unsynced[0].kind == TRUNCATION
 
     @property
+    def completes_a_rename(self) -> bool:
+        """Whether a file has just been replaced, and the server has yet to act on that."""
+        return self.point is not None and _completes_a_rename(self.point)
+
+    @property
     def rarity(self) -> tuple[int, ...]:
         """A sort key. What only a recovery does comes before what is routine, unless it has never recurred."""
         call = CALL_ORDER.index(self.point.call) if self.point and self.point.call in CALL_ORDER else 0
+        if self.completes_a_rename:
+            call = CALL_ORDER.index("rename")
         return not self.replaces_a_file, call, self.occurrences == 1, self.occurrences
 
 
@@ -76,7 +83,8 @@ def _unlisted(situations: Mapping[str, Counter[str]]) -> set[str]:
     return {
         event
         for event, point in points.items()
-        if situations[event].total() < REGULAR_SHARE * most[point.unsynced[0]] or not _may_depend_on_its_thing(point)
+        if situations[event].total() < REGULAR_SHARE * most[point.unsynced[0]]
+        or not (_may_depend_on_its_thing(point) or _completes_a_rename(point))
     }
 
 
@@ -88,6 +96,11 @@ def _may_depend_on_its_thing(point: CrashPoint) -> bool:
     if thing.is_content:
         return thing.kind == TRUNCATION or thing.path != point.path
     return point.path != str(PurePosixPath(thing.path).parent)
+
+
+def _completes_a_rename(point: CrashPoint) -> bool:
+    directories = [str(PurePosixPath(thing.path).parent) for thing in point.unsynced if thing.kind == RENAMING]
+    return point.call == "sync" and point.path in directories
 
 
 def list_moments(runs: Sequence[Observed], changed: frozenset[str], declared: Iterable[str] = ()) -> list[Moment]:

@@ -36,6 +36,7 @@ from tests.harness.exploring.real_search import compacting
 from tests.harness.exploring.real_search.fake_cluster import EVENTS, FakeRun, search
 
 pytestmark = pytest.mark.skipif("power" in LocalBackend.unavailable(), reason="this machine has no faulty disks")
+RENAMED = "disk sync .; unsynced: renaming tmp to db"
 ALL_EVENTS = {listed for events in EVENTS.values() for event in events for listed in listed_events(event)}
 
 
@@ -142,6 +143,8 @@ def test_an_event_belongs_to_its_usual_situations_and_a_frequent_one_to_no_elect
     [
         ("kill a replica when it is about to rename db as it catches up", "crash point during catch-up",
          "+away +trigger -away -trigger", {"node": "absent", "target": "node", "do": "kill", "for": 0.05}),
+        ("kill a follower when it is about to sync . (unsynced: renaming tmp to db)", "crash point at other times",
+         "+trigger -trigger", {"points": [RENAMED.removeprefix("disk ")], "do": "kill"}),
         ("kill the leader when a follower is about to rename db", "coincidence at a crash point",
          "+trigger -trigger", {"node": "follower", "target": "leader", "for": 2.0}),
         ("isolate the other nodes when a node is about to rename db while a replica is behind",
@@ -161,7 +164,7 @@ def test_an_event_belongs_to_its_usual_situations_and_a_frequent_one_to_no_elect
     ],
 )  # fmt: skip
 def test_a_composition_brings_its_state_about_and_strikes_at_its_moment(name, family, order, step):
-    episode = composed({"disk rename db": {STEADY: 9}, "log voting": {ELECTION: 3}})[name]
+    episode = composed({"disk rename db": {STEADY: 9}, RENAMED: {STEADY: 9}, "log voting": {ELECTION: 3}})[name]
     script = compile_episodes([episode], estimate_timing([], ()).ready, 60)
     roles = [{"trigger": "trigger", "power": "strike"}.get(fault.kind, "away") for fault in script.faults]
     times = [(fault.at_s, f"+{role}") for fault, role in zip(script.faults, roles, strict=True)]
