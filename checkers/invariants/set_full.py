@@ -157,7 +157,10 @@ class _Reporter:
             self._report_resurrected(int(number))
         for element, read in self._observations.unexpected.values():
             self._report_unexpected(element, read)
+        first_reads: dict[Any, Operation] = {}  # every later read shows the same duplicate
         for read in self._observations.repeated:
+            first_reads.setdefault(Counter(map(canonical, read.value)).most_common(1)[0][0], read)
+        for read in first_reads.values():
             self._report_duplicate(read)
 
     def _report_missing(self, kind: str, number: int) -> None:

@@ -55,3 +55,13 @@ def test_a_repeated_addition_must_take_effect_exactly_once(outcomes, charged, an
 def test_only_a_final_read_shows_that_an_element_is_lost(charged, verdict):
     history = History(events_of(["ok"], charged, final=False))
     assert ConvergentSet().check(Recording(history), Budget()).verdict == verdict
+
+
+def test_a_duplicate_is_reported_once_however_often_it_is_read():
+    adds = [operation(0, "100", "n1", "add", "7"), operation(1, "100", "n1", "add", "8")]
+    reads = [
+        operation(2 + n, f"{2 + n}00", "n1", "read", each) for n, each in enumerate(["[7,7,8]", "[7,7,8]", "[7,8,8]"])
+    ]
+    events = [event for op in story([*adds, *reads]).operations for event in (op.invoke, op.completion)]
+    result = ConvergentSet().check(Recording(History(sorted(events, key=lambda event: event.index))), Budget())
+    assert [anomaly.text.partition("contains ")[2] for anomaly in result.anomalies] == ["7 twice", "8 twice"]

@@ -409,6 +409,7 @@ def _group_clearness(found: Circumstance, anomaly: StoredAnomaly) -> tuple[bool 
     """Prefers proven losses, values to log indexes, and small anomalies that contain the operation described."""
     return (
         not found.is_loss,
+        found.explanations,
         is_about_indexes(anomaly),
         found.subject.outcome is not EventType.OK or found.subject.invoked not in anomaly.operations,
         found.subject.node not in found.nodes[:1],

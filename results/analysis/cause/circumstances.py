@@ -81,6 +81,8 @@ class Circumstance(NamedTuple):
     nodes: Sequence[str]
     """The nodes whose logs may show more."""
     is_loss: bool = False
+    explanations: int = 1
+    """How many events may each explain it. The anomaly with the fewest is the clearest."""
 
 
 def find_circumstance(kind: str, operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:

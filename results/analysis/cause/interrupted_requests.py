@@ -62,11 +62,11 @@ def _follow(updates: Sequence[Operation], outcome: str, evidence: Evidence) -> C
     claims = _describe_rivals(*rivals) if rivals else _describe_updates(updates)
     claims += [Claim(text=outcome)] if outcome else []
     begin, end = updates[0].invoke.time, _passed_ns(updates, evidence)
-    found = _with_faults(Circumstance(INTERRUPTED_REQUEST, updates[0], claims, _servers(updates)), begin, end, evidence)
-    if found or not rivals:
-        return found
+    found = Circumstance(CONCURRENT_REQUESTS, updates[0], claims, _servers(updates), explanations=1 if rivals else 0)
+    if (interrupted := _with_faults(found, begin, end, evidence)) or not rivals:
+        return interrupted
     calm = Claim(text=". No fault was active", fact="no-fault", time=begin, until=end)
-    return Circumstance(CONCURRENT_REQUESTS, updates[0], [*claims, calm], _servers(updates))
+    return found._replace(claims=[*claims, calm])
 
 
 def _follow_key(read: Operation, evidence: Evidence) -> Circumstance | None:
@@ -77,7 +77,7 @@ def _follow_key(read: Operation, evidence: Evidence) -> Circumstance | None:
     begin, end = updates[0].invoke.time, max(op.done_ns for op in updates)
     text = f"{plain(read.key)} had {plural(len(updates), 'update')} from {format_time(begin)} to {format_time(end)}"
     claim = Claim(text=text, count=len(updates), key=read.key, time=begin, until=end)
-    found = Circumstance(INTERRUPTED_REQUEST, updates[0], [claim], _servers(updates))
+    found = Circumstance(INTERRUPTED_REQUEST, updates[0], [claim], _servers(updates), explanations=0)
     return _with_faults(found, begin, min(end + NEAR_NS, read.done_ns), evidence)
 
 
@@ -88,7 +88,8 @@ def _with_faults(found: Circumstance, begin: int, end: int, evidence: Evidence) 
         return None
     events = [fault_event(fault, _victim(fault, found.nodes), evidence) for fault in faults]
     nodes = [*dict.fromkeys([*(str(event.node) for event in events), *found.nodes])]
-    return found._replace(claims=[*found.claims, *_describe_faults(events)], nodes=nodes)
+    claims, explanations = [*found.claims, *_describe_faults(events)], found.explanations + len(faults)
+    return found._replace(id=INTERRUPTED_REQUEST, claims=claims, nodes=nodes, explanations=explanations)
 
 
 def _is_update(op: Operation) -> bool:
@@ -107,7 +108,7 @@ def _attempts(write: Operation, evidence: Evidence) -> list[Operation]:
 
 
 def _passed_ns(updates: Sequence[Operation], evidence: Evidence) -> int:
-    """Returns when the services had got past these updates: a read showed an addition that was sent after them."""
+    """Returns when the services had got past these updates: a read showed a later addition, or them twice."""
     done_ns = max(op.done_ns for op in updates)
     if updates[0].f not in ADDITIONS:
         return done_ns + NEAR_NS
@@ -117,6 +118,8 @@ def _passed_ns(updates: Sequence[Operation], evidence: Evidence) -> int:
             first_sent_ns.setdefault((op.key, canonical(op.invoke.value)), op.invoke.time)
         elif op.f in READS and op.outcome is EventType.OK and op.done_ns > done_ns and isinstance(op.value, list):
             sent_ns = (first_sent_ns.get((op.key, canonical(element)), 0) for element in op.value)
+            if op.key == updates[0].key and op.value.count(updates[0].invoke.value) > 1:
+                return op.done_ns
             if max(sent_ns, default=0) > done_ns:
                 return op.done_ns + REPLICATION_NS
     return evidence.end_ns
