@@ -79,8 +79,10 @@ def compile_episodes(
             loads += own_loads
             clock_s = end_s
     if throughout is not None and faults:
-        entry = ScriptedFault(0.0, min(round(clock_s, 3), limit_s), throughout.kind, exact=throughout.details)
-        faults.insert(0, replace(entry, begin_when=Condition(), end_when=BRIEFLY))
+        entry = ScriptedFault(
+            START_S - TICK_S, min(round(clock_s, 3), limit_s), throughout.kind, exact=throughout.details
+        )
+        faults.insert(0, replace(entry, begin_when=ready, end_when=BRIEFLY))
     return Script(tuple(faults), timed_commands=tuple(loads))
 
 

@@ -109,7 +109,9 @@ def play(episodes: Sequence[Episode]) -> tuple[Script, float]:
     if not faults:
         clock_s += max((episode.took_s for episode in episodes), default=0.0)
     end_s = round(clock_s, 3)
-    throughout = [replace(fault, at_s=0.0, until_s=end_s, note="") for fault in backgrounds]
+    throughout = [
+        replace(fault, at_s=min(fault.at_s, START_S - TICK_S), until_s=end_s, note="") for fault in backgrounds
+    ]
     return Script((*throughout, *faults), timed_commands=tuple(loads)), end_s
 
 
