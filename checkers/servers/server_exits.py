@@ -267,7 +267,7 @@ def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], l
         "log": exited.log,
         "log_range": [lines_before + 1, lines_before + len(log)],
         "how": exited.how,
-        "upgrade": _after_upgrade(exited, nemesis).strip(),
+        "version_change": _after_upgrade(exited, nemesis).strip(),
         **(crash.details if crash else {"site": exited.silent_site, "frames": []}),
     }
     return Anomaly(kind="node-failed", text=exited.describe(_circumstance(exited, nemesis), log), details=details)

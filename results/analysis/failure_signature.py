@@ -387,7 +387,7 @@ def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anom
 def brief_text(anomaly: StoredAnomaly) -> str:
     """Returns what broke, without the latest fault before a crash or the listing of a cycle's transactions."""
     if how := anomaly.details.get("how"):
-        ending = f"{anomaly.details.get('node')} {how} {anomaly.details.get('upgrade', '')}".strip()
+        ending = f"{anomaly.details.get('node')} {how} {anomaly.details.get('version_change', '')}".strip()
         return plain(": ".join(filter(None, (ending, crash_error(anomaly)))), 1200)
     # Earlier releases stored no brief for a cycle.
     return plain(anomaly.details.get("brief") or anomaly.text.partition(". T1 (process ")[0], 1200)

@@ -132,10 +132,10 @@ def find_failures(connection: sqlite3.Connection, filters: Filters) -> list[Fail
         [*failures.values, *runs.values],
     )
     conclusive = _conclusive_counts(connection, filters)
-    stats = [
-        _failure_stats(Failure(*key[:5], site=key[5], cannot_restart=bool(key[6])), list(rows), conclusive)
-        for key, rows in groupby(found, lambda row: row[:7])
-    ]
+    stats = []
+    for (system, workload, checker, kind, rule, site, cannot_restart), rows in groupby(found, lambda row: row[:7]):
+        failure = Failure(system, workload, checker, kind, rule, site=site, cannot_restart=bool(cannot_restart))
+        stats.append(_failure_stats(failure, list(rows), conclusive))
     return sorted(stats, key=lambda one: one.last_seen, reverse=True)
 
 

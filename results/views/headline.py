@@ -112,7 +112,7 @@ def _crash_headline(anomaly: StoredAnomaly, cause: Cause | None) -> tuple[str, s
     verb = "crashed" if how else "failed"
     if cause is not None and cause.circumstance == CANNOT_RESTART:
         verb = "cannot restart"
-    title = f"{anomaly.details.get('node')} {verb} {anomaly.details.get('upgrade', '')}".strip()
+    title = f"{anomaly.details.get('node')} {verb} {anomaly.details.get('version_change', '')}".strip()
     last = [*filter(None, map(str, listing(anomaly.details.get("log"))))][-1:]
     gave_up = 0 < (whole(anomaly.details.get("exit_code")) or 0) < 128  # a signal is unrelated to the last line
     ending = f'it {how} after logging "{log_message(last[0])}"' if last and gave_up else f"it {how}"

@@ -80,7 +80,9 @@ def test_a_server_that_cannot_recover_from_a_kill_has_crashed(tmp_path):
     write_system(tmp_path, server=f"if os.path.exists('once'): {panic}\nopen('once', 'w').close()")
     code, verdict, err = outcome(tmp_path, *RUN, *kill_schedule(tmp_path))
     assert (code, "n1 keeps crashing" in err) == (1, True)
-    assert (err.count("panic: log not found"), "goroutine" in err) == (1, False)
+    progress, _, summary = err.partition("INVALID")
+    assert (progress.count("panic: log not found"), "goroutine" in err) == (1, False)
+    assert "n1 cannot restart: panic: log not found" in summary
     assert [each["title"] for each in verdict["failures"]] == ["cannot restart: panic: log not found"]
     assert "signal 6 (SIGABRT)" in checker(verdict, "server-exits")["anomalies"][0]["text"]
     report = next(tmp_path.rglob("report.html")).read_text()
