@@ -46,6 +46,8 @@ SETTLE_S: Final = 1.0
 MAX_SKIPPED: Final = 2
 REPLACEMENT_STRIKES: Final = 3
 """What a power failure loses is random, so an episode strikes this often where unsynced content replaces a file."""
+CALL_STRIKES: Final = 3
+"""The time between two calls is short, and on a busy machine a kill may come too late for it."""
 
 
 class Setup(NamedTuple):
@@ -256,6 +258,8 @@ class Composition(NamedTuple):
         steps = [*before, *self._quietly([*steps, Heal(fault)], scene)]
         if self.moment is not None and self.moment.replaces_a_file:
             steps *= REPLACEMENT_STRIKES
+        elif self._is_between_calls:
+            steps = [*steps, scene.timing.served, SETTLE_S] * (CALL_STRIKES - 1) + steps
         return Episode(self.family, self.name, steps, self.choices, self._aim())
 
     def _aim(self) -> tuple[str, str] | None:
