@@ -121,7 +121,8 @@ class RecoveryWait:
         # If no request fails for this long, then no client asks the node, and waiting would show nothing.
         patience_ns = 2 * ((self._interpreter.extended_timeout_s or self._call_timeout_s) + 1) * NS
         limit_s = self._terms.limit_s + MARGIN_S
-        while silent := self.silences.current():
+        # One response is enough. Otherwise nodes that take turns to time out could prolong the wait forever.
+        while silent := {node: each for node, each in self.silences.current().items() if each.since_ns <= began_ns}:
             now_ns = self._world.now()
             confirmed = {node: silence for node, silence in silent.items() if silence.until_ns >= began_ns}
             self.unrecovered = {node: each for node, each in confirmed.items() if each.length_s >= limit_s}
