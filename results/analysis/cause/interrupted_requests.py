@@ -6,7 +6,7 @@ services, possibly long after its response, so a fault on any of them counts.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from itertools import pairwise
 from typing import Final
 
@@ -63,8 +63,13 @@ def _follow(updates: Sequence[Operation], outcome: str, evidence: Evidence) -> C
     claims += [Claim(text=outcome)] if outcome else []
     begin, end = updates[0].invoke.time, _passed_ns(updates, evidence)
     found = Circumstance(CONCURRENT_REQUESTS, updates[0], claims, _servers(updates), explanations=1 if rivals else 0)
-    if (interrupted := _with_faults(found, begin, end, evidence)) or not rivals:
+    # Another replica may do background work for a request, but it has no part in a race between two.
+    siblings = {node for node, role in evidence.roles.items() if role == evidence.roles.get(updates[0].node or "")}
+    bystanders = siblings.difference(found.nodes) if rivals else set()
+    if (interrupted := _with_faults(found, begin, end, evidence, bystanders)) or not rivals:
         return interrupted
+    if evidence.during(begin, end):
+        return found
     calm = Claim(text=". No fault was active", fact="no-fault", time=begin, until=end)
     return found._replace(claims=[*claims, calm])
 
@@ -81,9 +86,11 @@ def _follow_key(read: Operation, evidence: Evidence) -> Circumstance | None:
     return _with_faults(found, begin, min(end + NEAR_NS, read.done_ns), evidence)
 
 
-def _with_faults(found: Circumstance, begin: int, end: int, evidence: Evidence) -> Circumstance | None:
-    """Adds the faults of a period, or returns None if there was none."""
-    faults = [fault for fault in evidence.during(begin, end, evidence.faults) if victims(fault)]
+def _with_faults(
+    found: Circumstance, begin: int, end: int, evidence: Evidence, bystanders: Set[str] = frozenset()
+) -> Circumstance | None:
+    """Adds the faults of a period that hit more than bystanders, or returns None if there was none."""
+    faults = [fault for fault in evidence.during(begin, end, evidence.faults) if {*victims(fault)} - bystanders]
     if not faults:
         return None
     events = [fault_event(fault, _victim(fault, found.nodes), evidence) for fault in faults]
