@@ -5,12 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final
 
 from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.service_definition import Service
-from raftstorm.harness.backends.compose.software import identify, settings
+from raftstorm.harness.backends.compose.software import exposed_ports, identify, settings
 
 NOT_FOR_CLIENTS: Final = frozenset(
     {2380, 2888, 3888, 4369, 25672, 6222, 8222, 7199, 8300, 8301, 8302, 8201, 9300, 9600, 9009, 9234, 7946, 4567, 4568}
@@ -24,7 +23,6 @@ _INTERNAL_SETTING: Final = re.compile(
 _CLIENT_SETTING: Final = re.compile(r"client|sql|external|(^|[-_.])api")
 _LOCAL_HOSTS: Final = frozenset({"", "0.0.0.0", "[::]", "*"})
 _ADDRESS: Final = re.compile(r"(?:(\w+)://)?(?:[^\s,/@]*@)?([\w.-]*|\[::\]|\*):(\d{2,5})\b(?![.:]\d)")
-_EXPOSED: Final = re.compile(r"([1-9][0-9]{0,4})(/tcp)?")
 _OWN_PORT: Final = re.compile(r"(^|[-_.]|client)port(_number)?$")
 _REMOTE_PORT: Final = re.compile(r"master|primary|backend|upstream|remote|announce|advertise|(^|_)(db|database)_")
 
@@ -80,27 +78,8 @@ def find_ports(project: Project, name: str) -> Ports:
         preferred=frozenset(preferred),
         internal=frozenset(internal),
         dialed=frozenset(port for other in peers for _, port, _ in _uses(project.services[other], service)),
-        exposed=_exposed_ports(service),
+        exposed=exposed_ports(service),
     )
-
-
-def _exposed_ports(service: Service) -> tuple[int, ...]:
-    """Returns the TCP ports that the built stage of a service's Dockerfile exposes, or inherits from another stage."""
-    build = service.build or {}
-    try:
-        path = Path(build["context"], build.get("dockerfile", "Dockerfile"))
-        text = build.get("dockerfile_inline") or path.read_text("utf-8-sig", errors="replace")
-    except (KeyError, OSError):  # it has no build, or a remote one
-        return ()
-    stages: dict[str, list[int]] = {}
-    ports: list[int] = []
-    for line in re.sub(r"\\\s*\n", " ", text.lower()).splitlines():
-        instruction, *words = [word for word in line.split() if not word.startswith("--")] or [""]
-        if instruction == "from" and words:
-            ports = stages[words[-1]] = [*stages.get(words[0], ())]
-        elif instruction == "expose":
-            ports += [int(match[1]) for word in words if (match := _EXPOSED.fullmatch(word))]
-    return tuple(stages.get(str(build.get("target")).lower(), ports))
 
 
 def _uses(source: Service, target: Service) -> Iterator[tuple[str, int, bool]]:

@@ -12,6 +12,7 @@ from raftstorm.harness.backends.compose.software import (
     Tier,
     arguments,
     configured_roles,
+    exposed_ports,
     identify,
     program,
     repository,
@@ -117,7 +118,7 @@ def find_outsiders(services: Mapping[str, Service], roles: Mapping[str, list[str
     reasons |= {name: "a tool" for name, service in services.items() if identify(service).tier == Tier.TOOL}
     needed = {name for service in services.values() for name in needs(service, services)}
     for name, *others in roles.values():
-        if others or name not in services or services[name].ports or name in needed:
+        if others or name not in services or services[name].ports or name in needed or exposed_ports(services[name]):
             continue
         software = identify(services[name])
         if not software.name or (program(services[name]) and software.tier in (Tier.STORE, Tier.BACKING)):

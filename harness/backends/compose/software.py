@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator
 from enum import IntEnum
 from itertools import dropwhile, takewhile
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftstorm.harness.backends.compose.service_definition import Service
@@ -66,6 +67,7 @@ _FRONT_NAME: Final = re.compile(r"\b(frontend|gateway)\b")
 _ROLE_VARIABLE: Final = re.compile(r"(^|[_.])(roles?|target|service_?type|node_?type)$", re.IGNORECASE)
 _WAITING: Final = frozenset({"wait", "sleep", "tail", "done", "fi"})
 _INTERPRETER: Final = re.compile(r"python[\d.]*|node|bun|ruby|php|perl|dotnet")
+_EXPOSED: Final = re.compile(r"([1-9][0-9]{0,4})(/tcp)?")
 _SHELLS: Final = frozenset({"sh", "bash", "ash", "exec", "env", "tini", "dumb-init"})
 
 
@@ -108,6 +110,25 @@ def settings(service: Service) -> Iterator[tuple[str, str]]:
             option, _, word = word.partition("=")
         yield option, word.strip("'\";")
         option = "" if word else option
+
+
+def exposed_ports(service: Service) -> tuple[int, ...]:
+    """Returns the TCP ports that the built stage of a service's Dockerfile exposes, or inherits from another stage."""
+    build = service.build or {}
+    try:
+        path = Path(build["context"], build.get("dockerfile", "Dockerfile"))
+        text = build.get("dockerfile_inline") or path.read_text("utf-8-sig", errors="replace")
+    except (KeyError, OSError):  # it has no build, or a remote one
+        return ()
+    stages: dict[str, list[int]] = {}
+    ports: list[int] = []
+    for line in re.sub(r"\\\s*\n", " ", text.lower()).splitlines():
+        instruction, *words = [word for word in line.split() if not word.startswith("--")] or [""]
+        if instruction == "from" and words:
+            ports = stages[words[-1]] = [*stages.get(words[0], ())]
+        elif instruction == "expose":
+            ports += [int(match[1]) for word in words if (match := _EXPOSED.fullmatch(word))]
+    return tuple(stages.get(str(build.get("target")).lower(), ports))
 
 
 def configured_roles(service: Service) -> list[str]:

@@ -9,7 +9,7 @@ from raftstorm.harness.backends.compose.ports import Ports, find_ports
 from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.roles import needs, stem
 from raftstorm.harness.backends.compose.service_definition import Service
-from raftstorm.harness.backends.compose.software import Software, Tier, identify, repository
+from raftstorm.harness.backends.compose.software import Software, Tier, exposed_ports, identify, repository
 from raftstorm.harness.plugins.node.layout import DeclaredPorts
 from raftstorm.harness.plugins.topology import Selector, Topology, TopologyNode
 
@@ -192,7 +192,17 @@ def _tier(project: Project, names: Sequence[str]) -> Tier:
     ]
     if tier == Tier.STORE and len(sharing.union(names)) == 1 and len(same_name) > 2:
         return Tier.UNKNOWN  # its image is only named after the cluster's software
-    return Tier.INTERNAL if tier == Tier.BACKING and len(names) == 1 else tier
+    is_backing = tier == Tier.BACKING or (tier == Tier.STORE and _serves_application(project, names[0]))
+    return Tier.INTERNAL if is_backing and len(names) == 1 else tier
+
+
+def _serves_application(project: Project, store: str) -> bool:
+    """Returns True if a node that is built from the user's own code has a port, and calls this store."""
+    own = (project.services[name] for name in project.nodes if not identify(project.services[name]).name)
+    return any(
+        service.build and (service.ports or exposed_ports(service)) and store in needs(service, project.services)
+        for service in own
+    )
 
 
 def _evidence(ports: Ports, port: int) -> int:

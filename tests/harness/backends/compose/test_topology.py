@@ -217,3 +217,10 @@ def test_the_services_of_an_application_have_their_own_roles_and_dependencies():
         ("mailer", ("db",), False, ()),
         ("db", (), False, ()),
     ]
+
+
+@pytest.mark.parametrize(("stores", "expected"), [(1, "db/db1 web/web:80?"), (2, "db/db1:5432 db/db2:5432 web/web")])
+def test_clients_go_to_an_application_unless_its_store_is_a_cluster(tmp_path, stores, expected):
+    (tmp_path / "Dockerfile").write_text("FROM x\nEXPOSE 80")
+    web = {"build": {"context": str(tmp_path)}, "depends_on": ["db1"]}
+    assert summary(load({"web": web, **series("db", stores, "postgres")})) == expected
