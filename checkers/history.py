@@ -92,8 +92,6 @@ class History:
     """The recorded timestamp of each event, if they contradict the order of the events (see timestamp_order.py)."""
     split_clients: Mapping[int, int] = field(default_factory=dict)
     """Process -> the client that it continues, if equal timestamps hide a client's order (timestamp_order.py)."""
-    clients: Mapping[int, int] = field(default_factory=dict)
-    """Process -> the client that it continues, for that reason or because the client's operations overlap."""
     mapping: Mapping[str, list[str]] = field(default_factory=dict)
     """The entries of --map that describe how the file was read. Empty for history.jsonl."""
     doubt: str = ""
@@ -103,6 +101,8 @@ class History:
     """The first line on which a drain or a transaction's read returns a set, whose elements have no order."""
     readings: Readings | None = None
     """Set for a file whose meaning is not defined by its format."""
+    clients: Mapping[int, int] = field(default_factory=dict)
+    """Process -> the client that it continues, as in `split_clients` or because its operations overlap."""
 
     def annotated(self, **fields: Any) -> History:
         """Returns a copy of the history with different metadata, reusing the operations that are already paired."""

@@ -51,8 +51,11 @@ RULES = {
             # A circumstance of an anomaly, and a key in the list of a search's bugs:
             "results/analysis/triggers.py": {"restart"},
             "harness/exploring/bug": {"restart", "trigger"},
-            # Keys in compose files, in evidence and in message traces:
+            # Operations on containers, and keys in compose files, histories, evidence and message traces:
             "harness/backends/compose/service_definition.py": {"memory", "restart"},
+            "harness/backends/compose/container.py": {"kill", "pause"},
+            "harness/backends/compose/sidecars.py": {"kill", "pause", "restart"},
+            "checkers/formats/field_map.py": {"partition"},
             "harness/shell/nfqueue_rules.py": {"packets"},
             "results/views/report/messages.py": {"pause"},
         },

@@ -90,6 +90,8 @@ def find_short_schedule(
     response = msgspec.json.decode(child.last_output, type=dict[str, Any]) if child.exit_code == 0 else None
     if response is None:
         return _why_not_shrunk(child)
+    if not response["rate"]["runs"]:
+        return "there was no time to measure how often the shrunk schedule fails"
     if not response["rate"]["failed"]:
         return f"the shrunk schedule failed in 0 of {plural(response['rate']['runs'], 'run')}"
     after = response["after"]

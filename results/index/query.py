@@ -133,7 +133,8 @@ def find_failures(connection: sqlite3.Connection, filters: Filters) -> list[Fail
     )
     conclusive = _conclusive_counts(connection, filters)
     stats = []
-    for (system, workload, checker, kind, rule, site, cannot_restart), rows in groupby(found, lambda row: row[:7]):
+    for signature, rows in groupby(found, lambda row: tuple(row[:7])):
+        system, workload, checker, kind, rule, site, cannot_restart = signature
         failure = Failure(system, workload, checker, kind, rule, site=site, cannot_restart=bool(cannot_restart))
         stats.append(_failure_stats(failure, list(rows), conclusive))
     return sorted(stats, key=lambda one: one.last_seen, reverse=True)

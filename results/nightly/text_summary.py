@@ -130,7 +130,7 @@ def covered_circumstances(comparison: Comparison) -> list[str]:
             pattern = plain(failure.failure.pattern or failure_title(failure.failure), 200)
             places = {each: f" ({plain(run, 200)})" if run else "" for each, run in failure.circumstances.items()}
             covered = ", ".join(plain(describe(circumstance), 80) + place for circumstance, place in places.items())
-            sentences.append(f"Expected {pattern!r} covered {title(failure.failure, comparison)} {covered}.")
+            sentences.append(f"Expected {pattern!r} covered {failure.group.title} {covered}.")
             sentences += filter(None, [no_fault_warning(pattern, failure.circumstances, "Warning")])
     return [*dict.fromkeys(sentences)]
 

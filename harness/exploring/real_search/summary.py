@@ -180,7 +180,8 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
         return
     if failure := calibration_failure(observed(outcomes)):
         yield failure
-    if SNAPSHOT not in reached.events_seen:
+    is_application = space.keeps_data_elsewhere and not reached.elections
+    if SNAPSHOT not in reached.events_seen and not is_application:
         varied = f", beside {', '.join(space.settings)}" if space.settings else ""
         yield (
             "no snapshot was seen in the servers' logs. If they take snapshots, lower the threshold: declare it in the "
