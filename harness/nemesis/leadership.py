@@ -6,6 +6,7 @@ so that no operation waits for it. Without groups, several leaders count as heal
 
 from __future__ import annotations
 
+import logging
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -22,9 +23,11 @@ from raftstorm.harness.shell.server import run_beside_server
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import gather
 
+log = logging.getLogger("raftstorm")
+
 LEADER: Final = "leader"
 LOOKUP_TIMEOUT_S: Final = 1.0
-COMMAND_TIMEOUT_S: Final = 3.0
+COMMAND_TIMEOUT_S: Final = 10.0
 RECENT_USE_NS: Final = 1_000_000_000
 """A group is in use if one of its keys was used within this time of the latest operation."""
 POLLS_KEPT_PER_NODE: Final = 30
@@ -172,10 +175,14 @@ class Leadership:
 
 
 async def _succeeds(node: Node, command: str | Sequence[str]) -> bool:
+    """Logs each result, since a wrong command looks like a role without a leader."""
     try:
-        return (await run_beside_server(node, command, timeout_s=COMMAND_TIMEOUT_S)).exit_code == 0
-    except RaftstormError:  # the node is down, or does not respond
+        result = await run_beside_server(node, command, timeout_s=COMMAND_TIMEOUT_S)
+    except RaftstormError as error:
+        log.info("the leader command failed on %s: %s", node.name, error)
         return False
+    log.info("the leader command exited with code %d on %s: %s", result.exit_code, node.name, result.stderr[-300:])
+    return result.exit_code == 0
 
 
 def _recorded(status: Status) -> dict[str, Any]:
