@@ -132,10 +132,14 @@ def _responses(node: str, evidence: Evidence) -> list[int]:
     """Returns when a node answered status polls and served requests.
 
     A client may follow a redirect unnoticed. If the node seems to have responded while it was down, all responses of
-    that kind are disregarded."""
+    that kind are disregarded. So is a poll that a starting server answered just before it failed."""
     down = [(old.time + REPLICATION_NS, new.started) for old, new in pairwise(_exits(node, evidence))]
     states = evidence.node_timelines[node].states if node in evidence.node_timelines else ()
     polls = [state.time for state in states if state.role != UNAVAILABLE and state.line is None]
+    for life in _exits(node, evidence)[1:]:
+        answered = {time for time in polls if life.started <= time <= life.time}
+        if life.code not in ORDERLY_CODES and answered and life.time - min(answered) < NEAR_NS:
+            polls = [time for time in polls if time not in answered]
     served = [op.done_ns for op in evidence.operations if op.outcome is EventType.OK and op.node == node]
     genuine = (times for times in (polls, served) if not any(a < time < b for a, b in down for time in times))
     return [time for times in genuine for time in times]

@@ -84,6 +84,12 @@ def test_a_server_cannot_restart_only_if_it_never_served_again(lives, reads, tit
     assert found.events[-1].as_event().startswith(event)
 
 
+@pytest.mark.parametrize(("polls", "title"), [([2400, 8400], "n1 cannot restart"), ([2400, 5000, 8400], "n1 crashed")])
+def test_a_status_that_answers_while_the_server_loads_is_no_recovery(polls, title):
+    [found] = headlines(explain([(0, 1000, 137), (2000, 2500, 1), (4000, 8500, 1)], [read(500)], polls=polls))
+    assert found.title == title
+
+
 def test_a_failed_restart_is_told_with_its_file_and_the_earlier_disk_error():
     torn = {"files": [{"path": "0-data/a.2.aof", "lost_bytes": 257}], "caveat": "It may have called syncfs."}
     events = [fault("disk", 1000, 2000, targets=["n1"], shape="sync-fails"), read(9000)]
