@@ -36,6 +36,7 @@ def run(experiment: str | None, verbose: bool, as_json: bool, debug: bool, **fla
 
     \b
     raftstorm run --compose docker-compose.yml --system system.py
+    raftstorm run raftstorm.toml
 
     Every option has a default. A TOML file may set options under the same names; flags override it. A DURATION is
     a number of seconds, or has units: 500ms, 10s, 2m.

@@ -86,7 +86,8 @@ class BugEntry(NamedTuple):
         return shlex.join(word for pattern in self.bug.patterns for word in ("--expected", pattern))
 
     def lines(self) -> Iterator[str]:
-        yield f"{self.number}. {self.group.title}: {self.group.brief}"
+        is_crash = bool(self.group.primary.site)  # its title has its error
+        yield f"{self.number}. {self.group.title}" + ("" if is_crash else f": {self.group.brief}")
         yield f"   trigger: {self.trigger}"
         yield f"   rate: {self.rate}"
         if self.cause:

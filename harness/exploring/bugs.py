@@ -101,17 +101,22 @@ class Bug:
             return schedule.circumstance
         return self._narrowest(self.occurrences)
 
-    def _narrowest(self, occurrences: Iterable[Occurrence]) -> str:
-        """Without a schedule, a fault that came before the failure among many others is no more than a bystander."""
-        common = set.intersection(
-            *({*each.after} for each in occurrences), *({*e.circumstances} for e in self.schedules)
-        )
-        return triggers.FAILOVER if triggers.FAILOVER in common and not self.schedule else triggers.narrowest(common)
+    def _narrowest(self, occurrences: Sequence[Occurrence]) -> str:
+        """Until a schedule shows more, the many faults of a run that came before a failure may all be bystanders."""
+        afters = [*(each.after for each in occurrences), *(each.circumstances for each in self.schedules)]
+        common = set.intersection(*map(set, afters))
+        if self.schedule or triggers.FAULT not in common:
+            return triggers.narrowest(common)
+        is_about_data = triggers.harm_of(occurrences[0].failure) is triggers.Harm.WRONG_DATA
+        return triggers.FAILOVER if is_about_data and triggers.FAILOVER in common else triggers.FAULT
 
     @property
     def rank(self) -> tuple[object, ...]:
         is_strict = bool(self.schedule and self.schedule.needs_strict_power)
-        return min(triggers.rank(each, self.circumstance, needs_strict_power=is_strict) for each in self.main_symptoms)
+        circumstance = self.circumstance
+        if circumstance == triggers.FAULT and self.occurrences:  # the most that it may need
+            circumstance = triggers.narrowest(set.intersection(*({*each.after} for each in self.occurrences)))
+        return min(triggers.rank(each, circumstance, needs_strict_power=is_strict) for each in self.main_symptoms)
 
     @property
     def main_symptoms(self) -> list[Failure]:

@@ -6,7 +6,6 @@ import shutil
 import signal
 import time
 import traceback
-from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -40,6 +39,8 @@ if TYPE_CHECKING:
 
 TIMEOUT_S: Final = 600
 """SIGALRM kills the worker after this long, and the executor reports its death."""
+KEPT_RUNS_FROM: Final = 10_000
+"""The runs that a search keeps are numbered from a multiple of this, far beyond the cell's planned runs and replays."""
 
 
 class Runners:
@@ -55,15 +56,13 @@ class Runners:
         self._jobs = jobs
         self._tick = tick
         self._running: list[PlannedRun] = []
-        self.last_numbers: Counter[str] = Counter()
-        """The highest number of a run in each cell. The runs that a search keeps come after it."""
 
     def run(self, runs: Iterable[PlannedRun], *, simulated: bool) -> Iterator[tuple[PlannedRun, JournalEntry]]:
         batch = self._simulated.run(runs, self._tick) if simulated else self._run_real(runs)
         for run, result in batch:
             yield run, with_local_paths(run, result.entry)
             if result.further and run.search and run.search.record is not None:
-                yield from _further_entries(run, result.further, self.last_numbers)
+                yield from _further_entries(run, result.further)
 
     def _run_real(self, runs: Iterable[PlannedRun]) -> Iterator[tuple[PlannedRun, RunResult]]:
         for run, result in self._real.run(map(self._start, runs), self._tick):
@@ -107,13 +106,11 @@ def with_local_paths(run: PlannedRun, entry: JournalEntry) -> JournalEntry:
     return msgspec.structs.replace(entry, run=None, reason="; ".join(filter(None, (entry.reason, reason))))
 
 
-def _further_entries(
-    search: PlannedRun, entries: Sequence[JournalEntry], last_numbers: Counter[str]
-) -> Iterator[tuple[PlannedRun, JournalEntry]]:
+def _further_entries(search: PlannedRun, entries: Sequence[JournalEntry]) -> Iterator[tuple[PlannedRun, JournalEntry]]:
     """Makes further runs of the cell from those that arrived inside the directory of its search."""
     for position, entry in enumerate(entries, start=1):
-        last_numbers[search.cell] += 1
-        run = replace(search.variant(str(last_numbers[search.cell])), number=last_numbers[search.cell])
+        number = KEPT_RUNS_FROM * (search.number + 1) + position
+        run = replace(search.variant(str(number)), number=number)
         with suppress(OSError, StoreError):
             (search.folder / FURTHER_RUNS / str(position)).rename(run.folder)
             if schedule := entry.schedule:

@@ -52,9 +52,7 @@ class Scheduler:
 
     def run(self, planned: Iterable[PlannedRun], reserve_s: float = 0.0) -> None:
         """Executes the runs that are not in the journal yet, until only `reserve_s` of the budget is left."""
-        finished, planned = set(map(run_id, self._store.entries)), [*planned]
-        for cell, number in (*finished, *((run.cell, run.number) for run in planned)):
-            self._runners.last_numbers[cell] = max(self._runners.last_numbers[cell], number)
+        finished = set(map(run_id, self._store.entries))
         pending = [run for run in planned if (run.cell, run.number) not in finished]
         self._record_build_failures(pending)
         pending = [run for run in pending if run.source_error is None]

@@ -14,10 +14,13 @@ from difflib import get_close_matches
 from typing import Final
 
 from raftstorm.checkers.raft_invariants import INVARIANTS, invariant_title
+from raftstorm.checkers.servers.stack_traces import short_error
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, SIMULATION
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.analysis.triggers import FAULT, NO_FAULT, describe
 
+MAX_TEXT: Final = 80
+"""A printed pattern has only the first clause of a longer error."""
 _WORD: Final = re.compile(r"[^\W_]+")
 _CONTAINING: Final = re.compile(r"\s+containing(?:\s+|$)")
 _AFTER: Final = re.compile(r"(.*\S)\s+after\s+(?:an?\s+)?(\S.*)", re.DOTALL)
@@ -54,7 +57,7 @@ def narrowest_pattern(failure: Failure, circumstance: str) -> str:
     if circumstance:
         parts.append(describe(circumstance))
     if failure.site:
-        parts.append(f"containing {failure.site}")
+        parts.append(f"containing {short_error(failure.site, MAX_TEXT)}")
     return " ".join(parts)
 
 
