@@ -55,6 +55,15 @@ DISK_ERRORS: Final = {
 }
 """The shapes of disk fault that keep a server from storing something."""
 _DISK_EFFECTS: Final = DISK_ERRORS | {"stall": "had its disk stalled {until}"}
+_IMPAIRMENTS: Final = {
+    "loss": "dropped",
+    "duplicate": "duplicated",
+    "corrupt": "corrupted",
+    "slow": "reordered",
+    "delay_s": "delayed",
+    "bytes_per_s": "throttled",
+    "clogged": "held",
+}
 MIN_CONTEXT: Final = 2
 """Events with a weak tie are added only until this many accompany those of the anomaly itself."""
 
@@ -196,6 +205,10 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
         return f"{_describe_cut(fault, node)} {until}"
     if "connection" in fault.details and (receivers := [to for sender, to in links_of(fault) if sender == node]):
         return f"had a connection to {plain(join_and(receivers), 400)} held {until}"
+    if Effect.IMPAIRS_LINKS in fault.effects and (
+        how := [w for key, w in _IMPAIRMENTS.items() if key in fault.details]
+    ):
+        return f"had packets {join_and(how)} {until}"
     if Effect.CUTS_CLIENTS in fault.effects:
         lossy = "probability" in fault.details
         return f"{'had its responses to clients dropped' if lossy else 'was cut off from clients'} {until}"
@@ -203,7 +216,8 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
         offset = format_duration(round(abs(offset_s) * 1e9))
         return f"had its clock {offset} {'ahead' if offset_s > 0 else 'behind'} {until}"
     # A variant of one word, such as "leader", names only the target.
-    name = fault.variant if "-" in fault.variant else fault.details.get("shape") or fault.kind
+    variant = fault.variant.partition("@")[0]
+    name = variant if "-" in variant else fault.details.get("shape") or fault.kind
     return f"was under the fault {plain(name, 40)} {until}"
 
 

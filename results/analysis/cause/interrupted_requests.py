@@ -18,9 +18,9 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import ADDITIONS, READS, is_read_only
-from raftstorm.results.analysis.cause.account import fault_event
+from raftstorm.results.analysis.cause.account import OUTAGES, fault_event
 from raftstorm.results.analysis.cause.circumstances import DUPLICATES, Circumstance, repeated_requests
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS, REPLICATION_NS, links_of, victims
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, REPLICATION_NS, crash_effect, links_of, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, operation_claim
 from raftstorm.results.analysis.cause.missed_writes import find_miss
@@ -81,7 +81,7 @@ def _follow_key(read: Operation, evidence: Evidence) -> Circumstance | None:
         return None
     begin, end = updates[0].invoke.time, max(op.done_ns for op in updates)
     text = f"{plain(read.key)} had {plural(len(updates), 'update')} from {format_time(begin)} to {format_time(end)}"
-    claim = Claim(text=text, count=len(updates), key=read.key, time=begin, until=end)
+    claim = Claim(text=text, key=read.key, time=begin, until=end)
     found = Circumstance(INTERRUPTED_REQUEST, updates[0], [claim], _servers(updates), explanations=0)
     return _with_faults(found, begin, min(end + NEAR_NS, read.done_ns), evidence)
 
@@ -93,10 +93,21 @@ def _with_faults(
     faults = [fault for fault in evidence.during(begin, end, evidence.faults) if {*victims(fault)} - bystanders]
     if not faults:
         return None
+    if found.subject.f in ADDITIONS:  # an outage keeps later requests back too, so the next fault is often chance
+        faults.sort(key=lambda fault: not fault.effects & OUTAGES)
+    else:
+        unanswered = [op for op in evidence.on_key(found.subject.key) if op.outcome is EventType.INFO]
+        faults.sort(key=lambda fault: _rank(fault, unanswered))
     events = [fault_event(fault, _victim(fault, found.nodes), evidence) for fault in faults]
     nodes = [*dict.fromkeys([*(str(event.node) for event in events), *found.nodes])]
     claims, explanations = [*found.claims, *_describe_faults(events)], found.explanations + len(faults)
     return found._replace(id=INTERRUPTED_REQUEST, claims=claims, nodes=nodes, explanations=explanations)
+
+
+def _rank(fault: Fault, unanswered: Sequence[Operation]) -> tuple[bool, ...]:
+    """A crash leaves work half done, above all if it met an update without a response. A slow link rarely does."""
+    met_update = any(fault.overlaps(*op.span_ns) for op in unanswered)
+    return crash_effect(fault) is None, not fault.effects & OUTAGES, not met_update
 
 
 def _is_update(op: Operation) -> bool:
