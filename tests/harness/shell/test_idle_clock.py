@@ -1,0 +1,34 @@
+"""Clock faults on a running server that never reads its clock."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from raftstorm.harness.plugins.node import CommandResult
+from raftstorm.harness.plugins.node.layout import IMAGE
+from raftstorm.harness.shell.clock_faults import ShellClocks
+from raftstorm.harness.world.virtual import VirtualWorld
+
+
+async def run(command, **options):
+    return CommandResult(0, "S" if "/status" in command else "", "")
+
+
+async def pid(node):
+    return 7
+
+
+async def status(world, node, timeout_s):
+    return None
+
+
+@pytest.mark.parametrize(("supporting_ports", "is_healed"), [((), True), (None, False)])
+def test_only_a_node_without_clients_heals_without_reading_its_clock(supporting_ports, is_healed):
+    layout = replace(IMAGE, clock_skew="vdso", supporting_ports=supporting_ports)
+    node = SimpleNamespace(name="n1", layout=layout, server=None, peer_address="n1:1", control=SimpleNamespace(run=run))
+    world = VirtualWorld(1)
+    clocks = ShellClocks(world, [node], SimpleNamespace(pid=pid, status=status))
+    assert not world.run(clocks.shift("f1", {"n1": 5.0})).effective
+    assert world.run(clocks.shift("f1", {"n1": 0.0})).effective is is_healed
+    assert world.run(clocks.verify_healed()).effective is is_healed
