@@ -75,10 +75,15 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
 
 
 def _as_one_bug(groups: Sequence[FailureGroup], schedule: ShortSchedule) -> list[FailureGroup]:
-    """A search has established which symptoms of its schedule are one bug. They keep the name that it gave them."""
-    own = [group for group in groups if schedule.share_of(group.primary) and not group.primary.pattern]
-    if not own:
+    """A search has established which symptoms of its schedule are one bug. They keep the name that it gave them.
+
+    Its few runs cannot have shown every symptom, so others of the same workload belong to the bug if it has recurred.
+    """
+    unexpected = [group for group in groups if not group.primary.pattern]
+    known = [group for group in unexpected if schedule.share_of(group.primary)]
+    if not known:
         return [*groups]
+    own = [group for group in unexpected if any(map(group.is_related, known))]
     own.sort(key=lambda group: not group.primary.has_name_of(schedule.failure))
     named = FailureGroup((msgspec.structs.replace(own[0].evidence[0], failure=schedule.failure),))
     return [combine_groups([named, *own]), *(group for group in groups if group not in own)]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
@@ -26,6 +26,7 @@ from raftstorm.results.analysis.failure_signature import (
     merge_groups,
     restore_groups,
 )
+from raftstorm.results.analysis.triggers import NO_FAULT
 from raftstorm.results.index import FailureStats, Filters
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.comparison import CurrentFailure, compare_results
@@ -95,11 +96,13 @@ def failure_list(request: Request) -> Response:
     )
     groups = _group(_merge(in_runs, failure_histories(nightly)), bugs)
     searched = _searched_bugs(store)
+    after = [each for result in nightly for run in result.runs for each in run.circumstances]
+    fault_free = {symptom for symptom, circumstance in after if circumstance == NO_FAULT}
     return render(
         request,
         "failures.html.j2",
         searched=searched,
-        groups=[group for group in groups if not any(bug.absorb(group) for bug in searched)],
+        groups=[group for group in groups if not any(bug.absorb(group, fault_free) for bug in searched)],
         system_names=_system_names(store, nightly),
         failure_title=failure_title,
     )
@@ -123,10 +126,13 @@ class SearchedBug:
         unnamed = msgspec.structs.replace(symptom, system="")
         return system == self.system and any(entry.group.includes(unnamed) for _, entry in self.searches)
 
-    def absorb(self, group: Group) -> bool:
-        """Takes a row of other runs if it is about this bug. One that a pattern has set apart is not."""
+    def absorb(self, group: Group, fault_free: Collection[Failure]) -> bool:
+        """Takes a row of other runs with this symptom, unless a pattern or the absence of faults sets it apart."""
         failure = group.clearest.failure
         if failure.pattern or not self.has(failure.system, failure):
+            return False
+        needs_no_fault = any(one.failure in fault_free for one in (group.clearest, *group.others))
+        if needs_no_fault and self.entry.bug.circumstance != NO_FAULT:
             return False
         self.elsewhere.append(group.clearest)
         return True

@@ -13,6 +13,7 @@ from raftstorm.harness.exploring.search_store import open_search
 from raftstorm.harness.nightly import real_run, session
 from tests.command import command
 from tests.harness.exploring.real_shrink import forgetful
+from tests.harness.serve.serving import served
 
 pytestmark = [
     pytest.mark.processes,
@@ -34,6 +35,19 @@ SEARCH = f'{OPTIONS}nemesis = ["compact"]\ntime-limit = 3\n'
 
 def found():
     return json.loads(Path("results/nights/latest/night.json").read_text())["found"]
+
+
+def rows_of_serve():
+    with served(Path("results/runs").resolve()) as server:
+        return server.get("/failures/").text.count('<td class="name">')
+
+
+def write_night_that_loses_without_faults(monkeypatch, heading):
+    monkeypatch.setattr(session, "find_short_schedule", lambda *_: "no time")
+    source = Path(forgetful.__file__).read_text()
+    Path("system.py").write_text(source.replace(".append(element)", ".extend([element] * (element % 5 > 0))"))
+    cell = f'[[cell]]\nname = "calm"\nworkload = "set"\nnemesis = "none"\ntime-limit = 1\nruns = 1\n{OPTIONS}'
+    Path("night.toml").write_text(f"{heading}\n{cell}")
 
 
 def test_a_reduced_bug_has_the_title_and_trigger_of_the_search_and_is_known_to_the_next(monkeypatch, capsys):
@@ -60,7 +74,7 @@ def test_a_reduced_bug_has_the_title_and_trigger_of_the_search_and_is_known_to_t
     monkeypatch.setattr(real_run, "run_child", run_stored_search)
     monkeypatch.setattr(session, "find_short_schedule", lambda *_: pytest.fail("it was shrunk again"))
     Path("night.toml").write_text(f'[[cell]]\nname = "search"\nexplore = "1m"\n{SEARCH}')
-    assert command("nightly", "night.toml") == 1
+    assert command("nightly", "night.toml", "--seed=1") == 1  # orders nights of the same second
     [failure], summary = found(), capsys.readouterr().out
     assert (failure["failure"]["id"], failure["trigger"]) == (bug["id"], bug["trigger"])
     assert (failure["seen"], failure["of"], failure["patterns"]) == (1, 1, bug["patterns"])
@@ -68,18 +82,19 @@ def test_a_reduced_bug_has_the_title_and_trigger_of_the_search_and_is_known_to_t
     assert "fails in 2 of 2 runs" in failure["story"]
     assert Path("results/nights/latest", failure["artifact"], "schedule.toml").exists()
 
-    assert command("nightly", "night.toml") == 1
+    assert command("nightly", "night.toml", "--seed=2") == 1
     assert [each["word"] for each in found()] == ["KNOWN"]
     assert known == [[], [bug["trigger"]]]
+
+    assert rows_of_serve() == 1
+    write_night_that_loses_without_faults(monkeypatch, "")
+    assert command("nightly", "night.toml", "--seed=3") == 1
+    assert rows_of_serve() == 2, "the same symptom without any fault is another bug"
 
 
 @pytest.mark.parametrize(("pattern", "code"), [("set: lost", 0), ("set: lost after a fault", 1)])
 def test_a_loss_without_faults_gets_a_warning_or_fails_the_night(monkeypatch, capsys, pattern, code):
-    monkeypatch.setattr(session, "find_short_schedule", lambda *_: "no time")
-    source = Path(forgetful.__file__).read_text()
-    Path("system.py").write_text(source.replace(".append(element)", ".extend([element] * (element % 5 > 0))"))
-    cell = f'[[cell]]\nname = "calm"\nworkload = "set"\nnemesis = "none"\ntime-limit = 1\nruns = 1\n{OPTIONS}'
-    Path("night.toml").write_text(f'expected = ["{pattern}"]\n{cell}')
+    write_night_that_loses_without_faults(monkeypatch, f'expected = ["{pattern}"]')
     assert command("nightly", "night.toml") == code
     summary = capsys.readouterr().out
     assert (" after no fault (runs/calm-0-" in summary) == (code == 0)
