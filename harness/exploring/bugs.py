@@ -235,7 +235,8 @@ def _may_be_same(bug: Bug, other: Bug) -> bool:
         return all(produces) or (is_alike and any(produces))
     shared_runs = {*map(id, bug.outcomes)} & {*map(id, other.outcomes)}
     is_real = all(each.after for each in bug.occurrences)
-    return any(produces) or (is_real and is_alike and bool(shared_runs))
+    is_namesake = bug.group.primary.has_name_of(other.group.primary)
+    return any(produces) or (is_real and (is_namesake or (is_alike and bool(shared_runs))))
 
 
 def next_to_reduce(bugs: Sequence[Bug], reductions: Sequence[Reduction], max_attempts: int) -> Occurrence | None:

@@ -67,7 +67,7 @@ LOST = reduced("lost", "isolate", "failover", low=0.8)
         (["lost low crash"], [], "lost:1 low:1=1? crash:1"),
         (["crash stuck"], [], "crash:1 stuck-node:1=1?"),
         (["lost", "low", "lost"], [], "lost:2 low:1"),
-        (["lost/failover", "lost/none"], [], "lost:1 lost:1"),
+        (["lost/failover", "lost/none"], [], "lost:1 lost:1=1?"),
         (["lost/failover low/failover", "low/failover"], [LOST], "lost+low:2"),
         (["lost/failover", "lost/restart"], [LOST], "lost:1 lost:1=1?"),
         (["lost/failover", "lost/restart"], [reduced("lost", "kill", "failover+restart")], "lost:2"),
