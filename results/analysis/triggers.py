@@ -10,7 +10,7 @@ from collections.abc import Collection
 from enum import IntEnum
 from typing import Final
 
-from raftstorm.checkers.invariants.final_recovery import NO_RECOVERY, STUCK_NODE
+from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.storage.stored_verdict import AVAILABILITY, StoredAnomaly
