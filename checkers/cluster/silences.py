@@ -129,7 +129,7 @@ class Silences:
         self._note(CLUSTER, is_served, event, sent_ns)
         if event.node is None or event.node not in self._nodes:
             return
-        if event.served_by is not None:  # this says nothing about the node that redirected the client
+        if event.served_by is not None:  # a redirect is no evidence that the first node can serve
             self._requests.pop(event.node, None)
             self._note(event.served_by, True, event, sent_ns)
             return

@@ -119,7 +119,7 @@ class RecoveryWait:
         began_ns = self._world.now()
         probe_ns = began_ns + first_probe_ns
         # If no request fails for this long, then no client asks the node, and waiting would show nothing.
-        patience_ns = 2 * ((self._interpreter.extended_timeout_s or self._call_timeout_s) + 1) * NS
+        timeout_ns = 2 * ((self._interpreter.extended_timeout_s or self._call_timeout_s) + 1) * NS
         limit_s = self._terms.limit_s + MARGIN_S
         # One response is enough. Otherwise nodes that take turns to time out could prolong the wait forever.
         while silent := {node: each for node, each in self.silences.current().items() if each.since_ns <= began_ns}:
@@ -129,7 +129,7 @@ class RecoveryWait:
             if self.unrecovered:
                 return
             for node, silence in silent.items():
-                if now_ns > max(began_ns, silence.until_ns) + patience_ns:
+                if now_ns > max(began_ns, silence.until_ns) + timeout_ns:
                     self.silences.forget(node)
             if now_ns >= probe_ns:
                 probe_ns = now_ns + PROBE_INTERVAL_NS

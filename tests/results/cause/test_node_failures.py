@@ -90,7 +90,7 @@ def test_a_status_that_answers_while_the_server_loads_is_no_recovery(polls, titl
     assert found.title == title
 
 
-def test_a_failed_restart_is_told_with_its_file_and_the_earlier_disk_error():
+def test_a_failed_restart_is_reported_with_its_file_and_the_earlier_disk_error():
     torn = {"files": [{"path": "0-data/a.2.aof", "lost_bytes": 257}], "caveat": "It may have called syncfs."}
     events = [fault("disk", 1000, 2000, targets=["n1"], shape="sync-fails"), read(9000)]
     events.append(with_evidence(fault("power", 9100, None, "f2", targets=["n1"]), **torn))
