@@ -6,13 +6,18 @@ from dataclasses import replace
 import pytest
 
 from raftstorm.checkers.history import History
+from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.exploring.real_shrink.episode_search import EpisodeShrinker
 from raftstorm.harness.exploring.real_shrink.episodes import play, split_episodes
-from raftstorm.harness.exploring.real_shrink.recording import Recording
+from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
+from raftstorm.harness.exploring.real_shrink.settings import Setting
+from raftstorm.harness.exploring.real_shrink.trials import Outcome
+from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.observed_conditions import with_observed_conditions
+from raftstorm.harness.schedules.timeline import TimedCommand
 from tests.harness.exploring.real_shrink.test_search import Cluster
 
 FAILED_OVER = Condition(new_leader=True)
@@ -60,3 +65,138 @@ def test_the_needed_kinds_are_repeated_until_they_fail_reliably(needed, chance, 
 def test_a_recorded_fault_keeps_the_conditions_of_its_schedule():
     recorded = Script((ScriptedFault(7, 9, "b", note="f2.2 exact"),))
     assert with_observed_conditions(recorded, History([]), 0, DENSE).faults[0].end_when == FAILED_OVER
+
+
+@pytest.mark.parametrize(
+    ("variant", "exact", "kind"),
+    [
+        ("leader", None, "any leader"),
+        (None, {"nodes": ["n1", "n2", "follower-2"]}, "any n* follower"),
+        (None, {"groups": [["leader", "follower-1"], ["follower-2"]]}, "any leader+follower follower"),
+        (None, {"links": [["leader", "follower-1"], ["leader", "follower-2"]]}, "any leader->follower"),
+        (None, {"links": [["n1", "n2"]], "delay_s": 0.1}, "slow links"),
+        (None, {"steps": [{"on": "elected", "do": "kill"}] * 2}, "kill on elected"),
+    ],
+)
+def test_an_episode_without_a_label_is_named_after_what_it_does_to_whom(variant, exact, kind):
+    assert split_episodes(Script((ScriptedFault(1, 2, "any", variant, exact),)))[0].kind == kind
+
+
+@pytest.mark.parametrize(
+    ("faults", "expected"),
+    [
+        ([(0, 9, ""), (1, 2, "x"), (3, 4, "y")], [("x", 1), ("y", 1), ("a leader throughout", 1)]),
+        ([(0, 3, ""), (1, 2, "x"), (3, 4, "y")], [("a leader", 1), ("x", 1), ("y", 1)]),
+        ([(0, 9, "x"), (1, 2, "y")], [("x", 1), ("y", 1)]),
+        ([(0, 1, "x"), (2, 9, ""), (3, 4, "y")], [("x", 2), ("y", 1)]),
+        ([(0, 99, "x"), (1, 98, ""), *[(n, n + 1, "") for n in range(2, 8)]], [("x", 8)]),
+        ([(0, 9, ""), (1, 2, ""), (3, 4, "")], [("a leader", 3)]),
+    ],
+)
+def test_with_labels_only_a_fault_that_precedes_and_outlasts_them_all_is_a_background(faults, expected):
+    script = Script(tuple(fault("a", at_s, until_s, episode=label) for at_s, until_s, label in faults))
+    assert [(each.kind, len(each.faults)) for each in split_episodes(script)] == expected
+
+
+def test_a_change_of_the_load_moves_with_its_episode():
+    loads = (TimedCommand(4, Load(0)), TimedCommand(7, Load(50)))
+    script = Script((fault("a", 1, 2, episode="busy"), fault("b", 5, 6, episode="idle")), timed_commands=loads)
+    busy, idle = split_episodes(script)
+    assert (busy.length_s, busy.loads, idle.length_s, idle.loads) == (3, (), 4, loads)
+    played, length_s = play([idle, idle])
+    assert [each.at_s for each in played.faults] == [1.5, 5.5]
+    assert ([each.at_s for each in played.timed_commands], length_s) == ([0.5, 3.5, 4.5, 7.5], 8.5)
+    unlabelled = replace(script, faults=tuple(replace(each, episode="") for each in script.faults))
+    assert [each.loads for each in split_episodes(unlabelled)] == [(), ()]
+
+
+def test_a_background_alone_lasts_as_long_as_it_did():
+    background = split_episodes(Script((fault("clock", 0, 60), *DENSE.faults)))[-1]
+    assert play([background._replace(took_s=20)])[1] == 20.5
+
+
+RECORDING = Recording(faults=(), length_s=48, episodes=split_episodes(DENSE), related=["f3"])
+
+
+def shrink(behavior, recording=RECORDING, **options):
+    """`behavior` takes the number of faults of each kind, and the schedule."""
+    cluster = Cluster(lambda schedule: behavior(Counter(each.kind for each in schedule.script.faults), schedule))
+    shrinker = EpisodeShrinker(cluster.shrinker.runner, recording, Experiment(), cluster.progress, **options)
+    return shrinker.shrink(), [schedule for _, schedule, _ in cluster.trials]
+
+
+def test_a_failure_that_needs_no_fault_is_found_at_once_and_one_that_is_gone_has_no_result():
+    shrunk, trials = shrink(lambda counts, _: True)
+    assert (shrunk.schedule.recipe, len(trials)) == ("no fault", 6)
+    shrunk, trials = shrink(lambda counts, _: False)
+    assert shrunk is None
+    assert ["".join(each.script.kinds) for each in trials] == ["", *["c", "ac", "abcd", "abcdefgh"] * 3]
+    assert [each.time_limit_s for each in trials[1::4]] == [26, 51, 101]
+
+
+@pytest.mark.parametrize(
+    ("needed", "shortens", "repeats"), [(1, True, 3), (5, True, 7), (1, False, 25), (90, True, 100)]
+)
+def test_the_repetitions_are_reduced_for_as_long_as_the_failure_stays(needed, shortens, repeats):
+    shrunk, _ = shrink(lambda counts, _: counts["c"] >= needed, shortens=shortens)
+    assert shrunk.schedule.recipe == f"c leader, {repeats} times"
+
+
+def test_an_unreliable_schedule_gets_more_repetitions():
+    first = iter([True])
+    shrunk, _ = shrink(lambda counts, _: counts["c"] and (next(first, False) or counts["c"] >= 100), shortens=False)
+    assert (shrunk.schedule.recipe, shrunk.rate.failed) == ("c leader, 100 times", 5)
+
+
+def test_of_several_episodes_of_a_kind_one_remains():
+    shrunk, _ = shrink(lambda counts, _: counts["g"] and counts["h"])
+    assert shrunk.schedule.recipe == "g leader, 3 times; h leader, 3 times"
+
+
+@pytest.mark.parametrize("is_needed", [True, False])
+def test_a_background_and_a_setting_stay_only_if_they_are_needed(is_needed):
+    setting = Setting("rate", "--rate 9")
+    episodes = split_episodes(Script((fault("clock", -1, 60), *DENSE.faults)))
+    recording = replace(RECORDING, episodes=episodes, related=["f1", "f4"], settings=[setting])
+    shrunk, trials = shrink(
+        lambda counts, schedule: counts["c"] and (not is_needed or (counts["clock"] and not schedule.removed)),
+        recording,
+    )
+    assert trials[1].script.kinds == ("c", "clock")
+    assert shrunk.schedule.script.kinds == (("c", "clock") if is_needed else ("c",))
+    assert (shrunk.schedule.removed, shrunk.rate.runs) == (set() if is_needed else {setting}, 5)
+
+
+def test_the_first_guess_has_only_the_failing_workload_and_the_quickest_episode_with_the_same_faults():
+    faults = (
+        fault("a", 0, 9, episode="long"),
+        fault("b", 10, 10.5, episode="other"),
+        fault("a", 11, 12, episode="brief"),
+    )
+    workload = Setting("workload", "--workload set", "set")
+    settings = [workload, Setting("rate", "--rate 9")]
+    recording = Recording(faults=(), length_s=13, episodes=split_episodes(Script(faults)), settings=settings)
+    _, (_, focused, alone, *_) = shrink(lambda counts, _: False, recording)
+    assert (focused.recipe, focused.removed) == ("brief, 25 times", {workload})
+    assert (alone.recipe, alone.removed) == ("long, 25 times", set())
+
+
+def test_a_blamed_trigger_is_also_tried_at_its_crash_point():
+    written = ScriptedFault(1, 2, "trigger", exact={"steps": [{"on": "disk"}]}, note="f1", episode="strike")
+    trigger = RecordedFault(written, written, written, pinned_steps=[{"on": "disk sync"}] * 8)
+    recording = Recording(faults=[trigger], length_s=3, episodes=split_episodes(Script((written,))))
+    shrunk, _ = shrink(lambda _, schedule: schedule.pinned, recording)
+    assert [each.exact for each in shrunk.schedule.script.faults] == [{"steps": [{"on": "disk sync"}]}] * 3
+
+
+@pytest.mark.parametrize(
+    ("by_default", "is_strict", "is_blamed"),
+    [(True, False, False), (False, True, True), (Outcome(Verdict.UNKNOWN), True, False)],
+)
+def test_strict_power_is_blamed_only_if_the_default_has_passed(by_default, is_strict, is_blamed):
+    episodes = split_episodes(Script((fault("power", 1, 2, episode="power off", strict=True),)))
+    shrunk, _ = shrink(
+        lambda counts, schedule: counts["power"] and (schedule.script.has_strict_power or by_default),
+        Recording(faults=(), length_s=3, episodes=episodes),
+    )
+    assert (shrunk.schedule.script.has_strict_power, shrunk.needs_strict_power) == (is_strict, is_blamed)

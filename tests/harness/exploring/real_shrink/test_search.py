@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import replace
+from itertools import groupby
 from random import Random
 from types import SimpleNamespace
 
@@ -13,15 +15,16 @@ from raftstorm.client import parameter
 from raftstorm.harness.execution.batch.local_executors import InlineExecutor
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.batch.runner import BatchRunner
-from raftstorm.harness.exploring.real_shrink.candidate import Candidate, guesses, schedule_of
+from raftstorm.harness.exploring.real_shrink.candidate import Candidate, Schedule, guesses, schedule_of
 from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
 from raftstorm.harness.exploring.real_shrink.search import INTERRUPTED, OUT_OF_TIME, Rate, RealShrinker
-from raftstorm.harness.exploring.real_shrink.settings import settings_of, without
-from raftstorm.harness.exploring.real_shrink.trials import Outcome
+from raftstorm.harness.exploring.real_shrink.settings import Setting, settings_of, without
+from raftstorm.harness.exploring.real_shrink.trials import Outcome, Trial, time_limit_s
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.schedules import ScriptedFault
+from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S
 from raftstorm.harness.schedules.timeline import TimedCommand
 
 STARTUP_S = 15
@@ -253,3 +256,105 @@ def test_a_trigger_keeps_the_outage_that_it_waits_for_and_is_aimed_at_the_blamed
     assert [fault.kind for fault in shrunk.schedule.script.faults] == ["h", "trigger"]
     assert shrunk.schedule.script.faults[1].exact["steps"][0]["points"] == ["sync db"]
     assert not any(schedule.script.kinds == ("trigger",) for _, schedule, _ in cluster.trials)
+
+
+@pytest.mark.parametrize(
+    ("rate", "text"),
+    [
+        (Rate(), "failed during the search, but its rate was not measured"),
+        (Rate(4, 5, 1), "fails in 4 of 5 runs (1 inconclusive)"),
+        (Rate(0, 1), "failed during the search, but then in 0 of 1 run"),
+    ],
+)
+def test_a_rate_says_what_was_measured(rate, text):
+    assert str(rate) == text
+
+
+def test_an_inconclusive_run_counts_against_the_rate():
+    unknown = iter([Outcome(Verdict.UNKNOWN)])
+    cluster = Cluster(lambda each: next(unknown, 1) if cluster.progress.phase == "measuring" else needs("h")(each))
+    assert cluster.shrinker.shrink().rate == Rate(4, 5, 1)
+
+
+def test_the_progress_follows_the_steps_and_every_trial_is_reported():
+    cluster, lines = Cluster(needs("h"), replace(RUN, settings=[Setting("rate", "--rate 9")])), []
+    cluster.progress.echo = lines.append
+    cluster.shrinker.shrink()
+    phases = [phase for phase, _ in groupby(phase for phase, _, _ in cluster.trials)]
+    assert phases == ["reproducing", "reducing faults", "reducing settings", "reducing time", "measuring"]
+    assert [line.split()[1] for line in lines] == [str(number + 1) for number in range(len(cluster.trials))]
+    assert cluster.shrinker.runs == len(cluster.trials)
+
+
+@pytest.mark.parametrize(
+    ("recording", "budget_s", "attempts"),
+    [
+        (RUN, 80, "its failure did not recur in 1 run of the whole schedule"),
+        (RUN, 105, "its failure did not recur in 1 run of the whole schedule, or in 1 run of parts of it"),
+        (RUN, 30, "the whole schedule was never run, and 1 run of parts of it did not fail alike"),
+        (RUN, 1, "no trial was completed"),
+    ],
+)
+def test_what_was_tried_in_vain_is_counted(recording, budget_s, attempts):
+    cluster = Cluster(lambda schedule: 0, recording, budget_s=budget_s)
+    assert (cluster.shrinker.shrink(), cluster.shrinker.attempts) == (None, attempts)
+
+
+def test_errors_end_the_search_only_if_they_follow_each_other():
+    cluster = Cluster(lambda schedule: Outcome(error="No port.") if len(cluster.trials) % 3 == 1 else 1)
+    cluster.shrinker.shrink()
+    assert cluster.shrinker.caveat is None
+
+
+def test_an_interrupt_between_two_trials_ends_the_search():
+    cluster = Cluster(needs("h"))
+    cluster.progress.interrupted = lambda: len(cluster.trials) == 1
+    assert len(cluster.shrinker.shrink().schedule.script.faults) == 12
+    assert (len(cluster.trials), cluster.shrinker.caveat) == (1, INTERRUPTED)
+
+
+def test_an_unreliable_candidate_is_given_up_before_its_measurement_is_complete():
+    cluster = Cluster(lambda each: needs("h")(each) * (cluster.progress.phase != "measuring" or longest_s(each) >= 5))
+    cluster.shrinker.shrink()
+    measured = Counter(str(schedule) for phase, schedule, _ in cluster.trials if phase == "measuring")
+    assert [*measured.values()] == [2, 2, 5]
+
+
+def test_a_failure_that_needs_the_default_power_failures_only_loses_the_strict_ones():
+    power = ScriptedFault(1, 2, "power", "all", strict=True)
+    recording = Recording(faults=[RecordedFault(power, power, power)], length_s=9)
+    shrunk = Cluster(needs(["power"]), recording).shrinker.shrink()
+    assert (shrunk.schedule.script.has_strict_power, shrunk.needs_strict_power) == (False, False)
+
+
+@pytest.mark.parametrize(
+    ("workload", "flags"), [("set", ["--workload counter", "--rate 400"]), ("", ["--rate 400"])], ids=["one", "all"]
+)
+def test_the_failing_workload_the_schedule_and_the_read_mode_are_no_settings(workload, flags):
+    experiment = Experiment(workload=("set", "counter"), rate=400, nemesis=("kill",), read_mode="stale", nodes=7)
+    assert [each.flags for each in settings_of(experiment, SimpleNamespace(), workload)] == flags
+
+
+@pytest.mark.parametrize(
+    ("outcome", "text"),
+    [
+        (Outcome(Verdict.VALID), "valid"),
+        (Outcome(text="too few writes"), "unknown (too few writes)"),
+        (Outcome(Verdict.INVALID, True, "lost"), "the same failure (lost)"),
+        (Outcome(Verdict.INVALID, False, "crash"), "a different failure (crash)"),
+        (Outcome(error="No port."), "could not run: No port."),
+    ],
+)
+def test_a_trial_is_reported_with_its_outcome(outcome, text):
+    assert str(outcome) == text
+
+
+@pytest.mark.parametrize(
+    ("has_episodes", "text", "limit_s"),
+    [(False, "trial 3 (1 fault, 9 s: kill; without --rate 9)", 9), (True, "trial 3 (1 fault, 9 s: crash, once; w", 18)],
+)
+def test_a_trial_names_its_faults_and_episodes_get_time_for_their_waits(has_episodes, text, limit_s):
+    script = Script((ScriptedFault(1, 2, "kill", "all", episode="crash"),))
+    schedule = Schedule(script, 9, False, frozenset({Setting("rate", "--rate 9")}), has_episodes=has_episodes)
+    assert str(Trial(Experiment(), 3, schedule)).startswith(text)
+    assert time_limit_s(schedule) == limit_s + TIMEOUT_S * has_episodes
