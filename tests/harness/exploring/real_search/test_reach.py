@@ -2,7 +2,12 @@
 
 import json
 
-from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, STEADY, measure
+import pytest
+
+from raftstorm.checkers.crash_points import REMOVED
+from raftstorm.harness.execution.crash_points import Occurrences
+from raftstorm.harness.exploring.real_search import reach as real_reach
+from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, START_UP, STEADY, measure
 from raftstorm.harness.exploring.real_search.schedule import Episode
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.results.storage.store import create
@@ -85,3 +90,131 @@ def test_an_isolated_leader_is_replaced_and_then_gets_a_snapshot(tmp_path):
         ("strike", 2.995, False),
     ]
     assert (reach.armed, reach.interrupted) == ((("elected", "kill"), ("log never", "kill")), (("elected", "kill"),))
+
+
+def measured(folder, faults=(), *, logs=None, pause=(0, 0), polls=(), failovers=(), **run):
+    """Measures ten seconds with a write every 10 ms. A fault is its times, its effects, and its value and evidence."""
+    events = [
+        {"time": tick * NS // 100 + offset, "process": 0, "type": type, "f": "write", "key": "r0", "value": tick}
+        for tick in range(1200)
+        if not pause[0] * 100 < tick < pause[1] * 100
+        for offset, type in ((0, "invoke"), (NS // 500, "ok"))
+    ]
+    for number, (kind, at_s, until_s, effects, value, evidence) in enumerate(faults, start=1):
+        common = {"process": "nemesis", "f": kind, "fault": f"f{number}", "effects": effects}
+        for action, time_s in (("begin", at_s), ("end", until_s)):
+            for type, delay_s in (("invoke", 0), ("ok", 0.2)):
+                own = {"time": round((time_s + delay_s) * NS), "type": type, "value": {"action": action, **value}}
+                events.append(common | own | {"evidence": evidence.get(action) if type == "ok" else None})
+    if run.pop("is_idle", False):
+        for time_s, rate in zip(pause, (0, 100), strict=True):
+            events.append(
+                {"time": time_s * NS, "process": "nemesis", "type": "info", "f": "load", "value": {"per_second": rate}}
+            )
+    events.sort(key=lambda event: event["time"])
+    folder = create(folder, "run")
+    defaults = {"nodes": [{"name": "n1"}, {"name": "n2"}], "phases": [{"name": "main", "begin": 0, "end": 10 * NS}]}
+    folder.save_run(defaults | {"wall_base_ns": 1767225600 * NS} | run)
+    folder.history_path.write_text(lines({"index": index, **event} for index, event in enumerate(events)))
+    folder.status_path.write_text(lines(polls))
+    for node, entries in (logs or {}).items():
+        (folder.path / "nodes" / node).mkdir()
+        text = "".join(f"2026-01-01T00:00:{time_s:07.4f}Z {message}\n" for time_s, message in entries)
+        (folder.path / "nodes" / node / "node.log").write_text(text)
+    return measure(folder, failovers, Script(), [])
+
+
+def fault(kind, *effects, evidence=None, **value):
+    return kind, 2, 4, [*effects], {"targets": ["n1"], **value}, evidence or {}
+
+
+@pytest.mark.parametrize(
+    ("injected", "node", "time_s", "situation"),
+    [
+        (fault("kill", "stops-process"), "n1", 4.1, START_UP),
+        (fault("kill", "stops-process"), "n2", 4.1, CATCH_UP),
+        (fault("kill", "stops-process"), "n1", 4.9, CATCH_UP),
+        (fault("kill", "stops-process"), "n1", 3.0, STEADY),
+        (fault("kill", "stops-process"), "n1", 6.0, STEADY),
+        (fault("pause", "pauses-process"), "n1", 4.1, CATCH_UP),
+        (fault("compact"), "n2", 3.0, "compact"),
+        (fault("clock", "skews-clock"), "n1", 3.0, STEADY),
+    ],
+)
+def test_a_line_belongs_to_the_situation_of_its_node(tmp_path, injected, node, time_s, situation):
+    assert measured(tmp_path, [injected], logs={node: [(time_s, "working")]}).events == {"log working": {situation: 1}}
+
+
+def test_of_the_lines_of_one_moment_only_the_last_is_an_event(tmp_path):
+    reach = measured(tmp_path, logs={"n1": [(1, "first"), (1.0005, "second"), (1.002, "third")]})
+    assert [*reach.events] == ["log second", "log third"]
+
+
+def test_a_crash_point_counts_after_the_first_sync_unless_it_is_routine_or_its_file_is_gone(tmp_path, monkeypatch):
+    seen = [
+        Occurrences("n1", "sync wal", 500, (1, 2)),
+        Occurrences("n1", "sync snap", 3, (1, 3 * NS, 11 * NS)),
+        Occurrences("n1", f"sync {REMOVED}", 1, (3 * NS,)),
+    ]
+    monkeypatch.setattr(real_reach, "read_crash_points", lambda _: seen)
+    events = measured(tmp_path, [fault("compact")]).events
+    assert events == {"disk sync wal": {STEADY: 2}, "disk sync snap": {"compact": 1}}
+
+
+@pytest.mark.parametrize(
+    ("roles", "expected"), [(("api", "db"), {"log both": ("api", "db"), "log redo": ("db",)}), (("db", "db"), {})]
+)
+def test_in_a_cluster_of_several_roles_each_event_has_its_own(tmp_path, roles, expected):
+    nodes = [{"name": f"n{number}", "role": role} for number, role in enumerate(roles, start=1)]
+    logs = {"n1": [(1, "both")], "n2": [(1, "both"), (2, "redo")]}
+    assert measured(tmp_path, logs=logs, nodes=nodes, topology=nodes).event_roles == expected
+
+
+@pytest.mark.parametrize(("is_idle", "stalled_s", "served_per_s"), [(False, 5, 100), (True, 0.002, 50)])
+def test_a_pause_of_the_load_is_no_stall(tmp_path, is_idle, stalled_s, served_per_s):
+    reach = measured(tmp_path, pause=(2, 7), is_idle=is_idle)
+    assert (reach.stalled_s, round(reach.served_per_s)) == (stalled_s, served_per_s)
+
+
+@pytest.mark.parametrize(
+    ("injected", "failover", "failovers_s", "unanswered_s"),
+    [
+        (fault("kill", "stops-process", variant="leader"), {"failover_ms": 700}, (0.7,), ()),
+        (fault("kill", "stops-process", variant="leader"), {"failover_ms": 700, "meanwhile": ["pause"]}, (), (1.8,)),
+        (fault("kill", "stops-process", variant="leader"), {}, (), (1.8,)),
+        (fault("kill", "stops-process", variant="one"), {}, (), ()),
+        (fault("clock", "skews-clock", variant="leader"), {}, (), ()),
+    ],
+)
+def test_only_an_undisturbed_outage_of_the_leader_measures_a_failover(
+    tmp_path, injected, failover, failovers_s, unanswered_s
+):
+    reach = measured(tmp_path, [injected], failovers=[Failover(fault="f1", **failover)])
+    assert (reach.failovers_s, reach.unanswered_s) == (failovers_s, unanswered_s)
+
+
+def test_a_trigger_is_credited_with_the_crash_points_at_which_its_steps_fired(tmp_path):
+    steps = [
+        {"on": "disk", "points": ["sync wal"], "do": "eio"},
+        {"on": "applied", "do": "kill"},
+        {"on": "disk sync", "do": "power"},
+    ]
+    fired = [{"point": "sync wal"}, {}, {"point": "sync db"}]
+    reach = measured(tmp_path, [fault("trigger", steps=steps, evidence={"begin": fired[0], "end": {"steps": fired}})])
+    assert reach.armed == (("disk sync wal", "eio"),)
+    assert reach.interrupted == (("disk sync wal", "eio"), ("disk sync db", "power"))
+    assert reach.writes_during_faults == 0
+
+
+def test_the_followers_are_those_that_polls_saw_and_the_build_is_what_was_tested(tmp_path):
+    roles = {"n1": "leader", "n2": "follower", "n3": "candidate"}
+    polls = [{"time": 0, "node": node, "role": role} for node, role in roles.items()]
+    reach = measured(
+        tmp_path, polls=polls, nodes=[{"name": node} for node in roles], tested={"version": "2", "commit": ""}
+    )
+    assert (reach.followers, reach.build, reach.elections) == (1, "2", 0)
+
+
+@pytest.mark.parametrize("phases", [[], [{"name": "main"}]])
+def test_a_run_without_a_main_phase_has_no_figures(tmp_path, phases):
+    assert measured(tmp_path, phases=phases) is None

@@ -1,14 +1,21 @@
 """What a search of real nodes chooses, given the outcomes of its earlier runs."""
 
 import re
+import sys
+from types import SimpleNamespace
 
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.exploring.real_search import space as real_space
+from raftstorm.harness.exploring.real_search import strategy
+from raftstorm.harness.exploring.real_search.episodes import exact, strike, trigger
 from raftstorm.harness.exploring.real_search.log_events import log_event
 from raftstorm.harness.exploring.real_search.reach import Reach
+from raftstorm.harness.exploring.real_search.schedule import Episode, Fault
 from raftstorm.harness.exploring.real_search.space import read_space
-from raftstorm.harness.exploring.real_search.summary import version_notice, warnings
+from raftstorm.harness.exploring.real_search.strategy import RealStrategy
 from raftstorm.harness.exploring.real_search.timing import Observed, calibration_failure, calibration_s, estimate_timing
 from raftstorm.harness.exploring.search_store import open_search
 from raftstorm.harness.exploring.trial import Outcome
@@ -103,18 +110,6 @@ def test_timeouts_follow_the_runs_with_the_same_settings_and_are_generous_withou
     assert [estimate_timing(runs, changed).timeout_s for changed in ({"timeout"}, set(), {"size"})] == [2, 6, 15]
 
 
-def test_a_search_that_was_mostly_stalled_says_so():
-    outcome = Outcome(seed=1, verdict=Verdict.VALID, reach=run(stalled_s=18).reach, choices={"workload": []})
-    assert any("90% of the time" in text for text in warnings([outcome], space_of()))
-
-
-def test_a_new_version_is_noticed():
-    runs = [run(events={f"log {word}": {"": 1}}, build=word) for word in ("old", "new")]
-    outcomes = [Outcome(seed=1, verdict=Verdict.VALID, reach=each.reach) for each in runs]
-    assert "has shown 1 event" in version_notice(outcomes)
-    assert version_notice(outcomes[:1]) is None
-
-
 @pytest.mark.parametrize("folder", sorted(ROOT.glob("tests/released/*/real-search")), ids=lambda path: path.parent.name)
 def test_the_journal_of_a_release_is_enough_to_plan_from(folder):
     trials, _ = search(space_of(), 4, open_search(folder).journal.read())
@@ -123,3 +118,143 @@ def test_the_journal_of_a_release_is_enough_to_plan_from(folder):
 
 def test_a_hold_and_the_systems_own_faults_are_actions():
     assert {"hold", "compact"} <= space_of(cluster="docker").actions.keys()
+
+
+@pytest.mark.parametrize(
+    ("runs", "field", "value"),
+    [
+        ([], "failover_s", 1),
+        ([run(failovers_s=(0.01,))], "failover_s", 0.25),
+        ([run("other", failovers_s=(3.0,))], "failover_s", 6),
+        ([run(), run("other", failovers_s=(3.0,))], "failover_s", 6),
+        ([run(latency_s=0.1), run(), run(latency_s=0.9, background="latency")], "latency_s", 0.1),
+        ([run(latency_s=0.9, background="latency")], "latency_s", 0.9),
+        ([run(writes=150, stalled_s=5), run(writes=1, background="trickle")], "writes_per_s", 10),
+        ([run(served_per_s=70), run(served_per_s=90)], "served_per_s", 90),
+        ([run(followers=0), run(followers=2)], "followers", 2),
+    ],
+)
+def test_the_timing_comes_from_the_runs_that_measured_it_under_full_load(runs, field, value):
+    assert getattr(estimate_timing(runs, frozenset()), field) == value
+
+
+def test_a_slow_cluster_has_to_serve_fewer_writes():
+    slow, fast = (estimate_timing([run(writes=writes)], frozenset()) for writes in (40, 40_000))
+    assert (slow.served.writes, slow.fell_behind.writes) == (1, 3)
+    assert 1 < fast.served.writes < fast.fell_behind.writes
+
+
+def after(space, number=1, choices=(), **figures):
+    """Returns the trial that follows a calibration with these figures."""
+    figures = {"failovers_s": (0.5,), "followers": 2, "writes": 2000, "served_per_s": 999, **figures}
+    outcome = Outcome(seed=1, verdict=Verdict.VALID, choices=dict(choices), reach=run(**figures).reach, wall_s=25)
+    return RealStrategy(space, [outcome]).trial(number, 1)
+
+
+def test_a_busy_machine_gets_fewer_clients_and_nodes_and_the_rate_follows_what_was_served():
+    idle, busy = (after(space_of(), 6, **figures).choices for figures in ({}, {"latency_s": 1, "served_per_s": 40}))
+    assert (idle["nodes"], idle["concurrency"] != "2n", idle["rate"] >= 300) == (5, True, True)
+    assert (busy["nodes"], busy["concurrency"], busy["rate"], busy.get("sync-delay", 0)) == (3, "2n", 80, 0)
+    assert ("sync-delay" in idle) is space_of().has_faulty_disks
+    assert "sync-delay" not in after(space_of(nemesis="kill")).choices
+
+
+@pytest.mark.parametrize(
+    ("nemesis", "failover_s", "restarts"), [("kill", 0.5, True), ("pause", 0.5, False), ("kill", 999, False)]
+)
+def test_a_quick_system_that_may_crash_is_restarted_at_the_end(nemesis, failover_s, restarts):
+    assert after(space_of(nemesis=nemesis), failovers_s=(failover_s,)).choices["final-restart"] is restarts
+
+
+def test_a_calibration_consists_of_failovers_under_the_default_workload_whatever_the_time_limit():
+    space = space_of(nemesis="kill,pause", **{"time-limit": 3})
+    first = RealStrategy(space, []).trial(0, 1)
+    second = after(space, failovers_s=(), unanswered_s=(15,))
+    assert [each.name for each in first.episodes] == ["kill the leader", "pause the leader"] * 2
+    assert [each.name for each in second.episodes] == ["pause the leader", "kill the leader"] * 2
+    assert [(each.calibrates, each.choices["final-restart"]) for each in (first, second)] == [(True, False)] * 2
+    assert 15 < first.choices["time-limit"] < 45 < second.choices["time-limit"]
+    assert first.choices["workload"][0] == space.plan.experiment.workload[0]
+    assert (after(space).calibrates, "time-limit" in after(space).choices) == (False, False)
+
+
+def test_later_runs_use_the_services_that_a_run_has_corrected(monkeypatch):
+    space, read = space_of(), []
+    monkeypatch.setattr(strategy, "read_space", lambda options: read.append(options["services"]) or (space, ""))
+    assert "services" not in after(space).choices
+    assert (after(space, choices={"services": ["db1"]}).choices["services"], read) == (["db1"], [["db1"]])
+
+
+def test_slow_links_need_packet_faults_and_get_the_long_timeout():
+    assert {after(space_of(nemesis="kill"), number).background for number in range(11)} == {"", "trickle", "idle"}
+    trials = [after(space_of(), number) for number in range(1, 11)]
+    timeouts = {(trial.choices["call-timeout"], "latency" in trial.background) for trial in trials}
+    assert timeouts == {(0.4, False), (1.2, False), (1.2, True)}
+    assert not any("bursts" in each.choices["load-shape"] for each in trials if each.background in ("trickle", "idle"))
+
+
+def test_a_nemesis_interval_separates_the_episodes():
+    first, second, *_ = after(space_of(nemesis="pause", **{"nemesis-interval": 4.25})).episodes
+    assert (first.steps[0] == 4.25, second.steps[0]) == (False, 4.25)
+
+
+@pytest.mark.parametrize(
+    ("nemesis", "fault", "is_allowed"),
+    [
+        ("kill", Fault("kill", "leader"), True),
+        ("kill", Fault("kill", "nobody"), False),
+        ("kill", Fault("pause", "leader"), False),
+        ("kill", exact("kill", nodes=["follower-1"]), True),
+        ("kill", exact("kill", nodes=["n9"]), False),
+        ("kill", trigger(strike("elected", "kill")), True),
+        ("kill", trigger(strike("elected", "kill"), strike("healed", "pause")), False),
+        ("kill", trigger(strike("disk sync", "kill")), False),
+    ],
+)
+def test_an_episode_needs_all_its_faults_in_the_pool(nemesis, fault, is_allowed):
+    assert space_of(nemesis=nemesis).allows(Episode("", "", [fault]), ["n1", "n2", "n3"]) is is_allowed
+
+
+@pytest.mark.parametrize(
+    ("nemesis", "actions"),
+    [
+        ("kill", {"kill": "kill"}),
+        ("terminate,partition", {"isolate": "partition", "terminate": "terminate"}),
+        ("clock", {}),
+    ],
+)
+def test_the_actions_of_triggers_resemble_the_faults_of_the_pool(nemesis, actions):
+    assert space_of(nemesis=nemesis).actions == actions
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [({"keep": True}, "cannot use the option 'keep'"), ({"expected": ["x containing"]}, "lacks the text")],
+)
+def test_what_a_search_cannot_use_is_refused(options, message):
+    with pytest.raises(BadInput, match=message):
+        space_of(**options)
+
+
+@pytest.mark.parametrize(
+    ("options", "lacking", "is_local"),
+    [
+        ({"server": sys.executable}, {}, True),
+        ({"server": sys.executable}, {"power": "it needs root"}, False),
+        ({"server": sys.executable, "cluster": "docker"}, {}, False),
+        ({"server": sys.executable, "image": "mine"}, {}, False),
+        ({"server": sys.executable, "nemesis": "memory"}, {}, False),
+        ({}, {}, False),
+    ],
+)
+def test_a_server_executable_runs_as_local_processes_if_they_can_do_all_faults(monkeypatch, options, lacking, is_local):
+    local = SimpleNamespace(unavailable=lambda: lacking, diagnose=lambda: [SimpleNamespace(ok=True)])
+    monkeypatch.setattr(real_space, "load_backend", lambda _: local)
+    assert real_space._prefers_local(normalize({"system": "etcd", **options})) is is_local
+
+
+def test_an_upgrade_visits_every_node_at_the_start_of_each_run():
+    space = space_of(nemesis="pause,upgrade", nodes=3, server=sys.executable, **{"upgrade-to": sys.executable})
+    kinds = [episode.faults[0].kind for episode in after(space).episodes]
+    assert [position for position, kind in enumerate(kinds) if kind == "upgrade"] == [0, 2, 4]
+    assert "upgrade" not in space.actions

@@ -1,0 +1,126 @@
+"""How the verdict of one run becomes the outcome that a search keeps. The test stands in for the cluster."""
+
+import msgspec
+import pytest
+
+from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.execution import dispatch
+from raftstorm.harness.exploring.real_search import worker
+from raftstorm.harness.exploring.real_search.reach import Reach
+from raftstorm.harness.exploring.real_search.worker import RealTrial
+from raftstorm.harness.schedules import Script, ScriptedFault
+from tests.harness.exploring.real_search.test_strategy import space_of
+
+SCRIPT = Script(
+    tuple(ScriptedFault(at_s, at_s + 1, "kill", episode=name) for at_s, name in enumerate(("", "a", "", "b")))
+)
+FEW_WRITES = {
+    "checker": "set: stats",
+    "verdict": "unknown",
+    "reason": "few",
+    "details": {"by_f": {}, "minimum": {"add": 5}},
+}
+NO_KILL = {
+    "checker": FaultCoverage.name,
+    "verdict": "unknown",
+    "reason": "no kill",
+    "details": {"faults": [{"kind": "kill", "effective": 0}]},
+}
+UNDECIDED = {"checker": "set: linearizability", "verdict": "unknown", "reason": "out of time"}
+
+
+def lost(expected="", **details):
+    return {"checker": "set: set-full", "kind": "lost", "text": "7 is gone", "expected": expected, "details": details}
+
+
+def verdict_of(*anomalies, checkers=(), asked=1, **more):
+    verdict = "invalid" if anomalies else "unknown" if checkers else "valid"
+    faults = [{"kind": "kill", "asked": asked, "effective": 0}, {"kind": "pause", "asked": 2, "effective": 2}]
+    return {"verdict": verdict, "checkers": [*checkers], "anomalies": [*anomalies], "faults": faults, **more}
+
+
+@pytest.fixture
+def execute(tmp_path, monkeypatch):
+    """Returns the result of a run that ends with a verdict, and whether its directory was kept."""
+    monkeypatch.setattr(worker, "measure", lambda *_: Reach(seconds=9))
+    space = space_of()
+    experiment = msgspec.structs.replace(space.plan.experiment, results=str(tmp_path), name="run", seed=1)
+
+    def execute(verdict, *, interrupted=False, services=(), **fields):
+        def run(plan, folder, *_):
+            folder.save_run({"options": {"services": services}})
+            if verdict is None:
+                raise KeyboardInterrupt
+            return verdict, interrupted
+
+        monkeypatch.setattr(dispatch, "execute", run)
+        result = worker._execute(RealTrial(experiment, space.options, 1, {"param": []}, SCRIPT, **fields))
+        return result.outcome, (tmp_path / "run").exists()
+
+    return execute
+
+
+@pytest.mark.parametrize(
+    ("verdict", "outcome", "shortfalls", "is_kept"),
+    [
+        (verdict_of(), Verdict.VALID, {}, False),
+        (verdict_of(lost()), Verdict.INVALID, {}, True),
+        (verdict_of(lost(), checkers=[FEW_WRITES]), Verdict.INVALID, {}, True),
+        (verdict_of(lost("lost")), Verdict.VALID, {}, True),
+        (verdict_of(checkers=[UNDECIDED]), Verdict.UNKNOWN, {}, True),
+        (verdict_of(checkers=[FEW_WRITES]), Verdict.UNKNOWN, {"set add": 5}, False),
+        (verdict_of(checkers=[NO_KILL]), Verdict.UNKNOWN, {"kill": 1}, False),
+        (verdict_of(checkers=[NO_KILL], asked=0), Verdict.VALID, {}, False),
+        (verdict_of(checkers=[NO_KILL, FEW_WRITES], asked=0), Verdict.UNKNOWN, {"set add": 5}, False),
+    ],
+)
+def test_only_a_run_that_needs_a_closer_look_is_kept(execute, verdict, outcome, shortfalls, is_kept):
+    found, was_kept = execute(verdict)
+    assert (found.verdict, found.shortfalls, was_kept) == (outcome, shortfalls, is_kept)
+    assert (len(found.findings) + len(found.expected), found.faults) == (len(verdict["anomalies"]), {"pause": 2})
+
+
+@pytest.mark.parametrize(("verdict", "counts"), [(verdict_of(), False), (None, False), (verdict_of(lost()), True)])
+def test_an_interrupted_run_counts_only_if_it_has_failed(execute, verdict, counts):
+    outcome, was_kept = execute(verdict, interrupted=True)
+    assert (outcome is not None, was_kept) == (counts, counts)
+
+
+def test_an_outcome_has_the_plan_and_the_corrected_services_and_a_reduction_measures_nothing(execute, tmp_path):
+    (tmp_path / "run/left-by-a-killed-attempt").mkdir(parents=True)
+    outcome, _ = execute(verdict_of(), services=["db1"], families=["crash"], background="idle", avoided=("kills",))
+    assert outcome.reach == Reach(seconds=9, families=("crash",), background="idle", avoided=("kills",))
+    assert outcome.choices == {"param": [], "services": ["db1"]}
+    outcome, _ = execute(verdict_of(), path=tmp_path / "run")
+    assert (outcome.reach, outcome.choices) == (None, {"param": []})
+
+
+@pytest.mark.parametrize(
+    ("suspects", "episode"), [(["f1"], None), (["f2"], 0), (["f3.2"], 0), (["f4-1"], 1), (["f4", None, "f3"], 0)]
+)
+def test_a_finding_points_to_the_first_suspect_episode(execute, suspects, episode):
+    stale = lost(after=["restart"], suspect="f2") | {"checker": "lock: fencing", "kind": "stale"}
+    outcome, _ = execute(verdict_of(*(lost(after=["fault", "kill"], suspect=each) for each in suspects), stale))
+    [finding] = [each for each in outcome.findings if each.kind == "lost"]
+    assert (finding.episode, finding.after) == (episode, (("fault", "kill"),))
+
+
+def cause(position, count):
+    return {"rule": "", "text": "", "anomalies": [position], "claims": [{"text": ""}, {"text": "", "count": count}]}
+
+
+@pytest.mark.parametrize(
+    ("verdict", "spoils"),
+    [
+        (verdict_of(lost()), False),
+        (verdict_of(lost(), checkers=[FEW_WRITES]), False),
+        (verdict_of(lost(), checkers=[UNDECIDED]), True),
+        (verdict_of(lost(), cause=cause(0, 3)), False),
+        (verdict_of(lost(), cause=cause(0, 5000)), True),
+        (verdict_of(lost(), cause=cause(1, 5000)), False),
+        (verdict_of({"checker": "server-exits", "kind": "node-failed", "text": "n1 exited"}), True),
+    ],
+)
+def test_wrong_data_spoils_a_run_only_if_it_lasts_or_leaves_a_checker_undecided(execute, verdict, spoils):
+    assert [finding.spoils for finding in execute(verdict)[0].findings] == [spoils]
