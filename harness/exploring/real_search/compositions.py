@@ -31,7 +31,7 @@ from raftstorm.harness.exploring.real_search.episodes import (
 from raftstorm.harness.exploring.real_search.items import Moment
 from raftstorm.harness.exploring.real_search.log_events import LOG, POINT
 from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, START_UP, STEADY
-from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Heal, Steps
+from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Heal, Step, Steps
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.nemesis.targets import ALL, FOLLOWERS, LEADER, log_uniform
@@ -47,7 +47,10 @@ MAX_SKIPPED: Final = 2
 REPLACEMENT_STRIKES: Final = 3
 """What a power failure loses is random, so an episode strikes this often where unsynced content replaces a file."""
 CALL_STRIKES: Final = 3
-"""The time between two calls is short, and on a busy machine a kill may come too late for it."""
+"""The time between two calls is short, and on a busy machine a kill may come too late for it. A routine disk call
+stores records of several kinds, of which only one may be handled badly."""
+WRITES_AFTER_ERROR: Final = 3
+"""A server gets the time for this many more writes, in which it builds on a failed one."""
 
 
 class Setup(NamedTuple):
@@ -203,6 +206,8 @@ class Composition(NamedTuple):
             simple = {LEADER: FAILOVER, ALL: CRASH} if self.state is HEALTHY else {}
             return simple.get(self.victim, AT_ONCE)
         is_simple = self.victim == NODE and bool(self.state.phase)
+        if self._is_in_request and self.victim == LEADER:
+            return "failover during a request"
         if moment.event in ROLE_CHANGES:
             return AT_ROLE_CHANGE
         if self._is_between_calls:
@@ -220,6 +225,16 @@ class Composition(NamedTuple):
     def _is_between_calls(self) -> bool:
         is_line = self.moment is not None and self.moment.event.startswith(LOG)
         return is_line and self.state.makes_calls and (self.action, self.victim) == ("kill", NODE)
+
+    @property
+    def _is_in_request(self) -> bool:
+        """True if a follower of a healthy cluster may be storing a request at this moment."""
+        point = self.moment.point if self.moment else None
+        return point is not None and point.call in ("write", "sync") and not point.unsynced and self.state is HEALTHY
+
+    @property
+    def _is_error_in_request(self) -> bool:
+        return self._is_in_request and self.action in DISK_ERRORS
 
     @property
     def _is_routine_in_rare_state(self) -> bool:
@@ -246,6 +261,16 @@ class Composition(NamedTuple):
         return f"{verb} {victim} when {subject} {_predicate(self.moment)} {state.clause}".strip()
 
     def episode(self, scene: Scene) -> Episode:
+        steps = self._strike_once(scene)
+        if self.moment is not None and self.moment.replaces_a_file:
+            steps *= REPLACEMENT_STRIKES
+        elif self._is_between_calls or self._is_error_in_request:
+            pause: Steps = [scene.timing.served, SETTLE_S] if self._is_between_calls else [scene.timing.ready]
+            for _ in range(CALL_STRIKES - 1):
+                steps += [*pause, *self._strike_once(scene)]
+        return Episode(self.family, self.name, steps, self.choices, self._aim())
+
+    def _strike_once(self, scene: Scene) -> list[Step]:
         before, after = self.state.setup(scene)
         if self.moment is None:
             fault, until = self._fault(scene), self._until(scene)
@@ -255,12 +280,7 @@ class Composition(NamedTuple):
             fault = self._trigger(self.moment, scene)
             fired = Condition(fired=True, timeout_s=min(scene.timing.outage_s + 0.5, MAX_WAIT_S))
             steps = [fault, *([ARMING_S, *after] if after else []), fired]
-        steps = [*before, *self._quietly([*steps, Heal(fault)], scene)]
-        if self.moment is not None and self.moment.replaces_a_file:
-            steps *= REPLACEMENT_STRIKES
-        elif self._is_between_calls:
-            steps = [*steps, scene.timing.served, SETTLE_S] * (CALL_STRIKES - 1) + steps
-        return Episode(self.family, self.name, steps, self.choices, self._aim())
+        return [*before, *self._quietly([*steps, Heal(fault)], scene)]
 
     def _aim(self) -> tuple[str, str] | None:
         if self.moment is None:
@@ -294,15 +314,17 @@ class Composition(NamedTuple):
         if moment.point is not None:
             keys["points"] = [str(moment.point)]
             is_only_chance = moment.replaces_a_file or moment.completes_a_rename
-            if moment.point.unsynced and not is_only_chance:
-                keys["skip"] = scene.rng.randint(0, MAX_SKIPPED)  # the later the sync, the more may depend on the thing
+            # The later the sync, the more may depend on what is unsynced. Successive writes store different records.
+            if (moment.point.unsynced and not is_only_chance) or self._is_error_in_request:
+                keys["skip"] = scene.rng.randint(0, MAX_SKIPPED)
         elif scene.rng.random() < 0.5:
             keys["after"] = round(log_uniform(scene.rng, *DELAY_S), 4)
         seconds = scene.timing.outage_s if _action(self.action).lasts or self.victim == LEADER else BRIEF_S
         steps = [strike(POINT.strip() if moment.point else moment.event, self.action, seconds, **keys)]
         if self.action in DISK_ERRORS and "kill" in scene.space.actions:
             # What a server has made of an error shows when it next reads its files, unless it has replaced them.
-            steps.append(strike(APPLIED, "kill"))
+            delay_s = min(WRITES_AFTER_ERROR / max(scene.timing.writes_per_s, 1.0), SETTLE_S)
+            steps.append(strike(APPLIED, "kill", after=round(delay_s, 3)))
         return trigger(*steps)
 
 

@@ -46,7 +46,8 @@ class Heal(NamedTuple):
     fault: Fault
 
 
-Steps = Sequence[Fault | Heal | Load | Condition | float]
+Step = Fault | Heal | Load | Condition | float
+Steps = Sequence[Step]
 
 
 class Episode(NamedTuple):

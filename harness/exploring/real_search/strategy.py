@@ -55,7 +55,7 @@ SYNC_DELAYS_S: Final = (0.005, 0.005, 0.01, 0.0, 0.005)
 """Slow syncs widen the time between a commit and its application."""
 OPS_PER_KEY: Final = (100, 30, 300, 30)
 """Each indeterminate write leaves more values possible for its key, and few keys that live long are without any."""
-TIMEOUT_FACTORS: Final = (3, 1, 1)
+TIMEOUT_FACTORS: Final = (3, 1, 3)
 """A short timeout frees the clients of an absent node. A long one lets them see how it responds on its return."""
 CHANGED_SHARES: Final = (1, 1, 1, 1, 1, 0.5, 1, 1, 1, 0.5, 1, 1, 0)
 """A run changes this share of the parameters. A small threshold can hide a bug too: a snapshot from the leader repairs

@@ -11,13 +11,14 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.exploring.real_search.compositions import COINCIDENCES, compositions
-from raftstorm.harness.exploring.real_search.episodes import CRASH, LAG, TABLE, Scene
+from raftstorm.harness.exploring.real_search.episodes import CRASH, LAG, TABLE, Background, Scene
 from raftstorm.harness.exploring.real_search.items import list_moments, listed_events
 from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, START_UP, STEADY, Reach
-from raftstorm.harness.exploring.real_search.schedule import compile_episodes
+from raftstorm.harness.exploring.real_search.schedule import Fault, compile_episodes
 from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
 from raftstorm.harness.exploring.real_search.summary import add_up, item_rows
@@ -26,6 +27,7 @@ from raftstorm.harness.exploring.real_search.worker import plan_trial
 from raftstorm.harness.exploring.real_shrink.episodes import play, split_episodes
 from raftstorm.harness.exploring.search_page import render_search_page, totals_of
 from raftstorm.harness.exploring.search_store import SearchSettings, create_search
+from raftstorm.harness.exploring.trial import Finding
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nightly import search_record
 from raftstorm.harness.run.config.loading import normalize
@@ -99,8 +101,17 @@ def moments_of(events):
     return list_moments([Observed(frozenset(), Reach(seconds=1, events=events))], frozenset())
 
 
-def composed(events):
-    scene = Scene(space_of(), replace(estimate_timing([], ()), followers=2), ["n1", "n2", "n3"], Random(1))
+@cache
+def usual_space():
+    return space_of()
+
+
+def scene_of(**fields):
+    return Scene(usual_space(), replace(estimate_timing([], ()), followers=2), ["n1", "n2", "n3"], Random(1), **fields)
+
+
+def composed(events, **fields):
+    scene = scene_of(**fields)
     return {each.name: each.episode(scene) for each in compositions(scene, moments_of(events))}
 
 
@@ -323,3 +334,120 @@ def test_a_replica_that_fell_behind_becomes_the_leader_of_a_simulated_cluster(no
     end_ns = max(event.time for event in folder.history().nemesis if event.fault)
     polls = [poll for poll in folder.statuses() if poll.get("role") == "leader" and poll["time"] < end_ns]
     assert [[max(polls, key=lambda poll: poll["term"])["node"]]] == script.faults[0].exact["groups"]
+
+
+ROUTINE = {"disk write wal": {STEADY: 900}, "disk sync wal": {STEADY: 800}, "disk create lock": {START_UP: 3}}
+
+
+def triggers_of(episode):
+    return [fault.details["steps"] for fault in episode.faults if fault.kind == "trigger"]
+
+
+@pytest.mark.parametrize(
+    ("name", "family", "strikes"),
+    [
+        ("kill the leader when a follower is about to write wal", "failover during a request", 1),
+        ("kill all nodes when a follower is about to write wal", "coincidence at a crash point", 1),
+        ("return ENOSPC to a follower when it is about to write wal", "disk error at a crash point", 3),
+        ("return ENOSPC to the leader when it is about to write wal", "disk error at a crash point", 1),
+        ("return ENOSPC to a node when it is about to create lock as it restarts", "disk error at a crash point", 1),
+        ("kill a node when it is about to create lock as it restarts", "crash point during start-up", 1),
+        ("power off a node when it is about to sync vote (unsynced: truncation of vote) during an election",
+         "power failure with unsynced data", 3),
+        ("kill a node when it is elected during an election", "change of role", 1),
+        ('kill the other nodes when a node logs "compacting" during idle', "coincidence at a log event", 1),
+    ],
+)  # fmt: skip
+def test_a_strike_is_repeated_where_its_effect_is_left_to_chance(name, family, strikes):
+    events = {
+        "disk sync vote; unsynced: truncation of vote": {ELECTION: 3},
+        "elected": {ELECTION: 3},
+        "log compacting": {"idle": 3},
+    }
+    episode = composed(ROUTINE | events)[name]
+    assert (episode.family, len(triggers_of(episode))) == (family, strikes)
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "kill the leader when the leader is about to write wal",
+        "return ENOSPC to a follower when it is about to sync wal",
+        "pause a follower when it is about to sync wal",
+        "kill a follower when it is about to create lock",
+        "kill a follower when it is about to sync wal (unsynced: new data of snap)",
+        "power off the leader when a follower is about to sync wal (unsynced: new data of snap)",
+        'return EIO to a follower when it logs "working"',
+        "kill the leader during an election",
+    ],
+)
+def test_what_cannot_happen_or_cannot_matter_is_not_composed(name):
+    events = {"disk sync wal; unsynced: new data of snap": {STEADY: 9}, "log working": {STEADY: 9}}
+    assert name not in composed(ROUTINE | events)
+
+
+def test_after_a_disk_error_a_server_writes_on_before_it_is_restarted():
+    episode = composed(ROUTINE)["return ENOSPC to a follower when it is about to write wal"]
+    for error, restart in triggers_of(episode):
+        assert (error["do"], "skip" in error) == ("enospc", True)
+        assert (restart["on"], restart["do"], restart["after"] > 0) == ("applied", "kill", True)
+
+
+def test_errors_come_first_at_the_usual_write_and_crashes_at_the_rare_call():
+    scene = scene_of()
+    moments = moments_of(
+        {"disk write wal": {STEADY: 90}, "disk write meta": {STEADY: 5}, "disk rename db": {STEADY: 99}}
+    )
+    ordered = sorted((each for each in compositions(scene, moments) if each.moment), key=lambda each: each.priority)
+
+    def points(action):
+        return [*dict.fromkeys(str(each.moment.point) for each in ordered if each.action == action)]
+
+    assert points("eio") == ["write wal", "write meta", "rename db"]
+    assert points("kill") == ["rename db", "write meta", "write wal"]
+
+
+@pytest.mark.parametrize(
+    ("name", "kind", "target", "is_lasting"),
+    [
+        ("isolate the leader", "partition", "isolate-leader", True),
+        ("isolate the followers", "partition", {"groups": [["follower-1", "follower-2"]]}, True),
+        ("pause the followers", "pause", "followers", True),
+        ("kill the followers", "kill", "followers", False),
+    ],
+)
+def test_a_fault_at_once_lasts_if_it_needs_an_election(name, kind, target, is_lasting):
+    fault, *waits, _ = composed({})[name].steps
+    assert (fault.kind, fault.variant or fault.details, bool(waits)) == (kind, target, is_lasting)
+
+
+@pytest.mark.parametrize(
+    ("name", "rates"),
+    [
+        ("kill all nodes", [0, 100]),
+        ("kill a follower when it is about to write wal", [15, 100]),
+        ("kill a node when it is about to create lock as it restarts", [0, 100]),
+    ],
+)
+def test_an_idle_cluster_keeps_a_trickle_for_a_moment_that_needs_requests(name, rates):
+    episode = composed(ROUTINE, background=Background(is_idle=True, full_rate=100))[name]
+    assert [step.per_second for step in episode.steps if isinstance(step, Load)] == rates
+
+
+def test_under_a_trickle_an_absent_replica_misses_a_burst_of_writes():
+    episode = composed({}, background=Background(is_trickle=True, full_rate=100))[
+        "kill the leader while a replica is behind"
+    ]
+    assert [step.per_second for step in episode.steps if isinstance(step, Load)] == [100, 15]
+
+
+def test_a_background_needs_an_episode():
+    assert compile_episodes([], estimate_timing([], ()).ready, 60, Fault("clock", "strobe-all")).faults == ()
+
+
+@pytest.mark.parametrize(("number", "avoided"), [(1, ("kill the leader",)), (11, ())])
+def test_the_episode_that_a_crash_followed_is_avoided_in_most_runs(number, avoided):
+    calibration = long_search()[1][0]
+    crash = Finding("server-exits", "node-failed", "panic", after=(("restart",),), episode=1, spoils=True)
+    failed = msgspec.structs.replace(calibration, verdict=Verdict.INVALID, findings=(crash,))
+    assert RealStrategy(space_of(), [failed]).trial(number, 1).avoided == avoided

@@ -13,7 +13,7 @@ from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.exploring.bug_entries import bug_entries
 from raftstorm.harness.exploring.real_search.reduction import Reducer
-from raftstorm.harness.exploring.real_search.strategy import RealStrategy
+from raftstorm.harness.exploring.real_search.strategy import RealStrategy, avoided_by
 from raftstorm.harness.exploring.real_search.summary import avoided_in
 from raftstorm.harness.exploring.real_shrink.episodes import split_episodes
 from raftstorm.harness.exploring.real_shrink.recording import Recording
@@ -189,3 +189,11 @@ def test_a_session_without_a_time_limit_reduces_only_with_time_that_it_has_earne
     assert search.due(failed, 8) is None
     search.now_s = 300
     assert search.due(failed, 8).group.title == "stale read"
+
+
+def test_the_episode_of_a_reduced_schedule_is_avoided_even_after_a_single_failure(tmp_path):
+    search = Search(tmp_path / "search", [TORN_VOTE], minutes=10)
+    [reduction] = search.reductions
+    [avoided] = avoided_by([], search.reductions, search.space)
+    assert avoided.startswith("power when a node is about to sync vote")
+    assert "power failure" in reduction.schedule.circumstances
