@@ -2,13 +2,14 @@
 
 import errno
 import os
+import socket
 import stat
 import time
 from types import SimpleNamespace
 
 import pytest
 
-from raftstorm.node_image.disk import event_loop, filesystem, fuse, held_calls
+from raftstorm.node_image.disk import control, event_loop, filesystem, fuse, held_calls
 from raftstorm.node_image.disk.control import Control
 from raftstorm.node_image.disk.event_loop import EventLoop
 from raftstorm.node_image.disk.filesystem import PROBE, PROBE_NAME, FileSystem
@@ -403,3 +404,215 @@ def test_a_listing_does_not_shift_until_it_is_rewound(disk):
     disk.call("unlink", ROOT, b"log")
     assert b"last" in disk.call("readdir", ROOT, handle, 3, 4096).result
     assert b"log" not in disk.call("readdir", ROOT, handle, 0, 4096).result
+
+
+def attributes(node):
+    return node.size, node.mode, node.uid, node.gid, node.mtime_ns
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        (0, (3, FILE, 0, 0, 1)),
+        (fuse.SET_SIZE | fuse.SET_MTIME, (9, FILE, 0, 0, 2_000_000_005)),
+        (fuse.SET_MODE, (3, stat.S_IFREG, 0, 0, 1)),
+        (fuse.SET_UID, (3, FILE, 7, 0, 1)),
+        (fuse.SET_GID, (3, FILE, 0, 8, 1)),
+    ],
+)
+def test_only_the_named_attributes_are_set(disk, fields, expected):
+    node = disk.volume.node(disk.log)
+    node.mtime_ns = 1
+    disk.call("setattr", disk.log, fields, 9, 2, 5, stat.S_IFREG, 7, 8)
+    assert attributes(node) == expected
+    assert node.changed_at == disk.volume.position, "the next fsync has to store it"
+
+
+@pytest.mark.parametrize(
+    ("call", "arguments", "point"),
+    [
+        ("setattr", lambda d: (d.log, fuse.SET_SIZE, 0, 0, 0, 0, 0, 0), "truncate log"),
+        ("fallocate", lambda d: (d.log, d.handle, 0, 9, 0), "truncate log"),
+        ("fallocate", lambda d: (d.log, d.handle, 0, 2, 0), "write log"),
+        ("link", lambda d: (ROOT, d.log, b"other"), "create other"),
+        ("symlink", lambda d: (ROOT, b"other", b"log", 0, 0), "create other"),
+        ("unlink", lambda d: (ROOT, b"log"), "remove log"),
+        ("rmdir", lambda d: (ROOT, b"log"), "remove log"),
+        ("rename", lambda d: (ROOT, ROOT, b"log", b"new"), "rename new"),
+    ],
+)
+def test_every_change_is_a_crash_point(disk, call, arguments, point):
+    watch = disk.watch(hold=False)
+    disk.call(call, *arguments(disk))
+    disk.wait(0.25)
+    assert "{call} {path}".format(**watch.result) == point
+
+
+@pytest.mark.parametrize(
+    ("mode", "size", "content", "blocks"),
+    [
+        (0, 8192, b"old" + bytes(8189), 2),
+        (0, 2, b"old", 1),
+        (filesystem.KEEP_SIZE, 8192, b"old", 2),
+        (filesystem.ZERO_RANGE, 2, b"\0\0d", 1),
+        (filesystem.PUNCH_HOLE | filesystem.KEEP_SIZE, 8192, bytes(3), 0),
+    ],
+)
+def test_fallocate_changes_the_size_the_content_or_only_the_blocks(disk, mode, size, content, blocks):
+    disk.call("fallocate", disk.log, disk.handle, 0, size, mode)
+    assert disk.call("read", disk.log, disk.handle, 0, 9999).result == content
+    assert disk.volume.node(disk.log).allocated.size_bytes == blocks * 4096
+
+
+def test_a_full_disk_has_no_free_blocks_and_allocates_none_twice(disk):
+    def free_blocks():
+        return fuse.STATISTICS.unpack(disk.call("statfs", ROOT).result)[1]
+
+    assert free_blocks() > 0
+    disk.do("set", no_space=True)
+    assert (free_blocks(), disk.call("fallocate", disk.log, disk.handle, 0, 9, 0).result) == (0, None)
+
+
+def test_the_probe_is_neither_stored_nor_cached(disk):
+    handle, flags = fuse.OPENED.unpack(disk.call("open", PROBE).result)
+    disk.call("write", PROBE, handle, 0, 0, 0, b"x")
+    assert (flags, disk.call("read", PROBE, handle, 0, 1).result) == (fuse.OPEN_UNCACHED, b"")
+    assert fuse.OPENED.unpack(disk.call("open", disk.log).result)[1] == 0
+    disk.do("set", sync_s=1)
+    assert disk.call("fsync", PROBE, handle, 0).result == WAITING
+
+
+def test_a_failed_sync_is_reported_to_each_descriptor_of_its_file_until_the_power_fails(disk):
+    second, (other, other_handle) = disk.open(disk.log), disk.create(b"other")
+    disk.write(b"new")
+    disk.do("disturb", outcome="enospc", within_s=1)
+    syncs = [
+        disk.sync(),
+        disk.sync(),
+        disk.call("fsync", disk.log, second, 0),
+        disk.call("fsync", other, other_handle, 0),
+    ]
+    assert [each.result for each in syncs] == ["ENOSPC", None, "ENOSPC", None]
+    disk.do("disturb", outcome="eio", within_s=1)
+    disk.write(b"new", origin=fuse.WRITE_FROM_CACHE)
+    disk.cut()
+    disk.do("power")
+    assert disk.call("fsync", disk.log, disk.open(disk.log), 0).result is None
+
+
+@pytest.mark.parametrize(
+    ("flags", "stored"), [(os.O_DIRECT, b"old"), (os.O_DSYNC, b"old"), (os.O_DIRECT | os.O_SYNC, b"new")]
+)
+def test_the_kernel_sends_the_sync_of_other_writes_itself(disk, flags, stored):
+    disk.write(b"new", flags=flags)
+    assert disk.stored == stored
+
+
+def test_a_mapped_write_that_was_held_during_a_power_failure_is_dropped(disk):
+    disk.watch()
+    disk.write(b"new", origin=fuse.WRITE_FROM_CACHE)
+    disk.cut()
+    assert disk.volume.read(disk.log, 0, 3) == b"old"
+
+
+@pytest.mark.parametrize(
+    ("bit", "change", "is_repaired"),
+    [
+        (0, lambda disk: None, True),
+        (None, lambda disk: None, True),
+        (0, lambda disk: disk.call("unlink", ROOT, b"log"), False),
+        (0, lambda disk: disk.write(b"x", 2), False),
+        (0, lambda disk: (disk.write(b"x", 2), disk.sync()), True),
+        (0, lambda disk: (disk.write(b"x", 1), disk.sync()), False),
+        (None, lambda disk: (disk.write(b"x", 1), disk.sync()), False),
+    ],
+)
+def test_damage_is_repaired_only_if_the_server_has_left_it_alone(disk, bit, change, is_repaired):
+    report = disk.do("damage", path="log", byte=1, bit=bit).result
+    assert report == {
+        "file": "log",
+        **({"byte": 1, "was": 108, "is": 109} if bit == 0 else {"size_bytes": 1, "lost_bytes": 2}),
+    }
+    change(disk)
+    assert disk.do("repair").result == {"repaired": ["log"] * is_repaired}
+    assert (disk.stored[1:2] == b"l") is is_repaired
+
+
+@pytest.mark.parametrize(("call", "can_tear"), [("sync", True), ("write", False)])
+def test_a_cut_at_a_held_sync_may_tear_it(disk, monkeypatch, call, can_tear):
+    monkeypatch.setattr(control, "TORN_SYNC_PROBABILITY", 1)
+    lose_power, tears = disk.volume.lose_power, []
+    monkeypatch.setattr(
+        disk.volume, "lose_power", lambda rng, **how: tears.append(how["tear"]) or lose_power(rng, **how)
+    )
+    disk.watch(call=call)
+    disk.write(b"new")
+    disk.sync()
+    disk.cut()
+    assert tears == [can_tear]
+
+
+@pytest.mark.parametrize(("states", "is_held"), [([True, True], True), ([False, False], True), ([True, False], False)])
+def test_a_held_call_is_released_when_its_server_is_killed_or_paused(disk, monkeypatch, states, is_held):
+    monkeypatch.setattr(held_calls, "_is_running", lambda _: states.pop(0) if len(states) > 1 else states[0])
+    disk.watch()
+    write = disk.write(b"x")
+    disk.wait(1)
+    assert (write.result == WAITING) is is_held
+
+
+@pytest.mark.parametrize(
+    ("threads", "is_running"),
+    [
+        (["State:\tS (sleeping)\nShdPnd:\t0000\n", None], True),
+        (["State:\tS (sleeping)\nShdPnd:\t0000\n", "State:\tT (stopped)\nShdPnd:\t0000\n"], False),
+        (["State:\tD (disk sleep)\nShdPnd:\t0100\n"], False),
+        ([None], False),
+    ],
+)
+def test_a_server_runs_unless_a_thread_is_stopped_or_a_kill_is_pending(tmp_path, monkeypatch, threads, is_running):
+    (tmp_path / "pid").write_text("17 started\n")
+    for number, status in enumerate(threads):
+        (task := tmp_path / f"proc/17/task/{number}").mkdir(parents=True)
+        if status:
+            (task / "status").write_text(status)
+    monkeypatch.setattr(held_calls, "Path", lambda path: tmp_path / path.removeprefix("/"))
+    assert (held_calls._is_running("pid"), held_calls._is_running("no-file")) == (is_running, False)
+
+
+@pytest.mark.parametrize(
+    ("sent", "response"),
+    [
+        (b'{"do": "points"', b'{"error": "the command is incomplete"}\n'),
+        (b"{}\n", b'{"error": "\'do\'"}\n'),
+        (b'{"do": "begin", "sync_delay_s": 0}\n', b"{}\n"),
+    ],
+)
+def test_a_connection_carries_one_command_and_its_response(disk, monkeypatch, sent, response):
+    async def ready(*_):
+        pass
+
+    monkeypatch.setattr(disk.loop, "wait_ready", ready)
+    ours, theirs = socket.socketpair()
+    with ours:
+        ours.sendall(sent)
+        ours.shutdown(socket.SHUT_WR)
+        disk.start(disk.control._handle(theirs))
+        assert ours.recv(99) == response
+
+
+@pytest.mark.parametrize(
+    ("change", "at_risk"),
+    [
+        (lambda d: d.write(b"more", 3), []),
+        (lambda d: d.volume.resize(d.log, 1), [("truncation", "log", "")]),
+        (lambda d: (d.volume.resize(d.log, 0), d.write(b"new")), [("truncation", "log", "")]),
+        (lambda d: d.volume.resize(d.create(b"a")[0], 0), [("creating", "a", "")]),
+        (lambda d: d.volume.resize(d.create(b"a")[0], 5), [("new data", "a", "")]),
+        (lambda d: (d.volume.resize(d.log, 1), d.volume.unlink(ROOT, b"log")), [("removing", "log", "")]),
+        (lambda d: (d.create(b"a"), d.call("rename2", ROOT, ROOT, 2, b"a", b"log")), [("exchanging", "log", "a")]),
+    ],
+)
+def test_whole_files_are_at_risk_before_names_and_appends_are_not_listed(disk, change, at_risk):
+    change(disk)
+    assert disk.volume.at_risk() == at_risk

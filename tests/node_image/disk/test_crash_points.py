@@ -6,7 +6,8 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.crash_points import read_crash_point
-from raftstorm.node_image.disk.crash_points import describe_call, read_point, without_numbers
+from raftstorm.node_image.disk import crash_points
+from raftstorm.node_image.disk.crash_points import Occurrences, describe_call, read_point, without_numbers
 from raftstorm.node_image.disk.volume import ROOT, Node, Volume
 from tests.node_image.disk.memory_store import MemoryStore
 
@@ -69,3 +70,11 @@ def test_random_names_are_left_out_and_words_stay(path, name):
 
 def test_a_point_that_an_earlier_release_stored_still_matches():
     assert describe_call(Volume(MemoryStore()), "sync", "RocksDB/7.log").point.is_at(sent("sync RocksDB/#.log"))
+
+
+def test_points_beyond_the_limit_are_not_recorded_but_known_ones_still_count(monkeypatch):
+    monkeypatch.setattr(crash_points, "MAX_POINTS", 2)
+    occurrences = Occurrences()
+    for path in "abca":
+        occurrences.add(read_point("sync", path))
+    assert [(each["point"]["path"], each["count"]) for each in occurrences.to_json()] == [("a", 2), ("b", 1)]
