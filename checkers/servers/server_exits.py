@@ -123,16 +123,16 @@ class Downtime:
         if exited.code in (None, _KILLED):
             return True
         if self.effects & MAKES_SERVERS_QUIT:
-            return not self._fails_on_healthy_disk(exited)
+            # A server may exit at a disk error, but must be able to start again if its files were not damaged.
+            return not (self.heal_failed and self.was_repaired_before(exited))
         if self.graceful and exited.code in _PROGRAM_ERRORS:
             return False
         return self.healing is None or exited.started <= self.healing
 
-    def _fails_on_healthy_disk(self, exited: ServerExit) -> bool:
-        """A server may exit at a disk error, but must be able to start again if its files were not damaged."""
-        if self.effects & MAKES_SERVERS_QUIT != {Effect.IMPAIRS_DISK} or self.healing is None:
-            return False
-        return self.heal_failed and exited.started > self.healing
+    def was_repaired_before(self, exited: ServerExit) -> bool:
+        """Returns whether this fault impaired a disk, which worked again when the process started."""
+        only_impairs_disk = self.effects & MAKES_SERVERS_QUIT == {Effect.IMPAIRS_DISK}
+        return only_impairs_disk and self.healing is not None and exited.started > self.healing
 
 
 def _stops(event: Event) -> dict[str, dict[str, Any]]:
@@ -191,9 +191,11 @@ def is_crash(exited: ServerExit, periods: Iterable[Downtime]) -> bool:
     After a kill, a server may need several attempts to start, for example until a peer is back. An ordinary exit code
     is therefore a crash only if the attempts run out."""
     covering = [period for period in periods if period.covers(exited)]
-    if exited.expected or any(period.caused(exited) for period in covering):
+    attempts_ran_out = any(period.heal_failed for period in covering)
+    excuses = [period for period in covering if not (attempts_ran_out and period.was_repaired_before(exited))]
+    if exited.expected or any(period.caused(exited) for period in excuses):
         return False
-    return not covering or exited.signalled or any(period.heal_failed for period in covering)
+    return not covering or exited.signalled or attempts_ran_out
 
 
 def _undeclared_excuse(exited: ServerExit, periods: Sequence[Downtime]) -> str | None:

@@ -134,6 +134,11 @@ def terminated(*, forced):
 UNHEALED = fault("kill", 10, 20, 30, outcome=EventType.FAIL)
 
 
+REPAIRED_DISK = [
+    msgspec.structs.replace(event, fault="f0", effects=["impairs-disk"]) for event in fault("disk", 1, 5, 15)
+]
+
+
 def after_failed_healing(*effects):
     return [msgspec.structs.replace(event, effects=list(effects)) for event in UNHEALED]
 
@@ -166,6 +171,8 @@ def after_failed_healing(*effects):
         (after_failed_healing("impairs-disk"), 74, 0, 13, "valid"),
         (after_failed_healing("impairs-disk"), 1, 21, 22, "invalid"),  # it cannot start on the healthy disk
         (after_failed_healing("impairs-disk", "damages-files"), 1, 21, 22, "valid"),
+        ([*REPAIRED_DISK, *UNHEALED], 1, 21, 22, "invalid"),
+        ([*REPAIRED_DISK, *fault("kill", 10, 20, 30)], 134, 21, 22, "valid"),
         (fault("membership", 10, 20, 30), 0, 21, 22, "valid"),
         (fault("failpoint", 10, 20, 30), 2, 0, 15, "warning"),  # a plug-in that declares no effects
     ],
