@@ -143,7 +143,7 @@ class _Key:
         return any(other.invoke.value == op.invoke.value for other in self._operations if other is not op)
 
     def _suspicion(self, op: Operation) -> tuple[bool, bool, int]:
-        return _duration(op) > self._slow_ns, op.invoked in self._mentioned, op.invoked
+        return op.invoked in self._mentioned, _duration(op) > self._slow_ns, op.invoked
 
     def _first(self, kind: str, writes: Sequence[Operation]) -> Hypothesis | None:
         named = [op for op in writes[MAX_CANDIDATES:] if op.invoked in self._mentioned]
