@@ -18,6 +18,8 @@ MAX_UTILIZATION: Final = 0.75
 """The rest is left for bursts, such as an election or the start of a cluster."""
 SEARCH_UTILIZATION: Final = 0.95
 """A search adapts its timeouts to the machine, and gains more from another cluster than it loses by slower ones."""
+SUFFICIENT_SHARE: Final = 0.6
+"""A search starts another cluster if this share of its CPU is free. Clients slow down with their servers."""
 MIN_CPUS_PER_RUN: Final = 0.1
 
 
@@ -51,6 +53,8 @@ def affordable_jobs(use: CpuUse, running: int, cap: int | None = None, *, search
     cpus_per_run = max(use.busy / running, MIN_CPUS_PER_RUN)
     if searching:  # the load average also counts the servers that wait for a slow disk
         spare_cpus = SEARCH_UTILIZATION * use.available - use.busy
+        if spare_cpus > 0:
+            spare_cpus += (1 - SUFFICIENT_SHARE) * cpus_per_run
     else:
         spare_cpus = MAX_UTILIZATION * use.available - max(use.busy, use.load)
     jobs = min(running + floor(spare_cpus / cpus_per_run), 2 * running)

@@ -47,8 +47,8 @@ MAX_SKIPPED: Final = 2
 REPLACEMENT_STRIKES: Final = 3
 """What a power failure loses is random, so an episode strikes this often where unsynced content replaces a file."""
 CALL_STRIKES: Final = 3
-"""The time between two calls is short, and on a busy machine a kill may come too late for it. A routine disk call
-stores records of several kinds, of which only one may be handled badly."""
+"""The time between two calls is short, and on a busy machine a kill may come too late for it. Which request a
+server is storing is left to chance too."""
 WRITES_AFTER_ERROR: Final = 3
 """A server gets the time for this many more writes, in which it builds on a failed one."""
 
@@ -174,12 +174,16 @@ AT_ONCE_KINDS: Final = {
 }
 """The kind of fault behind each action that needs no trigger. A calibration fails over in this order."""
 DISK_ERRORS: Final = ("eio", "enospc")
+ANY_WRITE: Final = Moment(f"{POINT}write *", CrashPoint("write", "*"), frozenset({STEADY}), 0)
+"""Whatever a server's files are called, most of its writes store a request."""
 ROLE_CHANGES: Final = {"elected": "is elected", "step-down": "steps down"}
 AT_ONCE: Final = "coincidence of two faults"
 AT_CRASH_POINT: Final = "coincidence at a crash point"
 AT_LOG_EVENT: Final = "coincidence at a log event"
 AT_ROLE_CHANGE: Final = "change of role"
-COINCIDENCES: Final = (AT_ONCE, AT_CRASH_POINT, AT_LOG_EVENT, AT_ROLE_CHANGE)
+FAILOVER_IN_REQUEST: Final = "failover during a request"
+ERROR_IN_REQUEST: Final = "disk error during a request"
+COINCIDENCES: Final = (AT_ONCE, AT_CRASH_POINT, AT_LOG_EVENT, AT_ROLE_CHANGE, FAILOVER_IN_REQUEST, ERROR_IN_REQUEST)
 
 
 def _action(name: str) -> Action:
@@ -206,8 +210,8 @@ class Composition(NamedTuple):
             simple = {LEADER: FAILOVER, ALL: CRASH} if self.state is HEALTHY else {}
             return simple.get(self.victim, AT_ONCE)
         is_simple = self.victim == NODE and bool(self.state.phase)
-        if self._is_in_request and self.victim == LEADER:
-            return "failover during a request"
+        if self.is_in_request:
+            return FAILOVER_IN_REQUEST if self.victim == LEADER else ERROR_IN_REQUEST
         if moment.event in ROLE_CHANGES:
             return AT_ROLE_CHANGE
         if self._is_between_calls:
@@ -227,14 +231,9 @@ class Composition(NamedTuple):
         return is_line and self.state.makes_calls and (self.action, self.victim) == ("kill", NODE)
 
     @property
-    def _is_in_request(self) -> bool:
-        """True if a follower of a healthy cluster may be storing a request at this moment."""
-        point = self.moment.point if self.moment else None
-        return point is not None and point.call in ("write", "sync") and not point.unsynced and self.state is HEALTHY
-
-    @property
-    def _is_error_in_request(self) -> bool:
-        return self._is_in_request and self.action in DISK_ERRORS
+    def is_in_request(self) -> bool:
+        """True if the strike is about the one request that a follower of a healthy cluster is storing."""
+        return self.moment is ANY_WRITE and (self.victim == LEADER or self.action in DISK_ERRORS)
 
     @property
     def _is_routine_in_rare_state(self) -> bool:
@@ -264,11 +263,22 @@ class Composition(NamedTuple):
         steps = self._strike_once(scene)
         if self.moment is not None and self.moment.replaces_a_file:
             steps *= REPLACEMENT_STRIKES
-        elif self._is_between_calls or self._is_error_in_request:
-            pause: Steps = [scene.timing.served, SETTLE_S] if self._is_between_calls else [scene.timing.ready]
-            for _ in range(CALL_STRIKES - 1):
-                steps += [*pause, *self._strike_once(scene)]
+        elif self._is_between_calls:
+            steps = [*steps, scene.timing.served, SETTLE_S] * (CALL_STRIKES - 1) + steps
+        elif self.is_in_request:
+            steps = self._strike_requests(scene)
         return Episode(self.family, self.name, steps, self.choices, self._aim())
+
+    def _strike_requests(self, scene: Scene) -> list[Step]:
+        """Under a trickle, no other request competes with the one that is hit, and no compaction hides its traces."""
+        background = scene.background
+        can_slow_down = background.rate > background.trickle_rate
+        if can_slow_down:
+            scene = scene.with_background(background._replace(is_trickle=True, is_idle=False))
+        steps = self._strike_once(scene)
+        for _ in range(CALL_STRIKES - 1):
+            steps += [scene.timing.ready, *self._strike_once(scene)]
+        return [Load(scene.background.rate), *steps, Load(background.rate)] if can_slow_down else steps
 
     def _strike_once(self, scene: Scene) -> list[Step]:
         before, after = self.state.setup(scene)
@@ -285,8 +295,9 @@ class Composition(NamedTuple):
     def _aim(self) -> tuple[str, str] | None:
         if self.moment is None:
             return None
-        point = self.moment.point
-        general = self.moment._replace(point=CrashPoint(point.call, point.path)) if point else self.moment
+        general = self.moment
+        if general.point is not None and general.point.unsynced:
+            general = general._replace(point=CrashPoint(general.point.call, general.point.path))
         return f"{self.action} when a node {_predicate(self.moment)}", f"any strike when a node {_predicate(general)}"
 
     def _quietly(self, steps: Steps, scene: Scene) -> Steps:
@@ -311,16 +322,19 @@ class Composition(NamedTuple):
 
     def _trigger(self, moment: Moment, scene: Scene) -> Fault:
         keys: dict[str, Any] = {"node": self.state.watched, "target": self.victim}
-        if moment.point is not None:
-            keys["points"] = [str(moment.point)]
-            is_only_chance = moment.replaces_a_file or moment.completes_a_rename
-            # The later the sync, the more may depend on what is unsynced. Successive writes store different records.
-            if (moment.point.unsynced and not is_only_chance) or self._is_error_in_request:
+        event = moment.event
+        if moment is ANY_WRITE:
+            if self.action in DISK_ERRORS:  # successive writes may store records of different kinds
                 keys["skip"] = scene.rng.randint(0, MAX_SKIPPED)
+        elif moment.point is not None:
+            event, keys["points"] = POINT.strip(), [str(moment.point)]
+            is_only_chance = moment.replaces_a_file or moment.completes_a_rename
+            if moment.point.unsynced and not is_only_chance:
+                keys["skip"] = scene.rng.randint(0, MAX_SKIPPED)  # the later the sync, the more may depend on the thing
         elif scene.rng.random() < 0.5:
             keys["after"] = round(log_uniform(scene.rng, *DELAY_S), 4)
         seconds = scene.timing.outage_s if _action(self.action).lasts or self.victim == LEADER else BRIEF_S
-        steps = [strike(POINT.strip() if moment.point else moment.event, self.action, seconds, **keys)]
+        steps = [strike(event, self.action, seconds, **keys)]
         if self.action in DISK_ERRORS and "kill" in scene.space.actions:
             # What a server has made of an error shows when it next reads its files, unless it has replaced them.
             delay_s = min(WRITES_AFTER_ERROR / max(scene.timing.writes_per_s, 1.0), SETTLE_S)
@@ -329,6 +343,8 @@ class Composition(NamedTuple):
 
 
 def _predicate(moment: Moment) -> str:
+    if moment is ANY_WRITE:
+        return "stores a request"
     if moment.point is not None:
         things = "".join(f" (unsynced: {thing})" for thing in moment.point.unsynced)
         return f"is about to {moment.point.call} {moment.point.path}{things}"
@@ -387,6 +403,10 @@ def compositions(scene: Scene, moments: list[Moment]) -> Iterator[Composition]:
         if STEADY in state.situations and state.watched != LEADER:
             usable = [each for each in ACTIONS[action].victims if each in victims and each != NODE]
             yield from (Composition(state, None, action, victim) for victim in usable)
+    if scene.followers and any(moment.point and moment.point.call == "write" for moment in moments):
+        for action in scene.space.actions:
+            during = (Composition(HEALTHY, ANY_WRITE, action, victim) for victim in _action(action).victims)
+            yield from (each for each in during if each.is_in_request)
     for moment, state in product(moments, [*states, *_states_of_roles(scene)]):
         if _can_occur(moment, state, scene):
             for action, kind in scene.space.actions.items():

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import permutations
+from math import inf
 from random import Random
 from typing import Any, Final, NamedTuple
 
@@ -82,6 +83,11 @@ class Scene:
     def is_stateless(self) -> bool:
         """True for an application. Its replicas neither lead nor fall behind."""
         return self.space.keeps_data_elsewhere and not self.followers
+
+    def with_background(self, background: Background) -> Scene:
+        """Under a trickle, the episodes wait for fewer writes."""
+        writes_per_s = min(self.timing.writes_per_s, background.rate / 2 if background.is_trickle else inf)
+        return replace(self, timing=replace(self.timing, writes_per_s=writes_per_s), background=background)
 
     def any_follower(self) -> str:
         """Returns a random follower, or any replica of a system that has no leader."""

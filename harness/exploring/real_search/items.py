@@ -9,7 +9,7 @@ being rewritten in place, whose own sync comes too late, and the sync of a direc
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Final, NamedTuple
 
@@ -33,13 +33,8 @@ class Moment(NamedTuple):
     occurrences: int
     roles: frozenset[str] = frozenset()
     """The roles in which it has occurred. If there are none, it may occur in any."""
-
-    @property
-    def replaces_a_file(self) -> bool:
-        """Whether unsynced content is about to take the place of a file's."""
-        if self.point is None or not self.point.unsynced:
-            return False
-        return self.point.call == "rename" or self.point.unsynced[0].kind == TRUNCATION
+    replaces_a_file: bool = False
+    """Whether unsynced content has taken the place of a file's, through a truncation or a rename."""
 
     @property
     def completes_a_rename(self) -> bool:
@@ -48,11 +43,15 @@ class Moment(NamedTuple):
 
     @property
     def rarity(self) -> tuple[int, ...]:
-        """A sort key. What only a recovery does comes before what is routine, unless it has never recurred."""
+        """A sort key. What only a recovery does comes before what is routine, unless it has never recurred.
+
+        It is the other way round with an unsynced thing, since a rare one is left over from another task by chance."""
         call = CALL_ORDER.index(self.point.call) if self.point and self.point.call in CALL_ORDER else 0
         if self.completes_a_rename:
             call = CALL_ORDER.index("rename")
-        return not self.replaces_a_file, call, self.occurrences == 1, self.occurrences
+        is_at_risk = self.point is not None and bool(self.point.unsynced) and not self.completes_a_rename
+        order = -self.occurrences if is_at_risk else self.occurrences
+        return not self.replaces_a_file, call, self.occurrences == 1, order
 
 
 def listed_events(event: str) -> list[str]:
@@ -113,15 +112,25 @@ def list_moments(runs: Sequence[Observed], changed: frozenset[str], declared: It
                 roles[event].update(own)
         for event in {event for seen in run.reach.events for event in listed_events(seen)}:
             needed[event] = needed.get(event, run.changed) & run.changed
-    moments = [
-        Moment(event, crash_point_in(event), _usual_situations(counts), counts.total(), frozenset(roles[event]))
-        for event, counts in count_situations(runs).items()
-        if needed[event] <= changed
-    ]
+    situations = {event: counts for event, counts in count_situations(runs).items() if needed[event] <= changed}
+    points = {event: crash_point_in(event) for event in situations}
+    renamed = {point.path for point in points.values() if point and point.call == "rename" and point.unsynced}
+    moments = []
+    for event, counts in situations.items():
+        point, usual = points[event], _usual_situations(counts)
+        moments.append(Moment(event, point, usual, counts.total(), frozenset(roles[event]), _replaces(point, renamed)))
     return [
         *(Moment(event, None, frozenset({STEADY, ELECTION, START_UP, CATCH_UP}), 0) for event in declared),
         *moments,
     ]
+
+
+def _replaces(point: CrashPoint | None, renamed: Collection[str]) -> bool:
+    """`renamed` files got their names while they were unsynced. Before that rename, nothing depends on them."""
+    if point is None or not point.unsynced:
+        return False
+    [thing] = point.unsynced
+    return thing.is_content and (thing.path in renamed or (thing.kind, thing.path) == (TRUNCATION, point.path))
 
 
 def _usual_situations(counts: Counter[str]) -> frozenset[str]:

@@ -48,6 +48,8 @@ SHARE: Final = 1 / 3
 """Reductions get at most this share of a session."""
 TRIAL_S: Final = 12.0
 MIN_ROUNDS: Final = 2
+MEASURED_RUNS: Final = 4
+"""Two clusters at a time measure a rate in two rounds. A third would take the time of another bug's reduction."""
 USUAL_ROUNDS: Final = 5
 """In this many rounds of trials, a good guess is confirmed and measured."""
 MAX_S: Final = 600.0
@@ -123,6 +125,7 @@ class Reducer:
         else:
             shrinker = RealShrinker(runner, recording, experiment, progress)
         shrinker.parallel, shrinker.jobs, shrinker.overheads_s = runner, self.trials.capacity, [overhead_s]
+        shrinker.measured_runs = MEASURED_RUNS
         shrunk = shrinker.shrink()
         attempt = msgspec.structs.replace(attempt, trials=shrinker.runs)
         example = shrunk.example.path if shrunk else None

@@ -204,10 +204,9 @@ class RealStrategy:
         background = background._replace(full_rate=choices.get("rate", 0.0))
         if background.is_trickle:
             choices["rate"] = background.rate
-            timing = replace(timing, writes_per_s=min(timing.writes_per_s, background.rate / 2))
         if background.has_latency:  # a client that gives up early does not see what becomes of its request
             choices |= self._unless_given({"call-timeout": round(max(TIMEOUT_FACTORS) * _timeout_s(timing), 2)})
-        return replace(scene, timing=timing, background=background)
+        return scene.with_background(background)
 
     def _plan(self, planner: Planner, timing: Timing, *, is_short: bool) -> tuple[list[Episode], float]:
         """Returns the episodes of a run, and its time limit."""

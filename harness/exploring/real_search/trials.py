@@ -80,6 +80,8 @@ class RealTrials:
         self._runner.concurrency = 1
         for trial, result in self._runner.run(map(self._prepare, trials), follow):
             del self._running[trial.number]
+            if result.outcome is None and trial.path is None and not self._progress.interrupted():
+                self._progress.echo(f"run {trial.number}: stopped at the time limit, so it does not count")
             self._forget_phase(trial.number)
             self._show(result.notices)
             if result.cpu is not None and self._fixed_jobs is None:

@@ -45,7 +45,7 @@ class EpisodeShrinker(RealShrinker):
         self._measure()
         # Settings get only the time that is left, and stay unless the test is still reliable without them.
         reliable = self._chosen()
-        if self._rate(reliable).is_reliable:
+        if self._is_reliable(reliable):
             self._accept(reliable)
             self._remove_settings()
             self._measure_one(self._best)

@@ -64,10 +64,6 @@ class Rate(NamedTuple):
     runs: int = 0
     inconclusive: int = 0
 
-    @property
-    def is_reliable(self) -> bool:
-        return self.failed >= MEASURED_RUNS - MAX_MISSES
-
     def __str__(self) -> str:
         if not self.runs:
             return "failed during the search, but its rate was not measured"
@@ -105,6 +101,7 @@ class RealShrinker:
     """Runs several trials at once."""
     jobs: int | None = None
     """How many trials run at once. By default, that follows the CPU that earlier trials have needed."""
+    measured_runs: int = field(default=MEASURED_RUNS, kw_only=True)
     runs: int = field(default=0, init=False)
     _affordable_jobs: int = field(default=1, init=False)
     _started: int = field(default=0, init=False)
@@ -252,14 +249,14 @@ class RealShrinker:
             if self._measured and not self._has_time(self._measurement_s(candidate)):
                 break
             self._measure_one(candidate, fallback)
-            if self._rate(candidate).is_reliable:
+            if self._is_reliable(candidate):
                 return
         self._measure_one(self._chosen())
 
     def _measure_one(self, candidate: Candidate, fallback: Candidate | None = None) -> None:
         """Completes a measurement, unless the candidate proves unreliable while there is time for the fallback."""
         self.progress.begin("measuring")
-        for _, outcome in self._run([candidate] * (MEASURED_RUNS - self._rate(candidate).runs)):
+        for _, outcome in self._run([candidate] * (self.measured_runs - self._rate(candidate).runs)):
             if outcome is not None:
                 self._measured[candidate].append(outcome)
             rate = self._rate(candidate)
@@ -288,8 +285,11 @@ class RealShrinker:
 
     def _chosen(self) -> Candidate:
         """Returns the smallest candidate that is reliable, or else the one that failed most often."""
-        enough = MEASURED_RUNS - MAX_MISSES
+        enough = self.measured_runs - MAX_MISSES
         return max([self._best, *self._measured], key=lambda candidate: min(self._rate(candidate).failed, enough))
+
+    def _is_reliable(self, candidate: Candidate) -> bool:
+        return self._rate(candidate).failed >= self.measured_runs - MAX_MISSES
 
     def _rate(self, candidate: Candidate) -> Rate:
         outcomes = self._measured.get(candidate, [])
@@ -364,7 +364,7 @@ class RealShrinker:
         return 1 if self.parallel is None else min(self.jobs or self._affordable_jobs, self.parallel.concurrency)
 
     def _measurement_s(self, candidate: Candidate) -> float:
-        return ceil(MEASURED_RUNS / self._jobs) * self._cost_s(candidate)
+        return ceil(self.measured_runs / self._jobs) * self._cost_s(candidate)
 
     def _cost_s(self, candidate: Candidate) -> float:
         return self._length_s(candidate) + fmean(self.overheads_s or [0.0])

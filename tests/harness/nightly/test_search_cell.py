@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.exploring.real_search import reduction
-from raftstorm.harness.exploring.real_shrink import candidate, search
+from raftstorm.harness.exploring.real_shrink import candidate
 from raftstorm.harness.exploring.search_store import open_search
 from raftstorm.harness.nightly import real_run, session
 from tests.command import command
@@ -51,7 +51,7 @@ def write_night_that_loses_without_faults(monkeypatch, heading):
 
 
 def test_a_reduced_bug_has_the_title_and_trigger_of_the_search_and_is_known_to_the_next(monkeypatch, capsys):
-    monkeypatch.setattr(search, "MEASURED_RUNS", 2)
+    monkeypatch.setattr(reduction, "MEASURED_RUNS", 2)
     monkeypatch.setattr(reduction, "TRIAL_S", 1.0)
     monkeypatch.setattr(candidate, "GAP_S", 0.4)
     shutil.copy(forgetful.__file__, "system.py")

@@ -38,3 +38,4 @@ def test_the_meter_averages_over_its_lifetime(monkeypatch):
         patch.setattr(os, "getloadavg", lambda: (3.0, 0.0, 0.0))
         use = CpuMeter().read()
     assert (use.busy, use.load) == (1.5, 3.0)
+    assert [affordable_jobs(CpuUse(2, busy, 3.0), 1, searching=True) for busy in (1.1, 1.4)] == [2, 1]

@@ -13,7 +13,7 @@ from raftstorm.harness.backends.local import run_directories
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.exploring.real_search import reduction
-from raftstorm.harness.exploring.real_shrink import candidate, search
+from raftstorm.harness.exploring.real_shrink import candidate
 from tests.command import RUN_NAME, command
 from tests.end_to_end.processes import run
 from tests.harness.exploring.real_search import compacting
@@ -156,7 +156,7 @@ def test_two_jobs_run_at_the_same_time(capsys):
 
 
 def test_a_bug_is_reduced_within_the_search_and_its_pattern_covers_it(capsys, monkeypatch):
-    monkeypatch.setattr(search, "MEASURED_RUNS", 2)
+    monkeypatch.setattr(reduction, "MEASURED_RUNS", 2)
     monkeypatch.setattr(reduction, "TRIAL_S", 1.0)
     monkeypatch.setattr(candidate, "GAP_S", 0.4)
     shutil.copy(forgetful.__file__, "system.py")

@@ -118,9 +118,11 @@ def composed(events, **fields):
 def test_unsynced_things_are_listed_where_a_server_regularly_relies_on_them_and_replacements_come_first():
     counts = {
         "rename c; unsynced: new data of b": 10,
-        "sync vote; unsynced: truncation of vote": 20,
-        "sync wal; unsynced: creating dir/a": 20,
         "sync wal; unsynced: new data of b": 21,
+        "sync vote; unsynced: truncation of vote": 20,
+        "rename b; unsynced: new data of tmp": 10,
+        "sync wal; unsynced: creating dir/a": 20,
+        "sync wal; unsynced: truncation of vote": 9,
         "sync other; unsynced: new data of b": 1,
         "sync b; unsynced: new data of b": 20,
         "sync dir; unsynced: creating dir/a": 20,
@@ -128,7 +130,7 @@ def test_unsynced_things_are_listed_where_a_server_regularly_relies_on_them_and_
     }
     moments = moments_of({f"disk {point}": {CATCH_UP: count} for point, count in reversed(counts.items())})
     listed = [str(each.point) for each in sorted(moments, key=lambda each: each.rarity) if each.point.unsynced]
-    assert listed == [*counts][:4]
+    assert listed == [*counts][:6]
 
 
 def test_a_rare_line_comes_before_a_routine_one_unless_it_has_never_recurred():
@@ -346,9 +348,9 @@ def triggers_of(episode):
 @pytest.mark.parametrize(
     ("name", "family", "strikes"),
     [
-        ("kill the leader when a follower is about to write wal", "failover during a request", 1),
+        ("kill the leader when a follower stores a request", "failover during a request", 3),
+        ("return EIO to a follower when it stores a request", "disk error during a request", 3),
         ("kill all nodes when a follower is about to write wal", "coincidence at a crash point", 1),
-        ("return ENOSPC to a follower when it is about to write wal", "disk error at a crash point", 3),
         ("return ENOSPC to the leader when it is about to write wal", "disk error at a crash point", 1),
         ("return ENOSPC to a node when it is about to create lock as it restarts", "disk error at a crash point", 1),
         ("kill a node when it is about to create lock as it restarts", "crash point during start-up", 1),
@@ -379,6 +381,7 @@ def test_a_strike_is_repeated_where_its_effect_is_left_to_chance(name, family, s
         "power off the leader when a follower is about to sync wal (unsynced: new data of snap)",
         'return EIO to a follower when it logs "working"',
         "kill the leader during an election",
+        "kill a follower when it stores a request",
     ],
 )
 def test_what_cannot_happen_or_cannot_matter_is_not_composed(name):
@@ -387,9 +390,9 @@ def test_what_cannot_happen_or_cannot_matter_is_not_composed(name):
 
 
 def test_after_a_disk_error_a_server_writes_on_before_it_is_restarted():
-    episode = composed(ROUTINE)["return ENOSPC to a follower when it is about to write wal"]
+    episode = composed(ROUTINE)["return ENOSPC to a follower when it stores a request"]
     for error, restart in triggers_of(episode):
-        assert (error["do"], "skip" in error) == ("enospc", True)
+        assert (error["on"], error["do"], "skip" in error) == ("disk write *", "enospc", True)
         assert (restart["on"], restart["do"], restart["after"] > 0) == ("applied", "kill", True)
 
 
@@ -401,7 +404,11 @@ def test_errors_come_first_at_the_usual_write_and_crashes_at_the_rare_call():
     ordered = sorted((each for each in compositions(scene, moments) if each.moment), key=lambda each: each.priority)
 
     def points(action):
-        return [*dict.fromkeys(str(each.moment.point) for each in ordered if each.action == action)]
+        return [
+            *dict.fromkeys(
+                str(each.moment.point) for each in ordered if each.action == action and each.moment.occurrences
+            )
+        ]
 
     assert points("eio") == ["write wal", "write meta", "rename db"]
     assert points("kill") == ["rename db", "write meta", "write wal"]
@@ -439,6 +446,24 @@ def test_under_a_trickle_an_absent_replica_misses_a_burst_of_writes():
         "kill the leader while a replica is behind"
     ]
     assert [step.per_second for step in episode.steps if isinstance(step, Load)] == [100, 15]
+
+
+@pytest.mark.parametrize(
+    ("background", "rates"),
+    [
+        (Background(full_rate=100), [15, 100]),
+        (Background(is_idle=True, full_rate=100), [15, 100]),
+        (Background(is_trickle=True, full_rate=100), []),
+        (Background(), []),
+    ],
+)
+def test_a_single_request_is_struck_under_a_trickle_unless_the_user_has_fixed_the_rate(background, rates):
+    episode = composed(ROUTINE, background=background)["pause the leader when a follower stores a request"]
+    assert [step.per_second for step in episode.steps if isinstance(step, Load)] == rates
+
+
+def test_no_request_is_struck_where_no_write_to_a_disk_was_seen():
+    assert not any("stores a request" in name for name in composed({"disk sync wal": {STEADY: 9}}))
 
 
 def test_a_background_needs_an_episode():
