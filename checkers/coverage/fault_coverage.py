@@ -26,7 +26,8 @@ BYPASS: Final = "bypass"
 AFFECTED: Final = "affected"
 """The evidence key that counts, by link, the traffic other than probes that a fault has met so far."""
 NO_TRAFFIC: Final = "no-traffic: the nodes sent nothing over the affected links"
-NOT_FIRED: Final = "no-effect: the trigger ended before its event occurred on an available node"
+NO_EFFECT: Final = "no-effect"
+NOT_FIRED: Final = f"{NO_EFFECT}: the trigger ended before its event occurred on an available node"
 OPTIONAL: Final = "optional"
 """The field of a begin event that is true if the run does not depend on this fault taking effect."""
 TRIGGERED_BY: Final = "triggered_by"
@@ -127,7 +128,7 @@ def coverage(nemesis: Sequence[Event], requested_kinds: Sequence[str]) -> list[d
         rows[event.f]["reason"] = NO_TRAFFIC
     for event in not_launched(nemesis):
         rows[event.f]["effective"] = max(0, rows[event.f]["effective"] - 1)
-        rows[event.f]["reason"] = f"no-effect: {event.evidence[NOT_LAUNCHED]}"
+        rows[event.f]["reason"] = f"{NO_EFFECT}: {event.evidence[NOT_LAUNCHED]}"
     return list(rows.values())
 
 

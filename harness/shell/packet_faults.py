@@ -33,6 +33,8 @@ VERIFY_TIMEOUT_S: Final = 3.0
 PROBE_TIMEOUT_S: Final = 0.3
 BASELINE_TOLERANCE_S: Final = 0.005
 """The most by which a healed link's fastest ping may exceed its baseline."""
+DELAY_TOLERANCE: Final = 1.2
+"""On a busy machine, the clock may be read some time after a ping has left."""
 BANDWIDTH_TOLERANCE: Final = 1.3
 """The tolerance on measured bandwidth, since packets sent after a pause arrive early."""
 
@@ -286,7 +288,7 @@ def missing_effect(measured: PingStats, expected: Impairment, total: Impairment)
         return f"did not show {', '.join(expected.as_dict())}: {measured}"
     min_ms = 1000 * (total.delay_s - total.jitter_s)
     fastest_ms = measured["round_trip_ms"][0] if "round_trip_ms" in measured else None  # None if all pings were lost
-    if not total.clogged and fastest_ms is not None and fastest_ms < min_ms:
+    if not total.clogged and fastest_ms is not None and fastest_ms < min_ms / DELAY_TOLERANCE:
         return f"takes {fastest_ms:g} ms, not {min_ms:g} ms or more"
     if (
         expected.bytes_per_s

@@ -20,8 +20,8 @@ NS = 10**9
 EFFECTS = {"partition": ["cuts-links"], "power": ["stops-process", "loses-unsynced-data"], "disk": ["impairs-disk"]}
 
 
-def checked(kind, faults, election_s=None):
-    """An element is added at 10 s, and is missing at 30 s. Each fault lasts for 3 s."""
+def checked(kind, faults, election_s=None, error=None):
+    """An element is added at 10 s, and is missing at 30 s. Each fault lasts for 3 s, or fails with `error`."""
     events = [
         {"time": at_s * NS + offset, "process": 0, "type": type, "f": f, "key": "s", "value": value, "node": "n1"}
         for at_s, f, value in ((10, "add", 1), (30, "read", []))
@@ -29,10 +29,10 @@ def checked(kind, faults, election_s=None):
     ]
     for number, (name, at_s) in enumerate(faults.items(), start=1):
         common = {"process": "nemesis", "f": name, "fault": f"f{number}", "effects": EFFECTS[name]}
+        steps = [(at_s, "begin", "invoke"), (at_s, "begin", "ok"), (at_s + 3, "end", "invoke"), (at_s + 3, "end", "ok")]
         events += [
-            {"time": time_s * NS + 5, "type": type, "value": {"action": action}, **common}
-            for time_s, action in ((at_s, "begin"), (at_s + 3, "end"))
-            for type in ("invoke", "ok")
+            {"time": time_s * NS + 5, "type": type, "value": {"action": action}, "error": error, **common}
+            for time_s, action, type in ([steps[0], (at_s + 3, "begin", "fail")] if error else steps)
         ]
     events.sort(key=lambda event: event["time"])
     history = decode("".join(json.dumps({"index": at, **each}) + "\n" for at, each in enumerate(events)).encode())
@@ -114,3 +114,17 @@ def test_the_narrowest_pattern_covers_its_failure(failure, after, pattern):
 def test_a_pattern_that_hides_a_failure_without_faults_gets_a_warning_unless_it_says_so():
     assert "'lost after a fault containing x' would not" in no_fault_warning("lost containing x", ["no fault"])
     assert no_fault_warning("lost", ["failover"]) is no_fault_warning("lost after no fault", ["no fault"]) is None
+
+
+@pytest.mark.parametrize(
+    ("at_s", "error", "after"),
+    [
+        (9, "no-effect: too fast", "fault"),
+        (1, "no-effect: x", "no fault"),
+        (31, "no-effect: x", "no fault"),
+        (9, "no-target", "no fault"),
+    ],
+)
+def test_a_fault_whose_effect_was_not_verified_still_came_before_a_loss(at_s, error, after):
+    [anomaly] = checked("lost", {"partition": at_s}, error=error)[0]["anomalies"]
+    assert anomaly["details"]["after"][0] == after

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.coverage.fault_coverage import NO_EFFECT
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import CRASHES, Effect
 from raftstorm.checkers.servers.server_exits import QUOTED_LINES
@@ -27,6 +28,7 @@ from raftstorm.results.analysis.cause.missed_writes import find_miss
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_failures
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
+from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import Cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, whole
@@ -56,7 +58,7 @@ def with_circumstances(verdict: dict[str, Any], evidence: Evidence) -> dict[str,
 
 def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Evidence) -> dict[str, Any]:
     end_ns = whole(anomaly.details.get("time")) or _time_ns(anomaly, evidence) or evidence.end_ns
-    faults = evidence.during(0, end_ns)
+    faults = _faults_during(0, end_ns, evidence)
     elections_ns = [each.begin for group in evidence.groups.values() for each in group.elections]
     in_failover = cause is not None and cause.circumstance in (DEPOSED_LEADER, TWO_LEADERS)
     operations = evidence.operations_at(anomaly.operations)
@@ -68,7 +70,7 @@ def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Eviden
     ):  # the read that proves a loss may come much later
         sent_ns, written_ns = miss.write.span_ns
         near = evidence.during(sent_ns - NEAR_NS, written_ns + NEAR_NS)
-        faults = near if in_failover and near else evidence.during(sent_ns - NEAR_NS, end_ns)
+        faults = near if in_failover and near else _faults_during(sent_ns - NEAR_NS, end_ns, evidence)
         in_failover |= any(fault.overlaps(each - NEAR_NS, each) for fault in near for each in elections_ns)
     else:
         in_failover |= any(fault.from_ns <= each <= end_ns + NEAR_NS for fault in faults[:1] for each in elections_ns)
@@ -83,6 +85,17 @@ def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Eviden
         triggers.AFTER: sorted(after),
         triggers.SUSPECT: next((each for each in cited if each in ids), "".join(ids[-1:])),
     }
+
+
+def _faults_during(begin_ns: int, end_ns: int, evidence: Evidence) -> list[Fault]:
+    """A fault that was undone, because its effect could not be verified, may have had one. It rules out "no fault"."""
+    undone = [
+        fault
+        for fault in evidence.faults
+        if fault.effects and fault.why_not.startswith(NO_EFFECT) and fault.from_ns <= end_ns
+        if fault.events[-1].time >= begin_ns
+    ]
+    return evidence.during(begin_ns, end_ns) or undone
 
 
 def with_expected(verdict: dict[str, Any], patterns: Sequence[str], system: str, evidence: Evidence) -> dict[str, Any]:
