@@ -5,7 +5,7 @@ A run has few workloads, so that each gets enough of the load. planner.py choose
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import cycle, islice
@@ -254,14 +254,17 @@ class RealStrategy:
         earlier = [(run.choices, {each.family for each in run.reach.episodes}) for run in self._outcomes if run.reach]
         earlier += [(run.choices, {each.family for each in run.episodes}) for run in self._running.values()]
         meetings: Counter[str | None] = Counter()
+        met: defaultdict[str | None, set[str]] = defaultdict(set)
         for choices, played in earlier:
             shapes = [shape for shape in choices.get("load-shape", ()) if shape not in USUAL_SHAPES]
             for name in (*choices.get("workload", ()), *(shapes or [None])):
                 meetings[name] += 1 + len(families & played)
+                met[name] |= families & played
         supported = supported_load_shapes(self._space.plan.system)
         if scene.background.is_trickle or scene.background.is_idle:  # their changes of the load would replace these
             supported.remove(BURSTS)
-        extra = min([None, *(shape for shape in supported if shape not in USUAL_SHAPES)], key=meetings.__getitem__)
+        extras = [None, *(shape for shape in supported if shape not in USUAL_SHAPES)]
+        extra = min(extras, key=lambda shape: (len(met[shape]), meetings[shape]))
         shapes = [shape for shape in supported if shape in (*USUAL_SHAPES, extra)]
         return {"workload": self._workloads(meetings, scene), **self._unless_given({"load-shape": shapes})}
 
