@@ -4,6 +4,7 @@ A bug is a symptom and what it needs. A reduction (real_search/reduction.py) est
 
 - The symptoms that a reduced schedule produces are one bug, in every run that has the schedule's circumstance.
 - Two reduced schedules are one bug if they have the same episodes, or each produces the other's symptom about as often.
+- An unclassified violation belongs to a bug that the same workload shows in the same run.
 - All other failures are listed by symptom, and as "possibly the same" as a bug that may account for them.
 
 The list is derived from the search's two journals alone, so the terminal, the pages and a night cannot disagree.
@@ -25,6 +26,8 @@ from raftstorm.results.nightly.journal_entry import ShortSchedule
 
 CARRIED_OVER: Final = -1
 ABOUT_AS_OFTEN: Final = 0.5
+UNCLASSIFIED: Final = "not-linearizable"
+"""A checker gives this kind to the violations that fit none of its others, so it tells no two bugs apart."""
 
 
 class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -151,6 +154,10 @@ def list_bugs(failed: Iterable[Outcome], reductions: Sequence[Reduction] = ()) -
             bug.occurrences.append(occurrence)
         else:
             others.append(occurrence)
+    for occurrence in [*others]:
+        if bug := _classified_as(occurrence, reduced):
+            bug.occurrences.append(occurrence)
+            others.remove(occurrence)
     bugs = [*reduced, *_by_symptom(others, [each for each in reductions if each.schedule is None])]
     bugs.sort(key=lambda bug: (bug.rank, bug.schedule is None))
     seen = [bug for bug in bugs if bug.occurrences]
@@ -196,6 +203,19 @@ def _account_for(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
         if most := max((schedule.share_of(symptom) for _, schedule in triggered), default=0.0):
             return next(bug for bug, schedule in triggered if schedule.share_of(symptom) >= ABOUT_AS_OFTEN * most)
     return None
+
+
+def _classified_as(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
+    """Returns the rarest bug that the same workload shows in the same run, if the anomaly has no kind of its own."""
+
+    def is_companion(other: Occurrence) -> bool:
+        is_related = other.outcome is occurrence.outcome and other.failure.is_related(occurrence.failure)
+        return is_related and other.failure.kind != UNCLASSIFIED
+
+    if occurrence.failure.kind != UNCLASSIFIED:
+        return None
+    companions = [bug for bug in reduced if any(map(is_companion, bug.occurrences))]
+    return min(companions, key=lambda bug: len(bug.outcomes), default=None)
 
 
 def _has_trigger(occurrence: Occurrence, schedule: ShortSchedule) -> bool:

@@ -16,6 +16,8 @@ SYMPTOMS = {
         "site": "dead",
         "cannot_restart": True,
     },
+    "vague": {"checker": "lost-workload: checker", "kind": "not-linearizable"},
+    "sibling": {"checker": "lost-workload: checker", "kind": "sibling"},
     "stuck": {"checker": "recovery", "kind": "stuck-node"},
 }
 
@@ -75,6 +77,15 @@ LOST = reduced("lost", "isolate", "failover", low=0.8)
         (["lost/failover", "lost/packets"], [LOST], "lost:2"),
         (["lost/failover", "lost/none"], [LOST], "lost:1=2? lost:1"),
         (["lost/failover stale/failover"], [LOST], "lost:1 stale:1=1?"),
+        (["lost/failover vague/failover"], [LOST], "lost+not-linearizable:1"),
+        (["lost/failover", "vague/failover"], [LOST], "lost:1 not-linearizable:1"),
+        (["low/failover vague/failover"], [LOST], "lost+low:1 not-linearizable:1=1?"),
+        (["lost/failover sibling/failover"], [LOST], "lost:1 sibling:1=1?"),
+        (
+            ["lost/failover sibling/failover vague/failover", "lost/failover"],
+            [LOST, reduced("sibling", "lag", "failover")],
+            "lost:2 sibling+not-linearizable:1",
+        ),
         (["lost/failover", "lost/none"], [reduced("lost", "", "no fault")], "lost:2"),
         (["lost/failover", "lost/restart"], [LOST, reduced("lost", "kill", "restart")], "lost:1 lost:1=1?"),
         (["lost/failover", "lost/failover"], [LOST, reduced("lost", "pause", "failover")], "lost:2"),
