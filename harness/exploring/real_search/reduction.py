@@ -83,10 +83,15 @@ class Reducer:
             return min(SHARE * progress.budget_s - self._spent_s, progress.time_left_s())
         return (SHARE * progress.now_s() - self._spent_s) / (1 - SHARE)
 
-    def reduce(self, occurrence: Occurrence, overhead_s: float) -> None:
-        """Half of the allowance is kept for the failures that are still to come, if it is enough for that."""
+    def reduce(self, occurrence: Occurrence, outcomes: Sequence[Outcome], overhead_s: float) -> None:
+        """The bugs that are waiting share the allowance, so that one that does not recur cannot use it up.
+
+        Half of it is kept for the failures that are still to come, if it is enough for that."""
         progress, began_s, left_s = self.progress, self.progress.now_s(), self._left_s()
-        seconds = min(left_s, MAX_S, max(left_s / 2, USUAL_ROUNDS * (TRIAL_S + overhead_s)))
+        round_s = TRIAL_S + overhead_s
+        waiting = sum(not bug.reductions for bug in list_bugs(outcomes, self.reductions))
+        fair_s = max(left_s / max(waiting, 1), MIN_ROUNDS * round_s)
+        seconds = min(left_s, MAX_S, fair_s, max(left_s / 2, USUAL_ROUNDS * round_s))
         progress.echo(
             f"reducing {occurrence.group.title} of run {occurrence.outcome.number}, for up to {seconds:.0f} s"
         )

@@ -138,7 +138,7 @@ class RealStrategy:
             if should_stop() or self._reducer is None:
                 return
             if due := self._due():
-                self._reducer.reduce(due, self._overhead_s())
+                self._reducer.reduce(due, self._outcomes, self._overhead_s())
             elif not is_waiting:
                 return
 

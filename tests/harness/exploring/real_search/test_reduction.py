@@ -197,3 +197,13 @@ def test_the_episode_of_a_reduced_schedule_is_avoided_even_after_a_single_failur
     [avoided] = avoided_by([], search.reductions, search.space)
     assert avoided.startswith("power when a node is about to sync vote")
     assert "power failure" in reduction.schedule.circumstances
+
+
+def test_failures_that_do_not_recur_leave_time_for_the_other_bugs(tmp_path):
+    def fluke(workload):
+        once = iter([True])
+        return Planted((data(workload, "lost"),), lambda _: next(once, False), ("failover", "fault"))
+
+    panic = Planted((crash("panic"),), isolates_leader, ("failover", "fault"))
+    entries = Search(tmp_path / "search", [fluke("set"), fluke("queue"), panic], minutes=10).entries
+    assert [bool(entry.bug.schedule) for entry in entries] == [False, False, True]
