@@ -68,7 +68,7 @@ USUAL_OPTIONS: Final = (
 @click.option(
     "--keep-going",
     is_flag=True,
-    help="Continue after a failure. On real nodes, reduce each bug to a schedule, and look elsewhere.",
+    help="Continue after a failure. On real nodes, reduce each bug to a schedule, and then avoid it.",
 )
 @click.option("--name", help="Name of the search.  [default: the time and the seed]")
 @click.option("--results", metavar="DIR", help=f"The directory in which searches are stored.  [default: {ROOT}]")

@@ -170,7 +170,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         CHECKS, "Fail the run if an outage lasts longer.", name="max-outage", metavar=DURATION, limits=seconds(),
     )] = None
     longest_recovery: Annotated[float | None, Option(
-        CHECKS, "Fail the run if service resumes later after the end of a fault.",
+        CHECKS, "Fail the run if service takes longer to resume after a fault ends.",
         name="max-recovery", metavar=DURATION, limits=seconds(),
     )] = None
     judge_time_limit: Annotated[float, Option(
