@@ -258,3 +258,9 @@ def test_an_upgrade_visits_every_node_at_the_start_of_each_run():
     kinds = [episode.faults[0].kind for episode in after(space).episodes]
     assert [position for position, kind in enumerate(kinds) if kind == "upgrade"] == [0, 2, 4]
     assert "upgrade" not in space.actions
+
+
+def test_local_processes_are_not_preferred_on_a_machine_where_they_do_not_work(monkeypatch):
+    local = SimpleNamespace(unavailable=dict, diagnose=lambda: [SimpleNamespace(ok=False)])
+    monkeypatch.setattr(real_space, "load_backend", lambda _: local)
+    assert not real_space._prefers_local(normalize({"system": "etcd", "server": sys.executable}))

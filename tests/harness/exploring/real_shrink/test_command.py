@@ -18,14 +18,17 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.replay.recorded_timing import roles_in
 from raftstorm.harness.exploring.real_shrink import search
+from raftstorm.harness.exploring.real_shrink.candidate import Schedule
 from raftstorm.harness.exploring.real_shrink.recording import _with_tiers, is_same_failure
+from raftstorm.harness.exploring.real_shrink.trials import RealTrials
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.run.checking.recorded_system import record_system
 from raftstorm.harness.run.checking.stored_run import check_run
+from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.provenance import describe_run
-from raftstorm.harness.schedules import ScriptedFault, write_script
+from raftstorm.harness.schedules import Script, ScriptedFault, write_script
 from raftstorm.results.analysis.failure_signature import Failure
-from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.store import RunFolder, create
 from tests.command import RUN_NAME, command
 from tests.harness.exploring.real_shrink import forgetful
 
@@ -164,6 +167,13 @@ def test_nothing_is_stored_unless_the_failure_recurs(cluster, capsys, monkeypatc
     assert command(*SHRINK) == 3
     assert capsys.readouterr().err.endswith("raftstorm: The engine is gone.\n")
     assert stored() == ["it"]
+
+
+def test_the_saved_schedule_is_removed_once_no_fault_is_needed():
+    result = create(RUNS, "small")
+    result.save_schedule("# of a larger candidate")
+    RealTrials({}, None, result, None).save_schedule(Experiment(), Schedule(Script(), 1, False), "title")
+    assert not (result.path / "schedule.toml").exists()
 
 
 def test_refusals(cluster, capsys, monkeypatch):

@@ -1,12 +1,14 @@
 """The final search for messages, in virtual time: whom it asks, and when it stops."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from raftstorm.checkers.events import NOT_LEADER, Event, EventType
 from raftstorm.checkers.history import decode
 from raftstorm.harness.plugins.client import Invocation
+from raftstorm.harness.plugins.generator import PENDING
 from raftstorm.harness.plugins.system import Definite, Indefinite, Response, Traits
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.driver.interpreter import Interpreter
@@ -159,3 +161,7 @@ def test_the_responses_of_other_processes_are_ignored():
     dequeues = UntilEmpty((), {0: Invocation(f="dequeue", key="queue0")})
     other = Event(index=0, time=0, process=1, type=EventType.OK, f="dequeue", value=1)
     assert dequeues.update(None, other) == dequeues
+
+
+def test_a_dequeue_waits_for_a_free_process():
+    assert UntilEmpty((Invocation(f="dequeue", key="queue0"),)).next(SimpleNamespace(free=())) is PENDING
