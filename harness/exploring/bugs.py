@@ -230,9 +230,10 @@ def _has_trigger(occurrence: Occurrence, schedule: ShortSchedule) -> bool:
 
 
 def _by_symptom(occurrences: Sequence[Occurrence], attempts: Sequence[Reduction]) -> Iterator[Bug]:
-    """What has happened without any fault is not listed with what has happened after one."""
-    for is_fault_free in (True, False):
-        alike = [each for each in occurrences if (triggers.NO_FAULT in each.after) is is_fault_free]
+    """What has happened without any fault is not listed with what has happened after one, except in the same run."""
+    fault_free = [each for each in occurrences if triggers.NO_FAULT in each.after]
+    after_faults = [each for each in occurrences if not any(triggers.NO_FAULT in after for after in each.finding.after)]
+    for alike in (fault_free, after_faults):
         for group in merge_groups(each.group for each in alike):
             own = [each for each in alike if group.matches(each.group)]
             own.sort(key=lambda each: each.failure != group.primary)

@@ -1,5 +1,6 @@
 """Which failures of a search are one bug, in which order bugs are listed, and which is reduced next."""
 
+import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
@@ -131,3 +132,9 @@ def failed_attempt(name, source):
 def test_the_worst_failure_without_a_schedule_is_reduced_first(outcomes, reductions, chosen):
     found = next_to_reduce(list_bugs(runs(*outcomes), reductions), reductions, 2)
     assert (found and (found.finding.text, found.outcome.number)) == chosen
+
+
+def test_a_symptom_that_a_run_shows_with_and_without_a_fault_is_one_bug_that_needs_none():
+    both = msgspec.structs.replace(finding("lost"), after=(("fault", "kill"), ("no fault",)))
+    [bug] = list_bugs([Outcome(seed=1, verdict=Verdict.INVALID, findings=(both,))])
+    assert bug.circumstance == "no fault"
