@@ -15,7 +15,7 @@ from raftstorm.harness.plugins.node.capabilities import Evidence, Link, Packets
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.firewall import Chains, queue_rules
 from raftstorm.harness.shell.nfqueue_rules import Queueing
-from raftstorm.harness.shell.packet_faults import ShellPackets
+from raftstorm.harness.shell.packet_faults import ShellPackets, missing_effect
 from raftstorm.harness.world.sync import gather
 from tests.harness.shell.fake_nodes import Site
 
@@ -320,3 +320,9 @@ def test_evidence_counts_the_traffic_that_is_not_probes(capability: str) -> None
         assert verified(await faults.heal("f1"))["affected"] == {"n1->n2": 0, "n2->n1": 0, "n3->n2": 12}
 
     site.world.run(work())
+
+
+@pytest.mark.parametrize(("fastest_ms", "is_shown"), [(48.8, True), (25, False)])
+def test_a_ping_that_was_timed_slightly_too_fast_shows_the_delay(fastest_ms, is_shown) -> None:
+    delay = Impairment(delay_s=0.05)
+    assert (missing_effect({"shown": True, "round_trip_ms": [fastest_ms]}, delay, delay) is None) is is_shown
