@@ -16,7 +16,7 @@ import msgspec
 
 from raftstorm.checkers.events import Event
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.plugins.generator.base import PENDING, Context, Generator, Step
+from raftstorm.harness.plugins.generator.base import NS, PENDING, Context, Generator, Step
 from raftstorm.harness.plugins.generator.from_values import fill
 from raftstorm.harness.plugins.system import Response
 from raftstorm.workloads.client import registers
@@ -24,6 +24,8 @@ from raftstorm.workloads.register_generator import key_name, writer_threads
 
 LIVE_KEYS: Final = 20
 """How many keys have a value. It bounds the servers' state, and a node that is away for a moment has most of them."""
+LIFETIME_NS: Final = 3 * NS
+"""A key is deleted at this age at the latest, so that even a short run of a slow system has deletes."""
 UPDATE_SHARE: Final = 0.5
 REWRITE_SHARE: Final = 0.2
 """The share of writes that go to a deleted key."""
@@ -33,13 +35,13 @@ LARGE: Final = 1024
 
 
 class ColdRegisters(msgspec.Struct, frozen=True):
-    """`live` holds the numbers of the keys that were last written, oldest first, and `used` counts all keys."""
+    """`live` holds the number and the time of each key that has a value, oldest first. `used` counts all keys."""
 
     prefix: str
     mode: str
     deletes: bool
     max_value_bytes: int
-    live: tuple[int, ...] = ()
+    live: tuple[tuple[int, int], ...] = ()
     used: int = 0
     writes: int = 0
 
@@ -50,11 +52,12 @@ class ColdRegisters(msgspec.Struct, frozen=True):
         if not writers.free or (self.used and context.rng.fraction() >= UPDATE_SHARE):
             key = key_name(self.prefix, context.rng.below(self.used or 1))
             return fill(Invocation(f="read", key=key, read=self.mode), context), self
-        if self.deletes and len(self.live) >= LIVE_KEYS:
-            delete = Invocation(f="write", key=key_name(self.prefix, self.live[0]))
+        oldest, written_ns = self.live[0] if self.live else (0, context.time)
+        if self.deletes and (len(self.live) >= LIVE_KEYS or context.time - written_ns >= LIFETIME_NS):
+            delete = Invocation(f="write", key=key_name(self.prefix, oldest))
             return fill(delete, writers), msgspec.structs.replace(self, live=self.live[1:])
-        number = self._key_to_write(context)
-        live = (*(other for other in self.live if other != number), number)
+        number = oldest if len(self.live) >= LIVE_KEYS else self._key_to_write(context)
+        live = (*(other for other in self.live if other[0] != number), (number, context.time))
         after = msgspec.structs.replace(self, live=live, used=max(self.used, number + 1), writes=self.writes + 1)
         return fill(
             Invocation(f="write", key=key_name(self.prefix, number), value=self._value(context)), writers
@@ -64,8 +67,6 @@ class ColdRegisters(msgspec.Struct, frozen=True):
         return self
 
     def _key_to_write(self, context: Context) -> int:
-        if len(self.live) >= LIVE_KEYS:
-            return self.live[0]
         if self.used > LIVE_KEYS and context.rng.fraction() < REWRITE_SHARE:
             return context.rng.below(self.used)
         return self.used

@@ -91,3 +91,10 @@ class WithoutReads:
 def without_reads(history: History) -> History:
     """Returns the history without its reads. Event indexes do not change."""
     return replace(history, events=[event for event in history.events if event.f != "read"])
+
+
+def final_readers(nodes: Sequence[str], mode: str) -> int:
+    """Returns through how many nodes the newest keys are finally read, or 0 if every process must read them.
+
+    Under a weak guarantee, what a process may read depends on what it has done before."""
+    return len(nodes) if is_strong(mode) else 0

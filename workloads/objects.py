@@ -21,7 +21,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.workloads.client import Call, client_factory
-from raftstorm.workloads.guarantees import EVENTUAL, LINEARIZABLE, apply_read_override, is_strong
+from raftstorm.workloads.guarantees import EVENTUAL, LINEARIZABLE, apply_read_override, final_readers, is_strong
 from raftstorm.workloads.register_generator import PROCESSES_PER_KEY, is_key, key_name
 
 CheckerFactory = Callable[[WorkloadOptions], Sequence[Checker]]
@@ -115,9 +115,10 @@ def final_mode(options: WorkloadOptions) -> str:
 
 
 def read_by_all(options: WorkloadOptions, keys: Sequence[str]) -> Source:
-    """Reads every key once to detect late losses, then lets every process read the most recent keys."""
-    reads = [Invocation(f="read", key=key, read=final_mode(options)) for key in keys]
-    return [*reads, gen.each_process(reads[-2 * options.keys :])]
+    """Reads every key once to detect late losses, and then the most recent keys on every node."""
+    mode = final_mode(options)
+    reads = [Invocation(f="read", key=key, read=mode) for key in keys]
+    return [*reads, gen.each_node(reads[-2 * options.keys :], final_readers(options.nodes, mode))]
 
 
 MIN_SUCCESSES: Final = 10

@@ -23,7 +23,7 @@ from raftstorm.harness.plugins.system import Registers, System
 from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.workloads import cold_registers
 from raftstorm.workloads.client import client_factory
-from raftstorm.workloads.guarantees import LINEARIZABLE, checkers_for_mode, is_strong
+from raftstorm.workloads.guarantees import LINEARIZABLE, checkers_for_mode, final_readers, is_strong
 from raftstorm.workloads.register_generator import Shares, final_reads, is_key, registers
 
 PREFIX: Final = "r"
@@ -68,8 +68,14 @@ class RegisterWorkload:
         return gen.mix([busy, cold], weights=[1 - COLD_SHARE, COLD_SHARE])
 
     def final_generator(self, options: WorkloadOptions, processes: int, keys: Sequence[str]) -> Generator | None:
-        """Generates the final reads, in which each process reads the newest keys through its own node."""
-        return final_reads(self.prefix, _mode(options), keys, in_use=options.keys)
+        """Reads the newest keys on every node. A deleted value may have come back on just one."""
+        mode = _mode(options)
+        nodes = final_readers(options.nodes, mode)
+        busy = final_reads(self.prefix, mode, keys, in_use=options.keys, nodes=nodes)
+        if not any(is_key(self._cold_prefix, key) for key in keys):
+            return busy
+        cold = final_reads(self._cold_prefix, mode, keys, in_use=cold_registers.LIVE_KEYS, nodes=nodes)
+        return gen.lift([busy, cold])
 
     def owns(self, operation: Operation) -> bool:
         return is_key(self.prefix, operation.key) or is_key(self._cold_prefix, operation.key)

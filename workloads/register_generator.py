@@ -120,8 +120,10 @@ def is_key(prefix: str, key: str | None) -> bool:
     return key is not None and re.fullmatch(f"{re.escape(prefix)}[0-9]+", key) is not None
 
 
-def final_reads(prefix: str, mode: str, keys: Sequence[str], *, in_use: int) -> Generator:
-    """Generates final reads, by every process, of the keys in use and an equal number of preceding keys."""
+def final_reads(prefix: str, mode: str, keys: Sequence[str], *, in_use: int, nodes: int = 0) -> Generator:
+    """Generates final reads of the keys in use and an equal number of preceding keys.
+
+    They go through each of this many `nodes`, or else every process makes them."""
     own = [key for key in keys if is_key(prefix, key)]
     reads = [Invocation(f="read", key=key, read=mode) for key in own[-2 * in_use :]]
-    return gen.each_process(reads)
+    return gen.each_node(reads, nodes)

@@ -6,7 +6,7 @@ from raftstorm.harness.plugins.generator.choice import any_of, flip_flop, mix
 from raftstorm.harness.plugins.generator.from_values import Source, fill, lift, numbered, once
 from raftstorm.harness.plugins.generator.independent_keys import independent
 from raftstorm.harness.plugins.generator.scripted import play
-from raftstorm.harness.plugins.generator.thread_routing import clients, each_process, nemesis, reserve
+from raftstorm.harness.plugins.generator.thread_routing import clients, each_node, each_process, nemesis, reserve
 from raftstorm.harness.plugins.generator.timing import delay, load, phases, rate, stagger, synchronize, then, time_limit
 
 __all__ = [
@@ -21,6 +21,7 @@ __all__ = [
     "clients",
     "cycle",
     "delay",
+    "each_node",
     "each_process",
     "fill",
     "flip_flop",

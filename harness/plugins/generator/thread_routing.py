@@ -44,6 +44,11 @@ def each_process(source: Source) -> Generator:
     return EachProcess(lift(source), {})
 
 
+def each_node(source: Source, nodes: int) -> Generator:
+    """Gives the processes of each of this many nodes one copy of the source to share. With 0, each has its own."""
+    return EachProcess(lift(source), {}, nodes)
+
+
 class OnRole(msgspec.Struct, frozen=True):
     is_nemesis: bool
     generator: Generator
@@ -118,10 +123,11 @@ def _owner(masks: tuple[int, ...], thread: int) -> int:
 class EachProcess(msgspec.Struct, frozen=True):
     """A generator that gives each process its own copy of a source.
 
-    `started` holds the remaining copy of each process that has started."""
+    `started` holds the remaining copy of each process that has started, or with `nodes`, of each node."""
 
     fresh: Generator
     started: Mapping[int | str, Generator]
+    nodes: int = 0
 
     def next(self, context: Context) -> Step:
         start = context.rng.below(len(context.processes))
@@ -131,17 +137,20 @@ class EachProcess(msgspec.Struct, frozen=True):
 
     def update(self, context: Context, event: Event) -> Generator:
         narrow = context.narrow(1 << context.thread_of(event.process))
-        before = self.started.get(event.process, self.fresh)
+        before = self.started.get(self._holder(event.process), self.fresh)
         after = before.update(narrow, event)
         return self if after is before else self._with(event.process, after)
 
     def _next_from(self, context: Context, thread: int) -> Step:
         process = context.processes[thread]
-        step = self.started.get(process, self.fresh).next(context.narrow(1 << thread))
+        step = self.started.get(self._holder(process), self.fresh).next(context.narrow(1 << thread))
         return (step[0], self._with(process, step[1])) if isinstance(step, tuple) else step
 
     def _with(self, process: int | str, generator: Generator) -> EachProcess:
-        return EachProcess(self.fresh, {**self.started, process: generator})
+        return EachProcess(self.fresh, {**self.started, self._holder(process): generator}, self.nodes)
+
+    def _holder(self, process: int | str) -> int | str:
+        return process % self.nodes if self.nodes and isinstance(process, int) else process
 
 
 def _rotated_threads(mask: int, start: int) -> list[int]:

@@ -13,7 +13,8 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator import Context, Rng
 from raftstorm.harness.plugins.system import Response
-from raftstorm.workloads import cold_registers
+from raftstorm.harness.plugins.workload import WorkloadOptions
+from raftstorm.workloads import cold_registers, register
 
 OPTIONS = {"cluster": "sim", "nodes": 3, "workload": "register", "seed": 1, "time_limit": 6, "rate": 100}
 
@@ -100,3 +101,22 @@ def test_a_client_that_waits_through_a_pause_does_not_make_it_an_outage():
     operations = History(events).operations
     assert longest_gap(operations).length == 29 * 10**8
     assert longest_gap(operations, [Gap(3 * 10**8, 30 * 10**8)]).length == 2 * 10**8
+
+
+def test_a_slow_system_gets_deletes_long_before_it_has_all_its_keys():
+    generator, writes = cold_registers.ColdRegisters("rc", "linearizable", True, 0), []
+    for number in range(16):
+        invocation, generator = generator.next(Context(number * 500_000_000, 3, 3, (0, 1), 2, Rng(1, number)))
+        writes += [(invocation.key, invocation.value)] * (invocation.f == "write")
+    assert ("rc0", None) in writes
+    assert writes[1][1] is not None
+
+
+@pytest.mark.parametrize(("mode", "readers"), [("linearizable", 3), ("sequential", 6)])
+def test_the_newest_keys_are_finally_read_once_on_each_node_or_under_a_weak_guarantee_by_each_process(mode, readers):
+    options = WorkloadOptions(keys=1, nodes=("n1", "n2", "n3"), read_mode=mode)
+    generator, reads = register.WORKLOAD.final_generator(options, 6, ["r0", "rc0", "r1", "rc1", "r2"]), []
+    while step := generator.next(Context(0, 63, 63, tuple(range(6)), 6, Rng(1, len(reads)))):
+        reads.append((step[0].key, step[0].process % readers))
+        generator = step[1]
+    assert sorted(reads) == [(key, reader) for key in ("r1", "r2", "rc0", "rc1") for reader in range(readers)]
