@@ -242,7 +242,11 @@ def _classify(
     baseline = [run for run in past if run.cell in cells]
     tested = version_keys(baseline) - {None}
     changed = [run for run in failing if version_key(run.tested) not in tested | {None}]
-    if first := next((run for run in past if run.shows(group)), None):
+    first = next((run for run in past if run.shows(group)), None)
+    before = _circumstances(group, past)
+    # The same symptom without any fault is another bug.
+    is_new_without_fault = before and NO_FAULT not in before and NO_FAULT in _circumstances(group, failing)
+    if first is not None and not is_new_without_fault:
         if (episode := latest_episode(group, nights)) is None:  # it occurred in cells that no longer run
             return Status.KNOWN, first
         returned = episode.returns_in(failing)

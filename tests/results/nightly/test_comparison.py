@@ -12,7 +12,7 @@ import pytest
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.nightly.comparison import Comparison, compare_results
 from raftstorm.results.nightly.fix_detection import clean_runs_needed
-from raftstorm.results.nightly.reader import PAIRS, read_result, read_results
+from raftstorm.results.nightly.reader import JOURNAL, PAIRS, NightlyResult, read_result, read_results
 from raftstorm.results.nightly.regressions import is_slower, suspected_regressions
 from tests.results.nightly.fake_results import (
     LOST,
@@ -144,3 +144,25 @@ def test_a_crash_is_not_also_a_regression(tmp_path: Path, failure: Failure, is_s
     before = write_nightly(tmp_path, 1, cells=["deep"], runs=6)
     after = write_nightly(tmp_path, 2, {failure: 1}, sources=2, slow=10, cells=["deep"], runs=6)
     assert bool(suspected_regressions(read_result(after), [read_result(before)])) is is_suspected
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "status"),
+    [
+        ("failover", "no fault", "NEW"),
+        ("failover", "restart", "KNOWN"),
+        ("no fault", "no fault", "KNOWN"),
+        ("", "no fault", "KNOWN"),
+    ],
+)
+def test_a_known_symptom_is_new_once_it_occurs_without_any_fault(
+    tmp_path: Path, before: str, now: str, status: str
+) -> None:
+    def night(day: int, circumstance: str) -> NightlyResult:
+        folder = write_nightly(tmp_path, day, {LOST: 1.0}, sources=day, runs=2)
+        circumstances = ((LOST, circumstance),) if circumstance else ()
+        runs = [msgspec.structs.replace(run, circumstances=circumstances) for run in read_result(folder).runs]
+        (folder / JOURNAL).write_bytes(b"".join(map(encode_entry, runs)))
+        return read_result(folder)
+
+    assert labels(compare_results(night(2, now), [night(1, before)], ())) == [f"{status} lost-write"]
