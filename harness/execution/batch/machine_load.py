@@ -46,10 +46,10 @@ class CpuMeter:
         return CpuUse(available_cpus(), (busy_s - self._busy_s) / (time.monotonic() - self._started_s), load)
 
 
-def affordable_jobs(use: CpuUse, running: int, cap: int | None = None, *, searching: bool = False) -> int:
+def affordable_jobs(use: CpuUse, running: float, cap: int | None = None, *, searching: bool = False) -> int:
     """Returns how many runs a machine should execute at once, given its `use` while it executed `running` of them.
 
-    The number is at least one, and at most doubles, because the next runs may be heavier."""
+    That may be an average. The result is at least one, and at most doubles, because the next runs may be heavier."""
     cpus_per_run = max(use.busy / running, MIN_CPUS_PER_RUN)
     if searching:  # the load average also counts the servers that wait for a slow disk
         spare_cpus = SEARCH_UTILIZATION * use.available - use.busy
@@ -57,7 +57,7 @@ def affordable_jobs(use: CpuUse, running: int, cap: int | None = None, *, search
             spare_cpus += (1 - SUFFICIENT_SHARE) * cpus_per_run
     else:
         spare_cpus = MAX_UTILIZATION * use.available - max(use.busy, use.load)
-    jobs = min(running + floor(spare_cpus / cpus_per_run), 2 * running)
+    jobs = floor(min(running + spare_cpus / cpus_per_run, 2 * running))
     return max(1, min(jobs, cap or jobs))
 
 

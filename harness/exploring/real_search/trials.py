@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from statistics import fmean
 from typing import Any, Final
 
 import msgspec
@@ -58,6 +59,8 @@ class RealTrials:
         self.capacity = executor.capacity
         self._running: dict[int, RealTrial] = {}
         self._phases: dict[int, str] = {}
+        self._company: dict[int, list[int]] = {}
+        """For each run, samples of how many were going. Its CPU measurement covers them all."""
         self._finished: list[Outcome] = []
         self._notices: set[str] = set()
         self._expected: set[tuple[str, str]] = set()
@@ -75,11 +78,14 @@ class RealTrials:
         def follow() -> None:
             self._read_mailbox()
             self._keep_to_the_time()
+            for number in self._running:
+                self._company.setdefault(number, []).append(len(self._running))
             tick()
 
         self._runner.concurrency = 1
         for trial, result in self._runner.run(map(self._prepare, trials), follow):
             del self._running[trial.number]
+            running = fmean(self._company.pop(trial.number, [1]))
             if result.outcome is None and trial.path is None and not self._progress.interrupted():
                 self._progress.echo(f"run {trial.number}: stopped at the time limit, so it does not count")
             self._forget_phase(trial.number)
@@ -87,7 +93,7 @@ class RealTrials:
             if result.cpu is not None and self._fixed_jobs is None:
                 machines = self._executor.machines
                 cap = self._store.settings.max_jobs
-                self.jobs = machines * affordable_jobs(result.cpu, self.jobs // machines, cap, searching=True)
+                self.jobs = machines * affordable_jobs(result.cpu, max(1, running / machines), cap, searching=True)
             if result.cpu is not None:
                 self._failed_starts, self.tested = 0, result.tested
             if result.outcome is not None:

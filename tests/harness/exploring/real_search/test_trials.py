@@ -199,3 +199,11 @@ def test_a_workers_error_reaches_the_search_in_a_form_that_it_can_rebuild(monkey
     with pytest.raises(raised) as caught:
         worker.execute_trial(trial(0))
     assert (caught.type, groups) == (raised, [(0, 0)])
+
+
+def test_a_measurement_is_divided_among_the_runs_that_were_going_at_the_time(tmp_path, monkeypatch):
+    running = []
+    monkeypatch.setattr(real_trials, "affordable_jobs", lambda _, count, *__, **___: running.append(count) or 3)
+    workers = Workers(tmp_path, lambda each: TrialResult(each.outcome(verdict=Verdict.VALID), cpu=object()), None)
+    workers.run(*map(trial, range(4)))
+    assert running == [1, 3, 2.5, 2]
