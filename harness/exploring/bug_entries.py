@@ -62,7 +62,7 @@ class BugEntry(NamedTuple):
         if schedule := self.bug.schedule:
             parts.insert(0, f"the schedule {Rate(schedule.failed, schedule.runs)}")
         elif trials := sum(each.trials for each in self.bug.reductions):
-            parts.append(f"did not recur in {plural(trials, 'trial')}")
+            parts.append(f"{plural(trials, 'trial')} found no schedule for it")
         if self.other_titles:
             parts.append(f"also as {', '.join(self.other_titles)}")
         if self.possibly_same_as:

@@ -12,7 +12,7 @@ The list is derived from the search's two journals alone, so the terminal, the p
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -28,6 +28,10 @@ CARRIED_OVER: Final = -1
 ABOUT_AS_OFTEN: Final = 0.5
 UNCLASSIFIED: Final = "not-linearizable"
 """A checker gives this kind to the violations that fit none of its others, so it tells no two bugs apart."""
+DELETED_VALUE: Final = "deleted-value"
+"""A search adds this symptom if a deleted value returns. A checker's name for that depends on who has read it."""
+_ABSENCES: Final = ("partition", "pause")
+"""A schedule with just one of these needs a node to be away, which many other faults bring about too."""
 
 
 class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -55,6 +59,17 @@ class Occurrence(NamedTuple):
     @property
     def failure(self) -> Failure:
         return self.group.primary
+
+    @property
+    def specific(self) -> Failure | None:
+        """A symptom that identifies a bug better than the failure's name does."""
+        return next((each for each in self.group.symptoms if each.kind == DELETED_VALUE), None)
+
+    @property
+    def suspect(self) -> Mapping[str, int]:
+        """The labels of the episode that is most likely to have caused it (real_search/avoidance.py)."""
+        episodes, position = self.outcome.reach.episodes if self.outcome.reach else (), self.finding.episode
+        return episodes[position].labels if position is not None and position < len(episodes) else {}
 
 
 def occurrences_in(outcomes: Iterable[Outcome], *, expected: bool = False) -> Iterator[Occurrence]:
@@ -140,6 +155,9 @@ class Bug:
             patterns.append(narrowest_pattern(symptom, "" if needs_no_fault else self._narrowest(own)))
         return [*dict.fromkeys(patterns)]
 
+    def was_reduced_for(self, symptom: Failure) -> bool:
+        return any(schedule.target.has_name_of(symptom) for schedule in self.schedules)
+
     def share_of(self, symptom: Failure) -> float:
         """Returns in what share of their runs the bug's schedules have produced a symptom."""
         return max((schedule.share_of(symptom) for schedule in self.schedules), default=0.0)
@@ -183,11 +201,13 @@ def _reduced_bugs(reductions: Iterable[Reduction]) -> list[Bug]:
 
 
 def _are_same(one: ShortSchedule, other: ShortSchedule) -> bool:
-    def produces(schedule: ShortSchedule, target: ShortSchedule) -> bool:
-        return 0 < schedule.share_of(target.failure) >= ABOUT_AS_OFTEN * target.share_of(target.failure)
+    def produces(schedule: ShortSchedule, another: ShortSchedule) -> bool:
+        return 0 < schedule.share_of(another.target) >= ABOUT_AS_OFTEN * another.share_of(another.target)
 
-    if one.failure.has_name_of(other.failure):
-        return one.circumstance == other.circumstance
+    if one.target.has_name_of(other.target):
+        circumstances = {one.circumstance, other.circumstance}
+        is_absence = triggers.NO_FAULT not in circumstances and not circumstances.isdisjoint(_ABSENCES)
+        return len(circumstances) == 1 or is_absence
     return {*one.episodes} == {*other.episodes} or (produces(one, other) and produces(other, one))
 
 
@@ -195,6 +215,9 @@ def _account_for(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
     """Returns the bug whose schedule produces a symptom, if the run had its circumstance.
 
     The first one counts unless another produces it far more often, since a later schedule may contain its trigger."""
+    specific = occurrence.specific if triggers.FAULT in occurrence.after else None
+    if own := [bug for bug in reduced if specific and bug.was_reduced_for(specific)]:
+        return own[0]
     triggered = [(bug, each) for bug in reduced for each in bug.schedules if _has_trigger(occurrence, each)]
     for bug, schedule in triggered:
         if schedule.failure.has_name_of(occurrence.failure):
@@ -221,6 +244,8 @@ def _classified_as(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None
 def _has_trigger(occurrence: Occurrence, schedule: ShortSchedule) -> bool:
     after = {*occurrence.after}
     if schedule.circumstance in (triggers.NO_FAULT, *after):
+        return True
+    if triggers.FAULT in after and schedule.circumstance in _ABSENCES:
         return True
     if schedule.circumstance != triggers.FAILOVER or triggers.FAULT not in after:
         return False
@@ -267,14 +292,25 @@ def next_to_reduce(bugs: Sequence[Bug], reductions: Sequence[Reduction], max_att
         for occurrence in bug.occurrences:
             attempts = [each for each in reductions if each.failure.has_name_of(occurrence.failure)]
             is_due = not any(_is_source(each, occurrence) for each in attempts)
-            if bug.schedule is not None:
+            is_explained = bug.schedule is not None
+            if is_explained and occurrence.specific:  # a schedule for another symptom may have met it by the way
+                is_explained = bug.was_reduced_for(occurrence.specific)
+                is_due &= not is_explained
+            elif is_explained:
                 is_due = not attempts and _may_be_another_bug(occurrence.failure, bug)
             failed_attempts = sum(each.schedule is None for each in attempts)
             if is_due and failed_attempts < max_attempts:
+                harm = triggers.harm_of(occurrence.failure)
+                key = (is_explained, failed_attempts, harm, _awkwardness(occurrence), -len(bug.outcomes), position)
                 # The fewer kinds of fault came before it, the fewer episodes are suspect.
-                key = (bug.schedule is not None, failed_attempts, bug.rank, -len(bug.outcomes), position)
                 candidates.append(((*key, len(occurrence.after)), occurrence))
     return min(candidates, key=lambda candidate: candidate[0])[1] if candidates else None
+
+
+def _awkwardness(occurrence: Occurrence) -> int:
+    """Trials keep the background of their run, and make more requests in a plain one. A kept trial has no record."""
+    reach = occurrence.outcome.reach
+    return 1 if reach is None else 2 * bool(reach.background)
 
 
 def _may_be_another_bug(symptom: Failure, bug: Bug) -> bool:

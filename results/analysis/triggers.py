@@ -19,6 +19,8 @@ from raftstorm.results.storage.untrusted_values import listing, plain
 AFTER: Final = "after"
 SUSPECT: Final = "suspect"
 """An anomaly's details have its circumstances and the id of its likeliest fault under these keys."""
+MISSED_DELETE: Final = "missed_delete"
+"""They have this key if a read returned a value that had been deleted."""
 
 NO_FAULT: Final = "no fault"
 FAULT: Final = "fault"

@@ -80,6 +80,12 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     labels: dict[str, int] = {}
     """If the failure spoils a run, the labels by which a search can avoid it."""
     needs_strict_power: bool = False
+    specific: Failure | None = None
+    """The symptom for which it was reduced, if that says more than `failure`."""
+
+    @property
+    def target(self) -> Failure:
+        return self.specific or self.failure
 
     @property
     def group(self) -> FailureGroup:
@@ -92,7 +98,8 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     def of_system(self, system: str) -> ShortSchedule:
         """The signatures of a night have the name of the system, and those of a search have none."""
         symptoms = tuple((replace(symptom, system=system), share) for symptom, share in self.symptoms)
-        return replace(self, failure=replace(self.failure, system=system, trigger=""), symptoms=symptoms)
+        failure, specific = replace(self.failure, system=system, trigger=""), self.specific
+        return replace(self, failure=failure, symptoms=symptoms, specific=specific and replace(specific, system=system))
 
     def share_of(self, symptom: Failure) -> float:
         return max((share for own, share in self.symptoms if own.has_name_of(symptom)), default=0.0)

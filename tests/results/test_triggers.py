@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import decode
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.expected import with_circumstances, with_expected
@@ -128,3 +129,58 @@ def test_a_pattern_that_hides_a_failure_without_faults_gets_a_warning_unless_it_
 def test_a_fault_whose_effect_was_not_verified_still_came_before_a_loss(at_s, error, after):
     [anomaly] = checked("lost", {"partition": at_s}, error=error)[0]["anomalies"]
     assert anomaly["details"]["after"][0] == after
+
+
+def details_of(operations, faults):
+    """Operations are (seconds, node, f, value), and faults are (seconds, until, effect, targets)."""
+    events = [
+        {
+            "time": round(at_s * NS) + offset,
+            "process": at,
+            "type": type,
+            "f": f,
+            "key": "r",
+            "value": value,
+            "node": node,
+        }
+        for at, (at_s, node, f, value) in enumerate(operations)
+        for offset, type in enumerate(("invoke", "ok"))
+    ]
+    for number, (at_s, until_s, effect, targets) in enumerate(faults, start=1):
+        common = {"process": "nemesis", "f": effect.value, "fault": f"f{number}", "effects": [effect.value]}
+        events += [
+            {"time": time_s * NS, "type": type, "value": {"action": action, "targets": targets}, **common}
+            for time_s, action in ((at_s, "begin"), (until_s, "end"))
+            for type in ("invoke", "ok")
+        ]
+    events.sort(key=lambda event: event["time"])
+    history = decode("".join(json.dumps({"index": at, **each}) + "\n" for at, each in enumerate(events)).encode())
+    last_two = [operation.invoked for operation in history.operations[-2:]]
+    anomaly = {"checker": "register: linearizable", "kind": "stale-read", "text": "", "operations": last_two}
+    cause = {"rule": "", "text": "", "anomalies": [0], "claims": [{"text": "", "fault": "f1"}]}
+    verdict = {"verdict": "invalid", "anomalies": [anomaly], "cause": cause}
+    return with_circumstances(verdict, Evidence.of(history, {}, {}, []))["anomalies"][0]["details"]
+
+
+SLOW_LINKS = (0, 40, Effect.IMPAIRS_LINKS, ["n1", "n2", "n3"])
+
+
+@pytest.mark.parametrize(("reader", "suspect"), [("n2", "f2"), ("n3", "f3")])
+def test_the_suspect_is_what_kept_the_reader_away_from_the_write_and_never_a_background(reader, suspect):
+    operations = [(1, "n1", "write", 1), (10, "n1", "write", 2), (30, reader, "read", 1)]
+    faults = [SLOW_LINKS, (9, 12, Effect.PAUSES_PROCESS, ["n2"]), (20, 22, Effect.PAUSES_PROCESS, ["n3"])]
+    assert details_of(operations, faults)["suspect"] == suspect
+
+
+@pytest.mark.parametrize(
+    ("operations", "is_delete"),
+    [
+        ([(10, "n1", "write", None), (30, "n2", "read", 1)], True),
+        ([(10, "n1", "write", None), (20, "n1", "read", None), (30, "n2", "read", 1)], True),
+        ([(10, "n1", "write", None), (30, "n1", "read", None), (30, "n2", "read", 1)], True),
+        ([(10, "n1", "write", None), (20, "n1", "write", 2), (30, "n2", "read", None)], False),
+        ([(10, "n1", "write", 2), (30, "n1", "read", 2), (30, "n2", "read", 1)], False),
+    ],
+)
+def test_an_anomaly_says_whether_a_deleted_value_has_returned(operations, is_delete):
+    assert ("missed_delete" in details_of([(1, "n1", "write", 1), *operations], [SLOW_LINKS])) is is_delete

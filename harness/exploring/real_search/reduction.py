@@ -1,7 +1,8 @@
 """Finds out, within a search, which episodes a new failure needs and how often they reproduce it.
 
 The shrinker does that. Its trials are run like those of the search, so they use the same workers and show all symptoms,
-but they do not count as runs of the search. The settings and the workloads stay as they were.
+but they do not count as runs of the search, unless one shows a new failure. The settings and the workloads stay as they
+were.
 """
 
 from __future__ import annotations
@@ -33,7 +34,8 @@ from raftstorm.harness.exploring.real_shrink.recording import Recording, read_re
 from raftstorm.harness.exploring.real_shrink.search import RealShrinker, Shrunk
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
-from raftstorm.harness.run.checking.stored_run import stored_experiment
+from raftstorm.harness.nemesis.targets import ALL
+from raftstorm.harness.run.checking.stored_run import check_run, stored_experiment
 from raftstorm.harness.run.config.experiment import run_command
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.results.analysis import triggers
@@ -47,14 +49,19 @@ from raftstorm.results.storage.stored_verdict import decode_verdict
 SHARE: Final = 1 / 3
 """Reductions get at most this share of a session."""
 TRIAL_S: Final = 12.0
+WRONG_DATA_TRIAL_S: Final = 18.0
+"""Wrong data usually depends on a race, and a trial that is too short to lose it still takes a start and an end."""
 MIN_ROUNDS: Final = 2
 MEASURED_RUNS: Final = 4
 """Two clusters at a time measure a rate in two rounds. A third would take the time of another bug's reduction."""
 USUAL_ROUNDS: Final = 5
 """In this many rounds of trials, a good guess is confirmed and measured."""
+FIRST_RUNS: Final = 3
 MAX_S: Final = 600.0
 MAX_ATTEMPTS: Final = 2
 """A failure that did not recur gets another attempt if another run shows it."""
+KNOWN_SHARE: Final = 0.5
+"""A schedule that produces a symptom less often than this may only set off a second bug now and then."""
 FOLDER: Final = "reduced"
 
 
@@ -76,6 +83,10 @@ class Reducer:
             return None
         return next_to_reduce(list_bugs(outcomes, self.reductions), self.reductions, MAX_ATTEMPTS)
 
+    def can_wait(self, outcomes: Sequence[Outcome]) -> bool:
+        """The first runs show which bugs must share the time, and which of them is the worst."""
+        return len(outcomes) < FIRST_RUNS and self.progress.time_left_s() > 2 * self._left_s()
+
     def _left_s(self) -> float:
         """A session without a time limit earns its allowance as it goes."""
         progress = self.progress
@@ -83,10 +94,13 @@ class Reducer:
             return min(SHARE * progress.budget_s - self._spent_s, progress.time_left_s())
         return (SHARE * progress.now_s() - self._spent_s) / (1 - SHARE)
 
-    def reduce(self, occurrence: Occurrence, outcomes: Sequence[Outcome], overhead_s: float) -> None:
-        """The bugs that are waiting share the allowance, so that one that does not recur cannot use it up.
+    def reduce(
+        self, occurrence: Occurrence, outcomes: Sequence[Outcome], overhead_s: float, numbers: Iterator[int]
+    ) -> list[tuple[RealTrial, Outcome]]:
+        """Returns the trials that have shown a new failure, as runs of the search with the next `numbers`.
 
-        Half of it is kept for the failures that are still to come, if it is enough for that."""
+        The bugs that are waiting share the allowance, so that one that does not recur cannot use it up. Half of it is
+        kept for the failures that are still to come, if it is enough for that."""
         progress, began_s, left_s = self.progress, self.progress.now_s(), self._left_s()
         round_s = TRIAL_S + overhead_s
         waiting = sum(not bug.reductions for bug in list_bugs(outcomes, self.reductions))
@@ -95,48 +109,68 @@ class Reducer:
         progress.echo(
             f"reducing {occurrence.group.title} of run {occurrence.outcome.number}, for up to {seconds:.0f} s"
         )
-        phase, progress.phase = progress.phase, "reducing"
-        try:
-            reduction = self._attempt(occurrence, replace(progress, budget_s=began_s + seconds), overhead_s)
-        finally:
-            progress.phase = phase
-            self._spent_s += progress.now_s() - began_s
-        if reduction.schedule is None and progress.interrupted():  # a later session tries again
-            return
-        result = f"{reduction.schedule.recipe}: {reduction.schedule}" if reduction.schedule else "it did not recur"
-        progress.echo(f"  {result}")
-        self.reductions.append(reduction)
-        with self.store.reductions as journal:
-            journal.append(reduction)
-
-    def _attempt(self, occurrence: Occurrence, progress: BatchProgress, overhead_s: float) -> Reduction:
         source = occurrence.outcome
         experiment = msgspec.structs.replace(self.space.plan.experiment, seed=source.seed)
         template = RealTrial(experiment, self.space.options, source.number, source.choices, Script())
-        attempt = Reduction(source=source.number, failure=occurrence.failure)
-        try:
-            recording = self._read(occurrence, template)
-        except (BadInput, StoreError):  # its directory has been removed
-            return attempt
         folder = self.store.folder / FOLDER / str(len(self.reductions) + 1)
         shutil.rmtree(folder, ignore_errors=True)  # a killed session may have left it
         known = [each.schedule for each in self.reductions if each.schedule]
-        runner = _Runner(self.trials, template, folder, occurrence.failure, known)
+        runner = _Runner(self.trials, template, folder, occurrence, known)
+        phase, progress.phase = progress.phase, "reducing"
+        try:
+            reduction = self._attempt(occurrence, runner, replace(progress, budget_s=began_s + seconds), overhead_s)
+        finally:
+            progress.phase = phase
+            self._spent_s += progress.now_s() - began_s
+        new = zip(runner.new_failures(outcomes), numbers, strict=False)
+        adopted = [self._adopt(trial, outcome, number) for (trial, outcome), number in new]
+        for path in {*folder.glob("*")} - {self.store.folder / reduction.run}:
+            shutil.rmtree(path, ignore_errors=True)
+        if reduction.schedule is not None or not progress.interrupted():  # or else a later session tries again
+            result = (
+                f"{reduction.schedule.recipe}: {reduction.schedule}" if reduction.schedule else "no schedule was found"
+            )
+            progress.echo(f"  {result}")
+            self.reductions.append(reduction)
+            with self.store.reductions as journal:
+                journal.append(reduction)
+        return adopted
+
+    def _adopt(self, trial: RealTrial, outcome: Outcome, number: int) -> tuple[RealTrial, Outcome]:
+        """Stores a trial as a run. Its schedule is simple, so it is a good start for that failure's own reduction."""
+        outcome = msgspec.structs.replace(outcome, number=number)
+        self.progress.echo(f"trial {trial.number} has shown a new failure, and is kept as run {number}")
+        with suppress(OSError, BadInput, StoreError):  # it is listed even if its directory cannot be kept
+            folder = RunFolder(shutil.copytree(str(trial.path), self.store.run_path(outcome), dirs_exist_ok=True))
+            _save_command(folder, trial.script)
+            check_run(folder)  # the verdict and the report contain the run's path
+        return replace(trial, number=number), outcome
+
+    def _attempt(
+        self, occurrence: Occurrence, runner: _Runner, progress: BatchProgress, overhead_s: float
+    ) -> Reduction:
+        attempt = Reduction(source=occurrence.outcome.number, failure=occurrence.failure)
+        try:
+            recording = self._read(occurrence, runner.template)
+        except (BadInput, StoreError):  # its directory has been removed
+            return attempt
+        experiment = runner.template.experiment
         if recording.episodes:
             # Fewer repetitions save the time of a failure that ends its run. The others gain from each one.
+            spoils = occurrence.finding.spoils
+            trial_s = TRIAL_S if spoils else WRONG_DATA_TRIAL_S
             shrinker: RealShrinker = EpisodeShrinker(
-                runner, recording, experiment, progress, trial_s=TRIAL_S, shortens=occurrence.finding.spoils
+                runner, recording, experiment, progress, trial_s=trial_s, shortens=spoils
             )
         else:
             shrinker = RealShrinker(runner, recording, experiment, progress)
         shrinker.parallel, shrinker.jobs, shrinker.overheads_s = runner, self.trials.capacity, [overhead_s]
-        shrinker.measured_runs = MEASURED_RUNS
+        shrinker.measured_runs, shrinker.is_frugal = MEASURED_RUNS, True
         shrunk = shrinker.shrink()
         attempt = msgspec.structs.replace(attempt, trials=shrinker.runs)
-        example = shrunk.example.path if shrunk else None
-        for path in {*folder.glob("*")} - {example}:
-            shutil.rmtree(path, ignore_errors=True)
-        if shrunk is None or example is None:
+        if shrunk is None or (example := shrunk.example.path) is None:
+            return attempt
+        if shrunk.rate.runs > 1 and not shrunk.rate.failed:  # it is no test, and another run may lead to a better one
             return attempt
         schedule = _short_schedule(occurrence, shrunk, runner)
         with suppress(StoreError):  # the journal has the schedule, even if its run did not come back from a worker
@@ -155,7 +189,8 @@ class Reducer:
             and triggers.circumstances_of(verdict.anomalies[position]) == occurrence.after
         ]
         recording = read_recording(folder, plan, occurrence.failure, positions)
-        return replace(recording, settings=(), final_restart=FINAL_RESTART in occurrence.after)
+        kinds = frozenset(name for name, kind in self.space.kinds.items() if ALL in kind.variants)
+        return replace(recording, settings=(), final_restart=FINAL_RESTART in occurrence.after, may_hit_all=kinds)
 
 
 @dataclass
@@ -165,9 +200,9 @@ class _Runner:
     trials: RealTrials
     template: RealTrial
     folder: Path
-    target: Failure
+    source: Occurrence
     known: Sequence[ShortSchedule]
-    results: list[tuple[Schedule, Outcome]] = field(default_factory=list)
+    results: list[tuple[Schedule, RealTrial, Outcome]] = field(default_factory=list)
 
     @property
     def concurrency(self) -> int:
@@ -179,10 +214,13 @@ class _Runner:
         waiting = {task.number: task for task in tasks}
         for trial, outcome in self.trials.run([*map(self._trial, waiting.values())], tick):
             task = waiting.pop(trial.number)
-            self.results.append((task.schedule, outcome))
-            shown = [each.group for each in self.reproductions(outcome)]
-            title = next((group.title for group in (*shown, *outcome.groups)), "")
-            yield task, shrinking.Outcome(outcome.verdict, bool(shown), title, "".join(outcome.reasons[:1]), trial.path)
+            self.results.append((task.schedule, trial, outcome))
+            shown = self.reproductions(outcome)
+            title = next((each.group.title for each in (*shown, *occurrences_in([outcome]))), "")
+            result = shrinking.Outcome(outcome.verdict, bool(shown), title, "".join(outcome.reasons[:1]), trial.path)
+            shows_more = not all(map(self._is_alike, occurrences_in([outcome])))
+            episode = next((each.finding.episode for each in shown), None)
+            yield task, replace(result, shows_more=shows_more, episode=episode)
         yield from ((task, shrinking.Outcome(interrupted=True)) for task in waiting.values())
 
     def _trial(self, task: shrinking.Trial) -> RealTrial:
@@ -195,20 +233,35 @@ class _Runner:
         path = self.folder / f"run-{self.template.number}-trial-{task.number}"
         return replace(self.template, number=task.number, choices=choices, script=schedule.script, path=path)
 
+    def new_failures(self, earlier: Sequence[Outcome]) -> Iterator[tuple[RealTrial, Outcome]]:
+        """Yields the first trial with each failure that is like none of the earlier runs'."""
+        seen = [each.failure for each in occurrences_in(earlier)]
+        for _, trial, outcome in self.results:
+            shown = [each.failure for each in occurrences_in([outcome])]
+            if not all(any(map(failure.is_related, seen)) for failure in shown):
+                seen += shown
+                yield trial, outcome
+
     def reproductions(self, outcome: Outcome) -> list[Occurrence]:
-        """One bug shows as related anomalies, such as a counter too high or too low. A known bug's do not count."""
+        """Returns the failures that have the source's name, or else those that are like it and no known bug's."""
+        target = self.source.specific or self.source.failure
+        alike = [*filter(self._is_alike, occurrences_in([outcome]))]
+        named = [each for each in alike if any(map(target.has_name_of, each.group.symptoms))]
+        return named or [each for each in alike if not self._is_known(each.failure)]
 
-        def is_target(symptom: Failure) -> bool:
-            is_known = any(schedule.share_of(symptom) for schedule in self.known)
-            return symptom.has_name_of(self.target) or (symptom.is_related(self.target) and not is_known)
+    def _is_alike(self, other: Occurrence) -> bool:
+        """One bug shows as related anomalies, such as a counter too high or too low, or as one in two workloads."""
+        target = self.source.failure
+        is_same_kind = bool(other.failure.workload) and other.failure.kind == target.kind
+        is_related = is_same_kind or any(map(target.is_related, other.group.symptoms))
+        return is_related and bool(other.specific) == bool(self.source.specific)
 
-        found = [*occurrences_in([outcome])]
-        named = [each for each in found if any(map(self.target.has_name_of, each.group.symptoms))]
-        return named or [each for each in found if is_target(each.failure)]
+    def _is_known(self, symptom: Failure) -> bool:
+        return any(schedule.share_of(symptom) >= KNOWN_SHARE for schedule in self.known)
 
 
 def _short_schedule(occurrence: Occurrence, shrunk: Shrunk, runner: _Runner) -> ShortSchedule:
-    outcomes = [outcome for schedule, outcome in runner.results if schedule == shrunk.schedule]
+    outcomes = [outcome for schedule, _, outcome in runner.results if schedule == shrunk.schedule]
     counts: Counter[Failure] = Counter()
     for outcome in outcomes:
         counts.update({finding.failure for finding in outcome.findings})
@@ -216,6 +269,7 @@ def _short_schedule(occurrence: Occurrence, shrunk: Shrunk, runner: _Runner) -> 
     common = set.intersection(*({*each.after} for each in reproductions)) or {triggers.FAULT}
     names = [*dict.fromkeys(episode.kind for episode in split_episodes(shrunk.schedule.script))]
     played = occurrence.outcome.reach.episodes if occurrence.outcome.reach else ()
+    labels = next((each.labels for each in played if each.name in names), occurrence.suspect if names else {})
     return ShortSchedule(
         failure=occurrence.failure,
         text=write_script(shrunk.schedule.script) if names else "",
@@ -227,18 +281,25 @@ def _short_schedule(occurrence: Occurrence, shrunk: Shrunk, runner: _Runner) -> 
         episodes=tuple(names),
         circumstances=tuple(sorted(common if names or shrunk.schedule.final_restart else [triggers.NO_FAULT])),
         symptoms=tuple((symptom, round(count / len(outcomes), 2)) for symptom, count in counts.most_common()),
-        labels=next((each.labels for each in played if each.name in names), {}) if occurrence.finding.spoils else {},
+        labels=dict(labels) if occurrence.finding.spoils else {},
         needs_strict_power=shrunk.needs_strict_power,
+        specific=occurrence.specific,
     )
 
 
 def _save_as_test(example: RunFolder, shrunk: Shrunk, occurrence: Occurrence) -> None:
     """Gives the kept run its own command, and a schedule that explains itself, as `shrink` does."""
-    run, script = example.run(), shrunk.schedule.script
-    schedule = str(portable_path(example.path / SCHEDULE)) if script != Script() else None
-    experiment = msgspec.structs.replace(stored_experiment(run), schedule=schedule, expected=())
-    command = run_command(experiment, ("nemesis",) if schedule else ())
-    example.save_run(run | {"command": command})
-    if schedule:
+    script = shrunk.schedule.script
+    command = _save_command(example, script)
+    if script != Script():
         title = f"{occurrence.group.title}, after: {shrunk.schedule.recipe}. It {shrunk.rate}."
         example.save_schedule(write_script(script, head=[title, shrinking.KEEP_ADVICE, command]))
+
+
+def _save_command(folder: RunFolder, script: Script) -> str:
+    run = folder.run()
+    schedule = str(portable_path(folder.path / SCHEDULE)) if script != Script() else None
+    experiment = msgspec.structs.replace(stored_experiment(run), schedule=schedule, expected=())
+    command = run_command(experiment, ("nemesis",) if schedule else ())
+    folder.save_run(run | {"command": command, "name": folder.name})
+    return command

@@ -18,7 +18,7 @@ import msgspec
 from raftstorm.checkers.fault_effects import CRASHES
 from raftstorm.harness import plugins
 from raftstorm.harness.exploring.bugs import Bug, Occurrence, Reduction, list_bugs, occurrences_in
-from raftstorm.harness.exploring.real_search.avoidance import UNRESTRICTED_EVERY, Labels, what_to_avoid, workload_label
+from raftstorm.harness.exploring.real_search.avoidance import UNRESTRICTED_EVERY, what_to_avoid, workload_label
 from raftstorm.harness.exploring.real_search.compositions import compositions
 from raftstorm.harness.exploring.real_search.episodes import FAILOVER, Background, Scene
 from raftstorm.harness.exploring.real_search.planner import Planner
@@ -125,7 +125,7 @@ class RealStrategy:
 
         def trials() -> Iterator[RealTrial]:
             nonlocal is_waiting
-            while not should_stop() and not (is_waiting := bool(self._due())) and self._has_time():
+            while not should_stop() and not (is_waiting := self._must_reduce()) and self._has_time():
                 if (run := next(remaining, None)) is None:
                     return
                 yield self.trial(*run)
@@ -138,9 +138,15 @@ class RealStrategy:
             if should_stop() or self._reducer is None:
                 return
             if due := self._due():
-                self._reducer.reduce(due, self._outcomes, self._overhead_s())
+                numbers = (number for number, _ in remaining)
+                for trial, outcome in self._reducer.reduce(due, self._outcomes, self._overhead_s(), numbers):
+                    self._outcomes.append(outcome)
+                    yield trial, outcome
             elif not is_waiting:
                 return
+
+    def _must_reduce(self) -> bool:
+        return self._reducer is not None and not self._reducer.can_wait(self._outcomes) and bool(self._due())
 
     def _due(self) -> Occurrence | None:
         return self._reducer.due(self._outcomes, self._overhead_s()) if self._reducer else None
@@ -315,19 +321,11 @@ def avoided_by(outcomes: Sequence[Outcome], reductions: Sequence[Reduction], spa
         spoiling = [each for each in bug.occurrences if each.finding.spoils]
         needed = [each.labels for each in bug.schedules if each.labels]
         if spoiling or needed:
-            suspects = [_suspect(each) for each in spoiling if each.outcome.number not in sources]
+            suspects = [each.suspect for each in spoiling if each.outcome.number not in sources]
             suspects = [] if bug.circumstance == NO_FAULT else [*needed, *suspects]
             workloads = [*{symptom.workload for symptom in bug.main_symptoms}]
             avoided += what_to_avoid(suspects, workloads, space.workloads)
     return [*dict.fromkeys(avoided)]
-
-
-def _suspect(occurrence: Occurrence) -> Labels:
-    episodes, position = (
-        occurrence.outcome.reach.episodes if occurrence.outcome.reach else (),
-        occurrence.finding.episode,
-    )
-    return episodes[position].labels if position is not None and position < len(episodes) else {}
 
 
 def _timeout_s(timing: Timing) -> float:

@@ -22,6 +22,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, PluginError, RaftstormError
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.machine_load import CpuMeter, CpuUse
+from raftstorm.harness.exploring.bugs import DELETED_VALUE
 from raftstorm.harness.exploring.real_search.reach import measure
 from raftstorm.harness.exploring.real_search.schedule import Episode
 from raftstorm.harness.exploring.trial import (
@@ -229,4 +230,6 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
             spoils=lasts or is_undecided or triggers.harm_of(finding.failure) is not triggers.Harm.WRONG_DATA,
         )
         findings.append(located)
+        if anomalies and all(each.details.get(triggers.MISSED_DELETE) for each in anomalies):
+            findings.append(msgspec.structs.replace(located, kind=DELETED_VALUE))
     return tuple(findings)

@@ -15,7 +15,7 @@ from math import ceil, inf
 from typing import Final
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.harness.exploring.real_shrink.episodes import play, shifted, split_episodes
+from raftstorm.harness.exploring.real_shrink.episodes import Episode, play, shifted, split_episodes
 from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting
 from raftstorm.harness.nemesis.fault_arguments import STEPS
@@ -62,6 +62,8 @@ class Candidate:
     """How often the whole timeline is played."""
     episodes: tuple[int, ...] = ()
     """Positions in `Recording.episodes`. If there are any, they are played instead of `faults`."""
+    outage: int | None = None
+    """The position in `Recording.suspect_outages` of what is played instead of `episodes`, with their background."""
 
     def is_within(self, other: Candidate) -> bool:
         """Returns True if this has the same faults as `other`, and is in no respect longer."""
@@ -133,10 +135,19 @@ def _schedule_of_faults(candidate: Candidate, recording: Recording) -> Schedule:
     return Schedule(script, length_s, candidate.final_restart, candidate.removed, pinned)
 
 
-def _schedule_of_episodes(candidate: Candidate, recording: Recording) -> Schedule:
+def episodes_of(candidate: Candidate, recording: Recording) -> list[Episode]:
+    """Returns what a candidate repeats, and its background."""
     chosen = [
         recording.pinned_episode(each) if candidate.pinned else recording.episodes[each] for each in candidate.episodes
     ]
+    if candidate.outage is not None:
+        outage = recording.suspect_outages()[candidate.outage]
+        return [episode if episode.is_background else outage for episode in chosen]
+    return chosen
+
+
+def _schedule_of_episodes(candidate: Candidate, recording: Recording) -> Schedule:
+    chosen = episodes_of(candidate, recording)
     played = [episode for episode in chosen if not episode.is_background] * candidate.repeats
     script, clock_s = play(played + [episode for episode in chosen if episode.is_background])
     length_s = ceil(max(clock_s, sum(episode.took_s for episode in played)))

@@ -10,11 +10,18 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from math import ceil
 from typing import Final
 
 from raftstorm.checkers.shrinking import minimize
-from raftstorm.harness.exploring.real_shrink.candidate import Candidate, whole_run, without_faults
+from raftstorm.harness.exploring.real_shrink.candidate import (
+    Candidate,
+    episodes_of,
+    schedule_of,
+    whole_run,
+    without_faults,
+)
 from raftstorm.harness.exploring.real_shrink.search import GUESS_ROUNDS, RealShrinker
 
 LENGTHS: Final = (1, 3)
@@ -35,6 +42,9 @@ class EpisodeShrinker(RealShrinker):
         self.progress.begin("reproducing")
         if (found := self._first_failure([without_faults(self.recording), *self._guesses()])) is None:
             return
+        # A guess that sets off a second bug as well cannot tell the two apart.
+        trials = ((each, outcome) for each, outcomes in self._outcomes.items() for outcome in outcomes)
+        found = next((each for each, outcome in trials if outcome.reproduced and not outcome.shows_more), found)
         self._accept(found)
         self._out_of_time = False
         if found.episodes:
@@ -51,7 +61,7 @@ class EpisodeShrinker(RealShrinker):
             self._measure_one(self._best)
 
     def _guesses(self) -> Iterator[Candidate]:
-        """Yields the likeliest episodes alone and in pairs, and then all. The one before may have set the scene."""
+        """Yields the likeliest fault, its episode, that with others, and all. One may set the scene for another."""
         episodes, suspects = self.recording.episodes, self.recording.suspect_episodes()
         likeliest: dict[str, int] = {}
         for position in suspects:
@@ -64,6 +74,8 @@ class EpisodeShrinker(RealShrinker):
         for attempt in range(GUESS_ROUNDS):
             seconds = self.trial_s * 2**attempt
             alone = self._filling([first, *background], seconds)
+            for outage in range(len(self.recording.suspect_outages())):
+                yield self._filling([first, *background], seconds, outage)
             # Other workloads take requests from the one that shows the failure, and long episodes take time.
             focused = replace(
                 self._filling([self._quickest_like(first), *background], seconds), removed=other_workloads
@@ -71,9 +83,9 @@ class EpisodeShrinker(RealShrinker):
             yield from dict.fromkeys([focused, alone])
             if self.recording.pinned_episode(first) != episodes[first]:
                 yield replace(alone, pinned=True)
-            for positions in dict.fromkeys([(first, *others[:1]), (first, *others[:3])]):
-                yield self._filling([*positions, *background], seconds)
-            yield whole
+            yield self._filling([first, *others[:1], *background], seconds)
+            if attempt:  # these have each suspect only a few times
+                yield from (self._filling([first, *others[:3], *background], seconds), whole)
 
     def _quickest_like(self, position: int) -> int:
         """Returns the episode with the same faults that holds them for the shortest time."""
@@ -82,10 +94,10 @@ class EpisodeShrinker(RealShrinker):
         alike = [other for other in range(len(episodes)) if faults[other] == faults[position]]
         return min([position, *alike], key=lambda each: round(episodes[each].length_s))
 
-    def _filling(self, positions: Iterable[int], seconds: float) -> Candidate:
+    def _filling(self, positions: Iterable[int], seconds: float, outage: int | None = None) -> Candidate:
         """Repeats some episodes, in their recorded order, for about this long."""
-        candidate = replace(whole_run(self.recording), episodes=tuple(sorted(positions)))
-        chosen = (self.recording.episodes[position] for position in candidate.episodes)
+        candidate = replace(whole_run(self.recording), episodes=tuple(sorted(positions)), outage=outage)
+        chosen = episodes_of(candidate, self.recording)
         lengths_s = [episode.took_s for episode in chosen if not episode.is_background] or [seconds]
         least, once_s = ceil(MIN_REPEATS / len(lengths_s)), sum(lengths_s)
         return replace(candidate, repeats=max(least, round(seconds / once_s)))
@@ -96,9 +108,15 @@ class EpisodeShrinker(RealShrinker):
         seconds = self._length_s(found)
         suspects = [position for position in self.recording.suspect_episodes() if position in found.episodes]
 
+        def is_worthwhile(candidate: Candidate) -> bool:
+            """A background lasts as long as the whole run did, and is seldom enough."""
+            return not (self.is_frugal and all(episodes[each].is_background for each in candidate.episodes))
+
         def first_failing(subsets: Sequence[Sequence[int]]) -> int | None:
-            candidates = [self._filling(positions, factor * seconds) for factor in LENGTHS for positions in subsets]
-            due = [each for each in candidates if not self._outcomes[each]]
+            fill = partial(self._filling, outage=found.outage)
+            factors = LENGTHS[:1] if self.is_frugal else LENGTHS
+            candidates = [fill(positions, factor * seconds) for factor in factors for positions in subsets]
+            due = [each for each in candidates if not self._outcomes[each] and is_worthwhile(each)]
             if (failing := self._first_failure(due, reserve=1)) is None:
                 return None
             self._accept(failing)
@@ -115,12 +133,27 @@ class EpisodeShrinker(RealShrinker):
 
     def _reduce_repeats(self) -> None:
         self.progress.begin("reducing time")
-        while self._best.repeats >= 2 * MIN_REPEATS:
-            fewer = replace(self._best, repeats=max(MIN_REPEATS, ceil(self._best.repeats / REDUCTION)))
+        while (fewer := self._fewer_repeats()) is not None:
             if not self._always_fails(fewer, reserve=0):  # a success shortens the measurement
                 return
             self._accept(fewer)
 
+    def _fewer_repeats(self) -> Candidate | None:
+        """How soon its trials have failed shows with how few repetitions a candidate is worth trying."""
+        best = self._best
+        per_repeat = sum(not episode.is_background for episode in episodes_of(best, self.recording))
+        positions = [each.episode for each in self._outcomes[best] if each.reproduced and each.episode is not None]
+        needed = max(positions) // per_repeat + 1 if positions and per_repeat else None
+        least = MIN_REPEATS
+        if needed == 1:  # several faults make a long test already
+            least = max(1, MIN_REPEATS * best.repeats // len(schedule_of(best, self.recording).script.faults))
+        repeats = max(least, ceil(best.repeats / REDUCTION), needed or 0)
+        return replace(best, repeats=repeats) if 2 * repeats <= best.repeats else None
+
     def _finalists(self) -> Iterator[Candidate]:
-        for doublings in range(MAX_DOUBLINGS + 1):
-            yield replace(self._best, repeats=self._best.repeats * 2**doublings)
+        """If these episodes have passed with fewer repetitions, their failure may have been luck."""
+        best = self._best
+        shorter = (each for each in self._outcomes if each != best and replace(each, repeats=best.repeats) == best)
+        is_rare = not self.shortens and any(self._outcomes[each] for each in shorter)
+        for doublings in range(int(is_rare), MAX_DOUBLINGS + 1):
+            yield replace(best, repeats=best.repeats * 2**doublings)

@@ -3,21 +3,37 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.timeline import TimedCommand
 
 START_S: Final = 0.5
 TICK_S: Final = 0.01
 RESUMED_S: Final = 1.0
-"""An episode goes on for this long after it has restored the load."""
+"""An episode goes on for this long after it has restored the load, and so does a single outage after its end."""
 MAX_OVERLAPPED: Final = 4
 """In a schedule without labels, a fault that outlasts more faults than this is a background to their episodes."""
+_VERBS: Final = {
+    "kill": "kill",
+    "partition": "isolate",
+    "pause": "pause",
+    "power": "power off",
+    "terminate": "shut down",
+}
+_VICTIMS: Final = {
+    "all": "all nodes",
+    "leader": "the leader",
+    "isolate-leader": "the leader",
+    "followers": "the followers",
+}
 
 
 class Episode(NamedTuple):
@@ -93,6 +109,35 @@ def _describe(fault: ScriptedFault) -> str:
     names = [separator.join(map(str, each)) if isinstance(each, list) else str(each) for each in targets]
     roles = dict.fromkeys(re.sub(r"\d+", "*", name).replace("follower-*", "follower") for name in names)
     return " ".join(filter(None, (fault.kind, fault.variant, *roles)))
+
+
+def outage_alone(episode: Episode, note: str, lasted_s: float) -> Episode | None:
+    """Returns an episode with only one fault of another, if that fault takes a node or a role away."""
+    [fault] = (each for each in episode.faults if each.note == note)
+    details = fault.exact or {}
+    groups = details.get("groups") or [details.get("nodes") or [fault.variant]]
+    if fault.kind not in _VERBS or len(episode.faults) == 1 or [*map(len, groups)] != [1] or not groups[0][0]:
+        return None
+    victim = _VICTIMS.get(groups[0][0]) or re.sub(r"follower-\d+", "a follower", groups[0][0])
+    writes = fault.end_when.writes if fault.end_when else 0
+    kind = f"{_VERBS[fault.kind]} {victim}" + (f" for {plural(writes, 'write')}" if writes else "")
+    pairs = zip(episode.loads[::2], episode.loads[1::2], strict=False)
+    loads = [load for pair in pairs if pair[0].at_s <= fault.until_s and fault.at_s <= pair[1].at_s for load in pair]
+    alone = Episode(kind, (replace(fault, begin_when=episode.faults[0].begin_when),), 0.0, loads=tuple(loads))
+    length_s = max([fault.until_s, *(load.at_s for load in loads)]) + RESUMED_S - alone.start_s
+    return alone._replace(length_s=length_s, took_s=max(length_s, lasted_s + RESUMED_S))
+
+
+def crash_of_all(episode: Episode, note: str, kinds: Collection[str]) -> Episode | None:
+    """Returns an episode that crashes all nodes, if a fault of this one crashes only some, in one of these ways."""
+    [fault] = (each for each in episode.faults if each.note == note)
+    actions = [step.get("do") for step in (fault.exact or {}).get(STEPS, ())] or [fault.kind]
+    kind = next((each for each in actions if each in ("kill", "power") and each in kinds), None)
+    if kind is None or fault.variant == ALL:
+        return None
+    ready = episode.faults[0].begin_when
+    crash = ScriptedFault(0.0, TICK_S, kind, ALL, begin_when=ready, end_when=Condition(), strict=fault.strict)
+    return Episode(f"{_VERBS[kind]} {_VICTIMS[ALL]}", (crash,), RESUMED_S, took_s=2 * RESUMED_S)
 
 
 def play(episodes: Sequence[Episode]) -> tuple[Script, float]:

@@ -17,7 +17,13 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.crash_points import read_crash_points
 from raftstorm.harness.execution.replay.recorded_timing import fault_period, roles_in
-from raftstorm.harness.exploring.real_shrink.episodes import Episode, loads_of, split_episodes
+from raftstorm.harness.exploring.real_shrink.episodes import (
+    Episode,
+    crash_of_all,
+    loads_of,
+    outage_alone,
+    split_episodes,
+)
 from raftstorm.harness.exploring.real_shrink.pinning import pinned_steps
 from raftstorm.harness.exploring.real_shrink.settings import Setting, settings_of
 from raftstorm.harness.nemesis.commands import Load
@@ -35,6 +41,7 @@ from raftstorm.harness.schedules.observed_conditions import scripted_id, with_ob
 from raftstorm.harness.schedules.timeline import TimedCommand
 from raftstorm.results.analysis.cause.circumstances import LAGGING_NODE
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
+from raftstorm.results.analysis.triggers import SUSPECT
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
@@ -45,7 +52,8 @@ AFTERMATH_S: Final = 3.0
 PRELUDE_S: Final = 1.0
 """The same for a fault that begins after the operation, and may lose what it wrote."""
 MIN_EPISODES: Final = 4
-MIN_EPISODE_S: Final = 0.5
+MIN_STEP_S: Final = 0.5
+"""A crash may have cut an episode short. It takes at least this long from one injection or healing to the next."""
 LEADER_WEIGHT: Final = 2.0
 """A fault that hits the leader is this many times as suspect as one that spares it."""
 
@@ -110,6 +118,8 @@ class Recording:
     """The episodes that were played, if the run had a dense schedule with conditions."""
     related: Sequence[str] = ()
     """The ids of the faults that the cause cites, and then of those on the failing nodes, the most relevant first."""
+    may_hit_all: frozenset[str] = frozenset()
+    """The kinds of fault that a trial may inject into all nodes at once, even if the run did not."""
 
     def suspect_episodes(self) -> list[int]:
         """Returns the positions of all episodes, starting with the most likely cause of the failure."""
@@ -118,6 +128,17 @@ class Recording:
         suspects = sorted((self.faults[each] for each in self.suspects()), key=lambda fault: fault.at_s > failed_s)
         ids = map(scripted_id, [*self.related, *(fault.id for fault in suspects), *owners])
         return [*dict.fromkeys(owners[each] for each in ids if each in owners)]
+
+    def suspect_outages(self) -> list[Episode]:
+        """Returns episodes of one fault that may do the same harm more often: the likeliest fault without the rest of
+        its episode, and the likeliest crash on all nodes at once."""
+        owners = {fault.note: episode for episode in self.episodes for fault in episode.faults}
+        lasted_s = {scripted_id(fault.id): fault.until_s - fault.at_s for fault in self.faults}
+        notes = [note for note in map(scripted_id, self.related) if note in owners]
+        alone = [outage_alone(owners[note], note, lasted_s.get(note, 0.0)) for note in notes[:1]]
+        notes += [fault.note for position in self.suspect_episodes() for fault in self.episodes[position].faults]
+        crashes = filter(None, (crash_of_all(owners[note], note, self.may_hit_all) for note in notes))
+        return [*filter(None, [*alone, next(crashes, None)])]
 
     def pinned_episode(self, position: int) -> Episode:
         steps = {fault.id: {STEPS: fault.pinned_steps[:1]} for fault in self.faults if fault.pinned_steps}
@@ -191,7 +212,10 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure, positions: 
     causes = [cause for cause in verdict.causes if not set(cause.anomalies).isdisjoint(positions)]
     # The first cause is about the failure itself. Later ones may be about another symptom of the same kind.
     blamed = _blamed_faults(causes[0].claims if causes else (), history)
-    times_ns = _times_of([verdict.anomalies[position] for position in positions], history)
+    anomalies = [verdict.anomalies[position] for position in positions]
+    suspected = [plain(each.details[SUSPECT], 40) for each in anomalies[:1] if each.details.get(SUSPECT)]
+    cited = [each.fault for cause in causes[:1] for each in (*cause.claims, *cause.account) if each.fault]
+    times_ns = _times_of(anomalies, history)
     moments_s = [(time_ns - begins_ns) / NS for time_ns in times_ns if begins_ns <= time_ns <= ends_ns]
     tiers = _tiers(metadata)
     operations = replay.script.operations if replay.script else ()
@@ -220,7 +244,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure, positions: 
         blamed=blamed,
         explained_without_faults=bool(causes) and causes[0].circumstance == LAGGING_NODE,
         episodes=_played_episodes(replay.script, history, ends_ns) if replay.script else (),
-        related=[each.fault for cause in causes[:1] for each in (*cause.claims, *cause.account) if each.fault],
+        related=[*dict.fromkeys([*suspected, *cited])],
     )
 
 
@@ -241,7 +265,7 @@ def _played_episodes(script: Script, history: History, ends_ns: int) -> list[Epi
         episode._replace(
             took_s=(ends_ns - start) / NS
             if episode.is_background
-            else max(episode.length_s, min(seconds, limit_s), MIN_EPISODE_S)
+            else max(episode.length_s, min(seconds, limit_s), MIN_STEP_S * (2 * len(episode.faults) - 1))
         )
         for episode, start, seconds in zip(episodes, starts_ns, took_s, strict=True)
     ]

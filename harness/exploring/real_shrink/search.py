@@ -102,6 +102,9 @@ class RealShrinker:
     jobs: int | None = None
     """How many trials run at once. By default, that follows the CPU that earlier trials have needed."""
     measured_runs: int = field(default=MEASURED_RUNS, kw_only=True)
+    is_frugal: bool = field(default=False, kw_only=True)
+    """True if others need the time. No trial then begins whose result could not be measured, and a measurement ends
+    as soon as it has shown that a candidate is reliable."""
     runs: int = field(default=0, init=False)
     _affordable_jobs: int = field(default=1, init=False)
     _started: int = field(default=0, init=False)
@@ -256,9 +259,13 @@ class RealShrinker:
     def _measure_one(self, candidate: Candidate, fallback: Candidate | None = None) -> None:
         """Completes a measurement, unless the candidate proves unreliable while there is time for the fallback."""
         self.progress.begin("measuring")
-        for _, outcome in self._run([candidate] * (self.measured_runs - self._rate(candidate).runs)):
-            if outcome is not None:
-                self._measured[candidate].append(outcome)
+        remaining = self.measured_runs - self._rate(candidate).runs
+        while remaining > 0 and not (self.is_frugal and self._is_reliable(candidate)):
+            batch = [candidate] * min(remaining, self._jobs)
+            remaining -= len(batch)
+            for _, outcome in self._run(batch):
+                if outcome is not None:
+                    self._measured[candidate].append(outcome)
             rate = self._rate(candidate)
             if fallback and rate.runs - rate.failed > MAX_MISSES and self._has_time(self._measurement_s(fallback)):
                 return
@@ -319,10 +326,9 @@ class RealShrinker:
         The outcome is None if the trial was skipped or interrupted, or could not start."""
         while candidates:
             batch, candidates = candidates[: self._jobs], candidates[self._jobs :]
-            reserved_s = reserve * self._measurement_s(self._best) if reserve else 0.0
             self._interrupted |= self.progress.interrupted()
             can_run = not self._interrupted and not self.cannot_run
-            fitting = [each for each in batch if can_run and self._has_time(self._cost_s(each) + reserved_s)]
+            fitting = [each for each in batch if can_run and self._has_time(self._needed_s(each, reserve))]
             yield from zip(fitting, self._run_batch(fitting), strict=True)
             yield from ((each, None) for each in batch if each not in fitting)
 
@@ -363,8 +369,14 @@ class RealShrinker:
     def _jobs(self) -> int:
         return 1 if self.parallel is None else min(self.jobs or self._affordable_jobs, self.parallel.concurrency)
 
+    def _needed_s(self, candidate: Candidate, reserve: int) -> float:
+        if self._accepted:
+            return self._cost_s(candidate) + reserve * self._measurement_s(self._best)
+        return self._cost_s(candidate) * (2 if self.is_frugal and self._started else 1)
+
     def _measurement_s(self, candidate: Candidate) -> float:
-        return ceil(self.measured_runs / self._jobs) * self._cost_s(candidate)
+        runs = self.measured_runs - MAX_MISSES if self.is_frugal else self.measured_runs
+        return ceil(runs / self._jobs) * self._cost_s(candidate)
 
     def _cost_s(self, candidate: Candidate) -> float:
         return self._length_s(candidate) + fmean(self.overheads_s or [0.0])

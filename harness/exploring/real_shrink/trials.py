@@ -67,6 +67,10 @@ class Outcome:
     error: str | None = None
     """Why the trial could not run."""
     interrupted: bool = False
+    shows_more: bool = False
+    """True if the trial showed an unrelated failure too."""
+    episode: int | None = None
+    """The position of the episode that caused the failure, if that is known."""
 
     def __str__(self) -> str:
         if self.error is not None:

@@ -15,16 +15,17 @@ import msgspec
 from raftstorm.checkers.coverage.fault_coverage import NO_EFFECT
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import CRASHES, Effect
+from raftstorm.checkers.history import READS, Operation
 from raftstorm.checkers.servers.server_exits import QUOTED_LINES
 from raftstorm.checkers.servers.stack_traces import logged_error
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.cause.circumstances import DEPOSED_LEADER, TWO_LEADERS
 from raftstorm.results.analysis.cause.consequences import may_cause, restates
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, ROUNDING_NS, from_simulator
-from raftstorm.results.analysis.cause.disruptions import cited_faults
+from raftstorm.results.analysis.cause.disruptions import REPLICATION_NS, cited_faults, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.interrupted_requests import follow_request, is_application
-from raftstorm.results.analysis.cause.missed_writes import find_miss
+from raftstorm.results.analysis.cause.missed_writes import Miss, find_miss
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_failures
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
@@ -35,6 +36,9 @@ from raftstorm.results.storage.untrusted_values import listing, whole
 
 NEAR_NS: Final = 2_000_000_000
 """A failover explains a lost write only if it was this close: a write that is older has had time to replicate."""
+RECONNECTION_NS: Final = 1_000_000_000
+"""A node may take this long after a fault to rejoin the others."""
+_OUTAGES: Final = frozenset({*CRASHES, Effect.PAUSES_PROCESS, Effect.CUTS_LINKS})
 _LOSSES: Final = ("lost-write", "lost-element")
 _TERMS: Final = {
     **dict.fromkeys(CRASHES - {Effect.IMPAIRS_DISK}, triggers.RESTART),
@@ -79,12 +83,41 @@ def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Eviden
     terms = {_TERMS[effect] for fault in faults for effect in fault.effects & _TERMS.keys()}
     kinds = {fault.kind for fault in faults if fault.effects or not fault.details.get("steps")}
     after = {triggers.FAULT, *terms, *kinds, *([triggers.FAILOVER] if in_failover else [])}
-    cited = [claim.fault for claim in cause.claims if claim.fault] if cause else []
-    ids = [fault.id for fault in faults if fault.id]
-    return {
-        triggers.AFTER: sorted(after),
-        triggers.SUSPECT: next((each for each in cited if each in ids), "".join(ids[-1:])),
-    }
+    details = {triggers.AFTER: sorted(after), triggers.SUSPECT: _suspect(faults, cause, miss, evidence)}
+    return details | ({triggers.MISSED_DELETE: True} if _misses_delete(operations, miss, evidence) else {})
+
+
+def _misses_delete(operations: Sequence[Operation], miss: Miss | None, evidence: Evidence) -> bool:
+    """Concurrent reads that disagree have no missed write. Then the last update of their key decides."""
+    if miss is not None:
+        return _is_delete(miss.write)
+    if not operations or not all(operation.f in READS for operation in operations):
+        return False
+    last = operations[-1]
+    updates = [each for each in evidence.on_key(last.key) if each.f not in READS and each.invoked < last.invoked]
+    return bool(updates) and _is_delete(updates[-1])
+
+
+def _is_delete(operation: Operation) -> bool:
+    return operation.f == "write" and operation.invoke.value is None
+
+
+def _suspect(faults: Sequence[Fault], cause: Cause | None, miss: Miss | None, evidence: Evidence) -> str:
+    """Returns the id of the likeliest fault. One that lasted through all the others is only their background."""
+    first, last = faults[0], faults[-1]
+    is_background = first is not last and first.overlaps(last.from_ns, last.from_ns) and not first.effects & _OUTAGES
+    ids = [fault.id for fault in (faults[1:] if is_background else faults) if fault.id]
+    absences = [fault.id for fault in _absences(miss, evidence)] if miss else []
+    cited = [claim.fault for claim in (*cause.claims, *cause.account) if claim.fault] if cause else []
+    return next((each for each in (*reversed(absences), *cited) if each in ids), "".join(ids[-1:]))
+
+
+def _absences(miss: Miss, evidence: Evidence) -> list[Fault]:
+    """Returns the faults that kept the reading node away as the others took the write that it has missed."""
+    sent_ns, written_ns = miss.write.span_ns
+    during = evidence.during(sent_ns - RECONNECTION_NS, written_ns + REPLICATION_NS)
+    outages = [fault for fault in during if fault.effects & _OUTAGES and miss.reader.node in victims(fault)]
+    return [fault for fault in outages if miss.write.node not in victims(fault)]
 
 
 def _faults_during(begin_ns: int, end_ns: int, evidence: Evidence) -> list[Fault]:

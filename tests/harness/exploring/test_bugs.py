@@ -4,7 +4,8 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.exploring.bugs import Reduction, list_bugs, next_to_reduce
+from raftstorm.harness.exploring.bugs import DELETED_VALUE, Reduction, list_bugs, next_to_reduce
+from raftstorm.harness.exploring.real_search.reach import Reach
 from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 
@@ -89,6 +90,9 @@ LOST = reduced("lost", "isolate", "failover", low=0.8)
         ),
         (["lost/failover", "lost/none"], [reduced("lost", "", "no fault")], "lost:2"),
         (["lost/failover", "lost/restart"], [LOST, reduced("lost", "kill", "restart")], "lost:1 lost:1=1?"),
+        (["lost/partition", "lost/restart"], [reduced("lost", "lag", "partition")], "lost:2"),
+        (["lost/partition", "lost/none"], [reduced("lost", "lag", "partition")], "lost:1=2? lost:1"),
+        (["lost/restart"], [reduced("lost", "kill", "restart"), reduced("lost", "lag", "pause")], "lost:1"),
         (["lost/failover", "lost/failover"], [LOST, reduced("lost", "pause", "failover")], "lost:2"),
         (["lost/failover", "stale/failover"], [LOST, reduced("stale", "isolate", "failover")], "lost+stale:2"),
         (["lost/failover", "stale/failover"], [LOST, reduced("stale", "lag", "failover")], "lost:1 stale:1"),
@@ -138,3 +142,33 @@ def test_a_symptom_that_a_run_shows_with_and_without_a_fault_is_one_bug_that_nee
     both = msgspec.structs.replace(finding("lost"), after=(("fault", "kill"), ("no fault",)))
     [bug] = list_bugs([Outcome(seed=1, verdict=Verdict.INVALID, findings=(both,))])
     assert bug.circumstance == "no fault"
+
+
+def with_deleted_value(outcome):
+    findings = [msgspec.structs.replace(each, checker="register: checker") for each in outcome.findings]
+    deleted = [msgspec.structs.replace(each, kind=DELETED_VALUE) for each in findings]
+    return msgspec.structs.replace(outcome, findings=(*findings, *deleted))
+
+
+def test_a_deleted_value_that_returns_is_one_bug_under_any_name_and_gets_a_schedule_of_its_own():
+    failover, *others = runs("lost/failover", "stale/failover", "missing/restart")
+    outcomes = [failover, *map(with_deleted_value, others)]
+    stale, deleted = (each.failure for each in outcomes[1].findings)
+    symptoms = ((stale, 1.0), (deleted, 1.0))
+    # The schedule for the lost write makes a replica lag, and so shows the deleted value too.
+    both = msgspec.structs.replace(LOST.schedule, symptoms=(*LOST.schedule.symptoms, *symptoms))
+    reductions = [msgspec.structs.replace(LOST, schedule=both)]
+    assert next_to_reduce(list_bugs(outcomes, reductions), reductions, 2).specific == deleted
+
+    own = msgspec.structs.replace(both, failure=stale, specific=deleted, symptoms=symptoms, episodes=("lag",))
+    reductions.append(Reduction(source=1, failure=stale, schedule=own))
+    assert listing(outcomes, reductions) == "lost:1 stale+missing:2=1?"
+    assert next_to_reduce(list_bugs(outcomes, reductions), reductions, 2) is None
+
+
+def test_a_run_with_a_plain_background_is_reduced_first():
+    reaches = (Reach(seconds=9, background="trickle"), None, Reach(seconds=9))
+    outcomes = [
+        msgspec.structs.replace(run, reach=reach) for run, reach in zip(runs(*["lost"] * 3), reaches, strict=True)
+    ]
+    assert [next_to_reduce(list_bugs(outcomes[:count]), [], 2).outcome.number for count in (2, 3)] == [1, 2]

@@ -1,5 +1,6 @@
 """The bookkeeping of a search that keeps going, on a fake cluster with several bugs whose triggers overlap."""
 
+from collections import Counter
 from dataclasses import replace
 from itertools import count
 from random import Random
@@ -88,6 +89,10 @@ class Search(Reducer):
                 self.scripts[trial.number] = trial.script
             yield trial, outcome
 
+    def _adopt(self, trial, outcome, number):
+        self.scripts[number] = trial.script
+        return super()._adopt(trial, msgspec.structs.replace(outcome, reach=None), number)
+
     def with_failures(self, outcome, trial):
         findings = {}
         for bug in self.bugs:
@@ -163,7 +168,7 @@ def test_a_failure_that_does_not_recur_stays_listed(tmp_path):
     [entry] = search.entries
     assert entry.trigger == "not established; seen after a failover"
     assert entry.rate.startswith("seen once in the search's ")
-    assert "did not recur in" in entry.rate
+    assert entry.rate.endswith(" trials found no schedule for it")
     assert search.reducing_s <= 200
 
 
@@ -207,3 +212,45 @@ def test_failures_that_do_not_recur_leave_time_for_the_other_bugs(tmp_path):
     panic = Planted((crash("panic"),), isolates_leader, ("failover", "fault"))
     entries = Search(tmp_path / "search", [fluke("set"), fluke("queue"), panic], minutes=10).entries
     assert [bool(entry.bug.schedule) for entry in entries] == [False, False, True]
+
+
+def test_the_first_runs_come_before_any_reduction_unless_time_is_short(tmp_path):
+    search = Search(tmp_path / "search", [FAILED_WRITE._replace(chance=1)], minutes=10)
+    assert search.reductions[0].trials
+    search.now_s = 0
+    assert [search.can_wait(search.outcomes[:count]) for count in (1, 3)] == [True, False]
+    search.now_s = 590
+    assert not search.can_wait(search.outcomes[:1])
+
+
+def test_a_failure_that_only_a_trial_has_shown_is_listed(tmp_path):
+    repeats = Counter()
+
+    def is_repeated(episode):  # only a trial plays the same episode so often
+        repeats[episode.kind] += 1
+        return isolates_leader(episode) and repeats[episode.kind] == 4
+
+    class Counting(Search):
+        def with_failures(self, outcome, trial):
+            repeats.clear()
+            return super().with_failures(outcome, trial)
+
+    worn_out = Planted((crash("worn out"),), is_repeated, ("failover", "fault"))
+    search = Counting(tmp_path / "search", [FAILED_WRITE, worn_out], minutes=12)
+    [kept] = [each for each in search.outcomes if each.reach is None]
+    assert "worn out" in [finding.site for finding in kept.findings]
+    assert len({each.number for each in search.outcomes}) == len(search.outcomes)
+    assert any("crash: worn out" in (entry.group.title, *entry.other_titles) for entry in search.entries)
+
+
+def test_a_schedule_that_never_fails_again_is_not_kept(tmp_path):
+    twice = iter([True, True])
+
+    class Lucky(Search):
+        def with_failures(self, outcome, trial):
+            is_due = trial.script.faults and (trial.path or not self.scripts) and next(twice, False)
+            return super().with_failures(outcome, trial) if is_due else outcome
+
+    lost = Planted((data("set", "lost"),), lambda _: True, ("failover", "fault"))
+    [entry] = Lucky(tmp_path / "search", [lost], minutes=20).entries
+    assert (entry.bug.schedule, entry.bug.reductions[0].trials > 3) == (None, True)

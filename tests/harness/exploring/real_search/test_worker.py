@@ -124,3 +124,9 @@ def cause(position, count):
 )
 def test_wrong_data_spoils_a_run_only_if_it_lasts_or_leaves_a_checker_undecided(execute, verdict, spoils):
     assert [finding.spoils for finding in execute(verdict)[0].findings] == [spoils]
+
+
+@pytest.mark.parametrize(("missed", "kinds"), [([True, True], ["lost", "deleted-value"]), ([True, False], ["lost"])])
+def test_a_symptom_is_a_deleted_value_only_if_all_its_anomalies_are(execute, missed, kinds):
+    outcome, _ = execute(verdict_of(*(lost(missed_delete=each) for each in missed)))
+    assert [[symptom.kind for symptom in group.symptoms] for group in outcome.groups] == [kinds]

@@ -130,8 +130,8 @@ def test_a_failure_that_needs_no_fault_is_found_at_once_and_one_that_is_gone_has
     assert (shrunk.schedule.recipe, len(trials)) == ("no fault", 6)
     shrunk, trials = shrink(lambda counts, _: False)
     assert shrunk is None
-    assert ["".join(each.script.kinds) for each in trials] == ["", *["c", "ac", "abcd", "abcdefgh"] * 3]
-    assert [each.time_limit_s for each in trials[1::4]] == [26, 51, 101]
+    assert ["".join(each.script.kinds) for each in trials] == ["", "c", "ac", *["c", "ac", "abcd", "abcdefgh"] * 2]
+    assert [each.time_limit_s for each in trials if each.script.kinds == ("c",)] == [26, 51, 101]
 
 
 @pytest.mark.parametrize(
@@ -200,3 +200,70 @@ def test_strict_power_is_blamed_only_if_the_default_has_passed(by_default, is_st
         Recording(faults=(), length_s=3, episodes=episodes),
     )
     assert (shrunk.schedule.script.has_strict_power, shrunk.needs_strict_power) == (is_strict, is_blamed)
+
+
+READY = Condition(all_nodes=True)
+LAG = (
+    ScriptedFault(1, 2, "kill", exact={"nodes": ["follower-2"]}, begin_when=READY, episode="lag, then lead"),
+    ScriptedFault(3, 4, "partition", exact={"groups": [["n1"]]}, end_when=Condition(writes=60)),
+    ScriptedFault(5, 6, "clock", "strobe-all"),
+)
+
+
+def lagging(*related, **more):
+    return Recording(faults=(), length_s=7, episodes=split_episodes(Script(LAG)), related=related, **more)
+
+
+@pytest.mark.parametrize(
+    ("related", "may_hit_all", "kinds"),
+    [
+        ("f1", [], ["kill a follower"]),
+        ("f2.2", ["power"], ["isolate n1 for 60 writes"]),
+        ("f2", ["kill"], ["isolate n1 for 60 writes", "kill all nodes"]),
+        ("f3", [], []),
+    ],
+)
+def test_the_likeliest_outage_is_tried_alone_and_a_crash_on_all_nodes_if_that_is_allowed(related, may_hit_all, kinds):
+    outages = lagging(related, may_hit_all=frozenset(may_hit_all)).suspect_outages()
+    assert [(each.kind, [fault.begin_when for fault in each.faults]) for each in outages] == [
+        (kind, [READY]) for kind in kinds
+    ]
+
+
+def test_an_episode_shrinks_to_the_one_outage_that_it_needs():
+    shrunk, _ = shrink(lambda counts, _: counts["partition"], lagging("f2"))
+    assert shrunk.schedule.recipe == "isolate n1 for 60 writes, 3 times"
+
+
+def test_of_two_guesses_that_fail_together_the_one_without_a_second_bug_is_taken():
+    def behavior(schedule):
+        return bool(schedule.script.faults) and failure(shows_more="partition" in schedule.script.kinds)
+
+    cluster = Cluster(behavior)
+    recording = lagging("f2", may_hit_all=frozenset({"kill"}))
+    runner = cluster.shrinker.runner
+    runner.concurrency = 3
+    shrinker = EpisodeShrinker(runner, recording, Experiment(), cluster.progress, parallel=runner, jobs=3)
+    assert shrinker.shrink().schedule.recipe == "kill all nodes, 3 times"
+
+
+def failure(**fields):
+    return Outcome(Verdict.INVALID, reproduced=True, **fields)
+
+
+@pytest.mark.parametrize(("episode", "recipe"), [(0, "once"), (1, "3 times"), (3, "4 times")])
+def test_an_episode_of_several_faults_is_played_once_if_it_fails_at_once(episode, recipe):
+    recording = replace(lagging("f3"), episodes=[lagging().episodes[0]._replace(took_s=3)])
+    shrunk, _ = shrink(lambda counts, _: counts["clock"] and failure(episode=episode), recording)
+    assert shrunk.schedule.recipe == f"lag, then lead, {recipe}"
+
+
+@pytest.mark.parametrize(("is_frugal", "runs"), [(False, 5), (True, 4)])
+def test_a_frugal_measurement_ends_once_the_schedule_is_known_to_be_reliable(is_frugal, runs):
+    shrunk, _ = shrink(lambda counts, _: counts["c"], is_frugal=is_frugal)
+    assert (shrunk.rate.failed, shrunk.rate.runs) == (runs, runs)
+
+
+def test_a_failure_that_fewer_repetitions_have_missed_is_measured_with_more():
+    shrunk, _ = shrink(lambda counts, _: counts["c"] >= 50, shortens=False)
+    assert shrunk.schedule.recipe == "c leader, 100 times"
