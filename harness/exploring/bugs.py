@@ -3,7 +3,8 @@
 A bug is a symptom and what it needs. A reduction (real_search/reduction.py) establishes that by experiment:
 
 - The symptoms that a reduced schedule produces are one bug, in every run that has the schedule's circumstance.
-- Two reduced schedules are one bug if they have the same episodes, or each produces the other's symptom about as often.
+- Two reduced schedules are one bug if they have the same episodes, or each produces the other's symptom.
+- A schedule that brings back deleted values, and loses no other write, has a bug of its own.
 - An unclassified violation belongs to a bug that the same workload shows in the same run.
 - All other failures are listed by symptom, and as "possibly the same" as a bug that may account for them.
 
@@ -104,6 +105,11 @@ class Bug:
         return [each.schedule for each in self.reductions if each.schedule]
 
     @property
+    def may_have_schedule(self) -> bool:
+        """True if it has a schedule, or is possibly the same as a bug that has one."""
+        return any(bug and bug.schedule for bug in (self, self.possibly_same_as))
+
+    @property
     def group(self) -> FailureGroup:
         """All symptoms that the search's own runs have shown, beginning with the one that was reduced."""
         groups = [each.group for each in self.occurrences]
@@ -200,15 +206,16 @@ def _reduced_bugs(reductions: Iterable[Reduction]) -> list[Bug]:
     return bugs
 
 
-def _are_same(one: ShortSchedule, other: ShortSchedule) -> bool:
-    def produces(schedule: ShortSchedule, another: ShortSchedule) -> bool:
-        return 0 < schedule.share_of(another.target) >= ABOUT_AS_OFTEN * another.share_of(another.target)
-
-    if one.target.has_name_of(other.target):
-        circumstances = {one.circumstance, other.circumstance}
+def _are_same(later: ShortSchedule, earlier: ShortSchedule) -> bool:
+    if later.target.has_name_of(earlier.target):
+        circumstances = {later.circumstance, earlier.circumstance}
         is_absence = triggers.NO_FAULT not in circumstances and not circumstances.isdisjoint(_ABSENCES)
-        return len(circumstances) == 1 or is_absence
-    return {*one.episodes} == {*other.episodes} or (produces(one, other) and produces(other, one))
+        return len(circumstances) == 1 or is_absence or bool(later.specific)
+    if later.specific or earlier.specific:  # few writes are deletes, so a bug that hits any write would hit others too
+        return False
+    # A symptom that the earlier schedule seldom shows is what the later one was tuned for.
+    shows_earlier = later.share_of(earlier.failure) >= ABOUT_AS_OFTEN * earlier.share_of(earlier.failure) > 0
+    return {*later.episodes} == {*earlier.episodes} or (shows_earlier and earlier.share_of(later.failure) > 0)
 
 
 def _account_for(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
@@ -219,6 +226,7 @@ def _account_for(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
     if own := [bug for bug in reduced if specific and bug.was_reduced_for(specific)]:
         return own[0]
     triggered = [(bug, each) for bug in reduced for each in bug.schedules if _has_trigger(occurrence, each)]
+    triggered.sort(key=lambda each: bool(each[1].specific))
     for bug, schedule in triggered:
         if schedule.failure.has_name_of(occurrence.failure):
             return bug
@@ -300,10 +308,10 @@ def next_to_reduce(bugs: Sequence[Bug], reductions: Sequence[Reduction], max_att
                 is_due = not attempts and _may_be_another_bug(occurrence.failure, bug)
             failed_attempts = sum(each.schedule is None for each in attempts)
             if is_due and failed_attempts < max_attempts:
-                harm = triggers.harm_of(occurrence.failure)
-                key = (is_explained, failed_attempts, harm, _awkwardness(occurrence), -len(bug.outcomes), position)
+                doubts = (is_explained, failed_attempts, bug.possibly_same_as is not None)
+                key = (*doubts, triggers.harm_of(occurrence.failure), _awkwardness(occurrence), -len(bug.outcomes))
                 # The fewer kinds of fault came before it, the fewer episodes are suspect.
-                candidates.append(((*key, len(occurrence.after)), occurrence))
+                candidates.append(((*key, position, len(occurrence.after)), occurrence))
     return min(candidates, key=lambda candidate: candidate[0])[1] if candidates else None
 
 
@@ -316,6 +324,8 @@ def _awkwardness(occurrence: Occurrence) -> int:
 def _may_be_another_bug(symptom: Failure, bug: Bug) -> bool:
     """A schedule may set off a second bug now and then. And a symptom of one bug seldom comes without the others."""
     main = bug.group.primary
+    if symptom.workload != main.workload and any(schedule.specific for schedule in bug.schedules):
+        return True
     if bug.share_of(symptom) < ABOUT_AS_OFTEN * bug.share_of(main):
         return True
 

@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from math import isfinite
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -57,12 +57,19 @@ MEASURED_RUNS: Final = 4
 USUAL_ROUNDS: Final = 5
 """In this many rounds of trials, a good guess is confirmed and measured."""
 FIRST_RUNS: Final = 3
+LONGEST_RUN_S: Final = 200.0
+"""A reduction may have to wait this long for the runs that are going."""
 MAX_S: Final = 600.0
 MAX_ATTEMPTS: Final = 2
 """A failure that did not recur gets another attempt if another run shows it."""
 KNOWN_SHARE: Final = 0.5
 """A schedule that produces a symptom less often than this may only set off a second bug now and then."""
 FOLDER: Final = "reduced"
+
+
+class Due(NamedTuple):
+    occurrence: Occurrence
+    seconds: float
 
 
 @dataclass
@@ -76,12 +83,28 @@ class Reducer:
     reductions: list[Reduction]
     _spent_s: float = field(default=0.0, init=False)
 
-    def due(self, outcomes: Sequence[Outcome], overhead_s: float) -> Occurrence | None:
-        """Returns the failure to reduce now. Starting and ending a run takes `overhead_s`."""
-        rounds = MIN_ROUNDS if isfinite(self.progress.budget_s) else USUAL_ROUNDS
-        if self._left_s() < rounds * (TRIAL_S + overhead_s):
+    def due(self, outcomes: Sequence[Outcome], overhead_s: float) -> Due | None:
+        """Returns what to reduce now. Starting and ending a run takes `overhead_s`.
+
+        The bugs that are waiting share the allowance, so that one that does not recur cannot use it up. Half of it is
+        kept for the failures that are still to come, if it is enough for that. A failure that a schedule may already
+        explain leaves them the time of one reduction, until the session is about to end."""
+        left_s, round_s = self._left_s(), TRIAL_S + overhead_s
+        usual_s, is_limited = USUAL_ROUNDS * round_s, isfinite(self.progress.budget_s)
+        if left_s < (MIN_ROUNDS * round_s if is_limited else usual_s):
             return None
-        return next_to_reduce(list_bugs(outcomes, self.reductions), self.reductions, MAX_ATTEMPTS)
+        bugs = list_bugs(outcomes, self.reductions)
+        distinct = [bug for bug in bugs if not bug.may_have_schedule]
+        if occurrence := next_to_reduce(distinct, self.reductions, MAX_ATTEMPTS):
+            waiting = sum(not (bug.reductions or bug.possibly_same_as) for bug in distinct)
+            fair_s = max(left_s / max(waiting, 1), MIN_ROUNDS * round_s)
+            return Due(occurrence, min(left_s, MAX_S, fair_s, max(left_s / 2, usual_s)))
+        if is_limited and self.progress.time_left_s() > left_s + LONGEST_RUN_S:
+            left_s -= usual_s
+            if left_s < usual_s:
+                return None
+        occurrence = next_to_reduce(bugs, self.reductions, MAX_ATTEMPTS)
+        return occurrence and Due(occurrence, min(left_s, MAX_S))
 
     def can_wait(self, outcomes: Sequence[Outcome]) -> bool:
         """The first runs show which bugs must share the time, and which of them is the worst."""
@@ -95,17 +118,10 @@ class Reducer:
         return (SHARE * progress.now_s() - self._spent_s) / (1 - SHARE)
 
     def reduce(
-        self, occurrence: Occurrence, outcomes: Sequence[Outcome], overhead_s: float, numbers: Iterator[int]
+        self, due: Due, outcomes: Sequence[Outcome], overhead_s: float, numbers: Iterator[int]
     ) -> list[tuple[RealTrial, Outcome]]:
-        """Returns the trials that have shown a new failure, as runs of the search with the next `numbers`.
-
-        The bugs that are waiting share the allowance, so that one that does not recur cannot use it up. Half of it is
-        kept for the failures that are still to come, if it is enough for that."""
-        progress, began_s, left_s = self.progress, self.progress.now_s(), self._left_s()
-        round_s = TRIAL_S + overhead_s
-        waiting = sum(not bug.reductions for bug in list_bugs(outcomes, self.reductions))
-        fair_s = max(left_s / max(waiting, 1), MIN_ROUNDS * round_s)
-        seconds = min(left_s, MAX_S, fair_s, max(left_s / 2, USUAL_ROUNDS * round_s))
+        """Returns the trials that have shown a new failure, as runs of the search with the next `numbers`."""
+        (occurrence, seconds), progress, began_s = due, self.progress, self.progress.now_s()
         progress.echo(
             f"reducing {occurrence.group.title} of run {occurrence.outcome.number}, for up to {seconds:.0f} s"
         )
@@ -170,7 +186,8 @@ class Reducer:
         attempt = msgspec.structs.replace(attempt, trials=shrinker.runs)
         if shrunk is None or (example := shrunk.example.path) is None:
             return attempt
-        if shrunk.rate.runs > 1 and not shrunk.rate.failed:  # it is no test, and another run may lead to a better one
+        tries = runner.outcomes_like(shrunk.schedule)
+        if not shrunk.rate.failed and len(tries) >= MEASURED_RUNS - 1:  # another run may lead to a better schedule
             return attempt
         schedule = _short_schedule(occurrence, shrunk, runner)
         with suppress(StoreError):  # the journal has the schedule, even if its run did not come back from a worker
@@ -190,6 +207,8 @@ class Reducer:
         ]
         recording = read_recording(folder, plan, occurrence.failure, positions)
         kinds = frozenset(name for name, kind in self.space.kinds.items() if ALL in kind.variants)
+        if occurrence.specific:  # a deleted value returns on a node that was away while the others served
+            kinds = frozenset()
         return replace(recording, settings=(), final_restart=FINAL_RESTART in occurrence.after, may_hit_all=kinds)
 
 
@@ -233,6 +252,11 @@ class _Runner:
         path = self.folder / f"run-{self.template.number}-trial-{task.number}"
         return replace(self.template, number=task.number, choices=choices, script=schedule.script, path=path)
 
+    def outcomes_like(self, schedule: Schedule) -> list[Outcome]:
+        """Returns the outcomes of the trials with the same episodes, however often they were repeated."""
+        names = _episode_names(schedule)
+        return [outcome for other, _, outcome in self.results if _episode_names(other) == names]
+
     def new_failures(self, earlier: Sequence[Outcome]) -> Iterator[tuple[RealTrial, Outcome]]:
         """Yields the first trial with each failure that is like none of the earlier runs'."""
         seen = [each.failure for each in occurrences_in(earlier)]
@@ -260,14 +284,18 @@ class _Runner:
         return any(schedule.share_of(symptom) >= KNOWN_SHARE for schedule in self.known)
 
 
+def _episode_names(schedule: Schedule) -> list[str]:
+    return [*dict.fromkeys(episode.kind for episode in split_episodes(schedule.script))]
+
+
 def _short_schedule(occurrence: Occurrence, shrunk: Shrunk, runner: _Runner) -> ShortSchedule:
-    outcomes = [outcome for schedule, _, outcome in runner.results if schedule == shrunk.schedule]
+    names = _episode_names(shrunk.schedule)
+    outcomes = runner.outcomes_like(shrunk.schedule)
     counts: Counter[Failure] = Counter()
     for outcome in outcomes:
         counts.update({finding.failure for finding in outcome.findings})
     reproductions = [each for outcome in outcomes for each in runner.reproductions(outcome)]
     common = set.intersection(*({*each.after} for each in reproductions)) or {triggers.FAULT}
-    names = [*dict.fromkeys(episode.kind for episode in split_episodes(shrunk.schedule.script))]
     played = occurrence.outcome.reach.episodes if occurrence.outcome.reach else ()
     labels = next((each.labels for each in played if each.name in names), occurrence.suspect if names else {})
     return ShortSchedule(
@@ -283,7 +311,7 @@ def _short_schedule(occurrence: Occurrence, shrunk: Shrunk, runner: _Runner) -> 
         symptoms=tuple((symptom, round(count / len(outcomes), 2)) for symptom, count in counts.most_common()),
         labels=dict(labels) if occurrence.finding.spoils else {},
         needs_strict_power=shrunk.needs_strict_power,
-        specific=occurrence.specific,
+        specific=occurrence.specific if 2 * shrunk.rate.failed >= shrunk.rate.runs else None,
     )
 
 

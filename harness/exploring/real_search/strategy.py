@@ -17,12 +17,12 @@ import msgspec
 
 from raftstorm.checkers.fault_effects import CRASHES
 from raftstorm.harness import plugins
-from raftstorm.harness.exploring.bugs import Bug, Occurrence, Reduction, list_bugs, occurrences_in
+from raftstorm.harness.exploring.bugs import Bug, Reduction, list_bugs, occurrences_in
 from raftstorm.harness.exploring.real_search.avoidance import UNRESTRICTED_EVERY, what_to_avoid, workload_label
 from raftstorm.harness.exploring.real_search.compositions import compositions
 from raftstorm.harness.exploring.real_search.episodes import FAILOVER, Background, Scene
 from raftstorm.harness.exploring.real_search.planner import Planner
-from raftstorm.harness.exploring.real_search.reduction import Reducer
+from raftstorm.harness.exploring.real_search.reduction import Due, Reducer
 from raftstorm.harness.exploring.real_search.schedule import Episode, compile_episodes
 from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind, read_space
 from raftstorm.harness.exploring.real_search.timing import (
@@ -148,7 +148,7 @@ class RealStrategy:
     def _must_reduce(self) -> bool:
         return self._reducer is not None and not self._reducer.can_wait(self._outcomes) and bool(self._due())
 
-    def _due(self) -> Occurrence | None:
+    def _due(self) -> Due | None:
         return self._reducer.due(self._outcomes, self._overhead_s()) if self._reducer else None
 
     def _has_time(self) -> bool:

@@ -151,9 +151,6 @@ class EpisodeShrinker(RealShrinker):
         return replace(best, repeats=repeats) if 2 * repeats <= best.repeats else None
 
     def _finalists(self) -> Iterator[Candidate]:
-        """If these episodes have passed with fewer repetitions, their failure may have been luck."""
-        best = self._best
-        shorter = (each for each in self._outcomes if each != best and replace(each, repeats=best.repeats) == best)
-        is_rare = not self.shortens and any(self._outcomes[each] for each in shorter)
-        for doublings in range(int(is_rare), MAX_DOUBLINGS + 1):
-            yield replace(best, repeats=best.repeats * 2**doublings)
+        """A failure that was not shortened has occurred only once, which may have been luck."""
+        for doublings in range(0 if self.shortens else 1, MAX_DOUBLINGS + 1):
+            yield replace(self._best, repeats=self._best.repeats * 2**doublings)

@@ -98,6 +98,11 @@ LOST = reduced("lost", "isolate", "failover", low=0.8)
         (["lost/failover", "stale/failover"], [LOST, reduced("stale", "lag", "failover")], "lost:1 stale:1"),
         (["lost/failover", "low/failover"], [LOST, reduced("low", "lag", "failover", lost=0.6)], "lost+low:2"),
         (["lost/failover", "low/failover"], [LOST, reduced("low", "lag", "failover", lost=0.2)], "lost:1 low:1=1?"),
+        (
+            ["lost/failover", "low/failover"],
+            [reduced("lost", "isolate", "failover", low=0.2), reduced("low", "kill", "failover", lost=0.8)],
+            "lost+low:2",
+        ),
         (["lost/failover", "stale/failover"], [LOST, reduced("stale", "lag", "failover", lost=1)], "lost:1 stale:1=1?"),
     ],
 )
@@ -160,7 +165,7 @@ def test_a_deleted_value_that_returns_is_one_bug_under_any_name_and_gets_a_sched
     reductions = [msgspec.structs.replace(LOST, schedule=both)]
     assert next_to_reduce(list_bugs(outcomes, reductions), reductions, 2).specific == deleted
 
-    own = msgspec.structs.replace(both, failure=stale, specific=deleted, symptoms=symptoms, episodes=("lag",))
+    own = msgspec.structs.replace(both, failure=stale, specific=deleted)
     reductions.append(Reduction(source=1, failure=stale, schedule=own))
     assert listing(outcomes, reductions) == "lost:1 stale+missing:2=1?"
     assert next_to_reduce(list_bugs(outcomes, reductions), reductions, 2) is None

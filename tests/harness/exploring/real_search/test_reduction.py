@@ -193,7 +193,7 @@ def test_a_session_without_a_time_limit_reduces_only_with_time_that_it_has_earne
     failed = Search(tmp_path / "failed", [GHOST_LEADER], minutes=0.1).outcomes
     assert search.due(failed, 8) is None
     search.now_s = 300
-    assert search.due(failed, 8).group.title == "stale read"
+    assert search.due(failed, 8).occurrence.group.title == "stale read"
 
 
 def test_the_episode_of_a_reduced_schedule_is_avoided_even_after_a_single_failure(tmp_path):
@@ -254,3 +254,15 @@ def test_a_schedule_that_never_fails_again_is_not_kept(tmp_path):
     lost = Planted((data("set", "lost"),), lambda _: True, ("failover", "fault"))
     [entry] = Lucky(tmp_path / "search", [lost], minutes=20).entries
     assert (entry.bug.schedule, entry.bug.reductions[0].trials > 3) == (None, True)
+
+
+def test_a_failure_that_a_schedule_may_explain_leaves_time_for_a_new_bug_until_the_end(tmp_path):
+    search = Search(tmp_path / "search", [FAILED_WRITE._replace(chance=1)], minutes=20)
+    first, stale = search.outcomes[0], data("register", "stale-read", after=(("fault",),), group=9)
+    outcomes = [msgspec.structs.replace(first, findings=(*first.findings, stale))]
+    allowed = []
+    for now_s, spent_s in ((300, 100), (300, 250), (900, 250)):
+        search.now_s, search._spent_s = now_s, spent_s
+        due = search.due(outcomes, 8)
+        allowed.append(due and (due.occurrence.group.title, due.seconds))
+    assert allowed == [("stale read", 200), None, ("stale read", 150)]

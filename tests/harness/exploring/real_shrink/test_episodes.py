@@ -135,7 +135,7 @@ def test_a_failure_that_needs_no_fault_is_found_at_once_and_one_that_is_gone_has
 
 
 @pytest.mark.parametrize(
-    ("needed", "shortens", "repeats"), [(1, True, 3), (5, True, 7), (1, False, 25), (90, True, 100)]
+    ("needed", "shortens", "repeats"), [(1, True, 3), (5, True, 7), (1, False, 50), (90, True, 100)]
 )
 def test_the_repetitions_are_reduced_for_as_long_as_the_failure_stays(needed, shortens, repeats):
     shrunk, _ = shrink(lambda counts, _: counts["c"] >= needed, shortens=shortens)
@@ -262,8 +262,3 @@ def test_an_episode_of_several_faults_is_played_once_if_it_fails_at_once(episode
 def test_a_frugal_measurement_ends_once_the_schedule_is_known_to_be_reliable(is_frugal, runs):
     shrunk, _ = shrink(lambda counts, _: counts["c"], is_frugal=is_frugal)
     assert (shrunk.rate.failed, shrunk.rate.runs) == (runs, runs)
-
-
-def test_a_failure_that_fewer_repetitions_have_missed_is_measured_with_more():
-    shrunk, _ = shrink(lambda counts, _: counts["c"] >= 50, shortens=False)
-    assert shrunk.schedule.recipe == "c leader, 100 times"
