@@ -266,12 +266,14 @@ def _by_symptom(occurrences: Sequence[Occurrence], attempts: Sequence[Reduction]
     """What has happened without any fault is not listed with what has happened after one, except in the same run."""
     fault_free = [each for each in occurrences if triggers.NO_FAULT in each.after]
     after_faults = [each for each in occurrences if not any(triggers.NO_FAULT in after for after in each.finding.after)]
-    for alike in (fault_free, after_faults):
+    deleted = [each for each in after_faults if each.specific]
+    sets = [deleted] if deleted else []
+    for alike in (fault_free, [each for each in after_faults if not each.specific]):
         for group in merge_groups(each.group for each in alike):
             own = [each for each in alike if group.matches(each.group)]
-            own.sort(key=lambda each: each.failure != group.primary)
-            tried = [each for each in attempts if any(_is_source(each, occurrence) for occurrence in own)]
-            yield Bug(tried, own)
+            sets.append(sorted(own, key=lambda each: each.failure != group.primary))
+    for own in sets:
+        yield Bug([each for each in attempts if any(_is_source(each, occurrence) for occurrence in own)], own)
 
 
 def _is_source(reduction: Reduction, occurrence: Occurrence) -> bool:
@@ -289,6 +291,10 @@ def _may_be_same(bug: Bug, other: Bug) -> bool:
         return all(produces) or (is_alike and any(produces))
     shared_runs = {*map(id, bug.outcomes)} & {*map(id, other.outcomes)}
     is_real = all(each.after for each in bug.occurrences)
+    if (
+        triggers.harm_of(bug.group.primary) is triggers.Harm.UNAVAILABILITY
+    ):  # damaged state may keep a node from serving
+        is_alike |= len(shared_runs) == len(bug.outcomes)
     is_namesake = bug.group.primary.has_name_of(other.group.primary)
     return any(produces) or (is_real and (is_namesake or (is_alike and bool(shared_runs))))
 
@@ -308,8 +314,10 @@ def next_to_reduce(bugs: Sequence[Bug], reductions: Sequence[Reduction], max_att
                 is_due = not attempts and _may_be_another_bug(occurrence.failure, bug)
             failed_attempts = sum(each.schedule is None for each in attempts)
             if is_due and failed_attempts < max_attempts:
-                doubts = (is_explained, failed_attempts, bug.possibly_same_as is not None)
-                key = (*doubts, triggers.harm_of(occurrence.failure), _awkwardness(occurrence), -len(bug.outcomes))
+                is_repetition = bug.possibly_same_as is not None and not bug.may_have_schedule
+                doubts = (bug.may_have_schedule, failed_attempts, is_repetition)
+                harm = triggers.harm_of(occurrence.failure)
+                key = (*doubts, harm, is_explained, _awkwardness(occurrence), -len(bug.outcomes))
                 # The fewer kinds of fault came before it, the fewer episodes are suspect.
                 candidates.append(((*key, position, len(occurrence.after)), occurrence))
     return min(candidates, key=lambda candidate: candidate[0])[1] if candidates else None

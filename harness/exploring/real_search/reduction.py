@@ -207,7 +207,8 @@ class Reducer:
         ]
         recording = read_recording(folder, plan, occurrence.failure, positions)
         kinds = frozenset(name for name, kind in self.space.kinds.items() if ALL in kind.variants)
-        if occurrence.specific:  # a deleted value returns on a node that was away while the others served
+        # Only silent damage needs the extra chances. A deleted value returns on a node that was away from the others.
+        if occurrence.specific or triggers.harm_of(occurrence.failure) is not triggers.Harm.WRONG_DATA:
             kinds = frozenset()
         return replace(recording, settings=(), final_restart=FINAL_RESTART in occurrence.after, may_hit_all=kinds)
 

@@ -74,6 +74,8 @@ class EpisodeShrinker(RealShrinker):
         for attempt in range(GUESS_ROUNDS):
             seconds = self.trial_s * 2**attempt
             alone = self._filling([first, *background], seconds)
+            if background and self.is_frugal and not attempt:  # this saves the round that would remove it
+                yield self._filling([first], seconds)
             for outage in range(len(self.recording.suspect_outages())):
                 yield self._filling([first, *background], seconds, outage)
             # Other workloads take requests from the one that shows the failure, and long episodes take time.

@@ -293,10 +293,13 @@ class RealShrinker:
     def _chosen(self) -> Candidate:
         """Returns the smallest candidate that is reliable, or else the one that failed most often."""
         enough = self.measured_runs - MAX_MISSES
-        return max([self._best, *self._measured], key=lambda candidate: min(self._rate(candidate).failed, enough))
+        candidates = [self._best, *self._measured]
+        return max(candidates, key=lambda each: enough if self._is_reliable(each) else self._rate(each).failed)
 
     def _is_reliable(self, candidate: Candidate) -> bool:
-        return self._rate(candidate).failed >= self.measured_runs - MAX_MISSES
+        rate = self._rate(candidate)
+        always_fails = self.is_frugal and rate.failed == rate.runs >= CONFIRMATIONS
+        return always_fails or rate.failed >= self.measured_runs - MAX_MISSES
 
     def _rate(self, candidate: Candidate) -> Rate:
         outcomes = self._measured.get(candidate, [])
@@ -375,7 +378,7 @@ class RealShrinker:
         return self._cost_s(candidate) * (2 if self.is_frugal and self._started else 1)
 
     def _measurement_s(self, candidate: Candidate) -> float:
-        runs = self.measured_runs - MAX_MISSES if self.is_frugal else self.measured_runs
+        runs = CONFIRMATIONS if self.is_frugal else self.measured_runs
         return ceil(runs / self._jobs) * self._cost_s(candidate)
 
     def _cost_s(self, candidate: Candidate) -> float:

@@ -83,19 +83,18 @@ def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Eviden
     terms = {_TERMS[effect] for fault in faults for effect in fault.effects & _TERMS.keys()}
     kinds = {fault.kind for fault in faults if fault.effects or not fault.details.get("steps")}
     after = {triggers.FAULT, *terms, *kinds, *([triggers.FAILOVER] if in_failover else [])}
+    miss = miss or _missed_delete(operations, evidence)
     details = {triggers.AFTER: sorted(after), triggers.SUSPECT: _suspect(faults, cause, miss, evidence)}
-    return details | ({triggers.MISSED_DELETE: True} if _misses_delete(operations, miss, evidence) else {})
+    return details | ({triggers.MISSED_DELETE: True} if miss and _is_delete(miss.write) else {})
 
 
-def _misses_delete(operations: Sequence[Operation], miss: Miss | None, evidence: Evidence) -> bool:
-    """Concurrent reads that disagree have no missed write. Then the last update of their key decides."""
-    if miss is not None:
-        return _is_delete(miss.write)
-    if not operations or not all(operation.f in READS for operation in operations):
-        return False
-    last = operations[-1]
-    updates = [each for each in evidence.on_key(last.key) if each.f not in READS and each.invoked < last.invoked]
-    return bool(updates) and _is_delete(updates[-1])
+def _missed_delete(operations: Sequence[Operation], evidence: Evidence) -> Miss | None:
+    """Finds a read that returned a value after a delete, even if the counterexample has only other reads."""
+    if not (reads := [each for each in operations if each.f in READS and each.value is not None]):
+        return None
+    reader = reads[-1]
+    updates = [each for each in evidence.on_key(reader.key) if each.f not in READS and each.invoked < reader.invoked]
+    return Miss(updates[-1], reader) if updates and _is_delete(updates[-1]) else None
 
 
 def _is_delete(operation: Operation) -> bool:

@@ -70,6 +70,8 @@ LOST = reduced("lost", "isolate", "failover", low=0.8)
     [
         (["lost low crash"], [], "lost:1 low:1=1? crash:1"),
         (["crash stuck"], [], "crash:1 stuck-node:1=1?"),
+        (["lost stuck"], [], "lost:1 stuck-node:1=1?"),
+        (["lost stuck", "stuck"], [], "lost:1 stuck-node:2"),
         (["lost", "low", "lost"], [], "lost:2 low:1"),
         (["lost/failover", "lost/none"], [], "lost:1 lost:1=1?"),
         (["lost/failover low/failover", "low/failover"], [LOST], "lost+low:2"),
@@ -136,6 +138,7 @@ def failed_attempt(name, source):
         (["lost/failover", "low/failover"], [LOST], ("low", 1)),
         (["lost/failover low/failover"], [reduced("lost", "isolate", "failover", low=0.2)], ("low", 0)),
         (["lost/failover", "low/failover", "stuck"], [LOST], ("stuck", 2)),
+        (["lost/failover", "low/failover stuck"], [LOST], ("low", 1)),
     ],
 )
 def test_the_worst_failure_without_a_schedule_is_reduced_first(outcomes, reductions, chosen):
@@ -158,6 +161,7 @@ def with_deleted_value(outcome):
 def test_a_deleted_value_that_returns_is_one_bug_under_any_name_and_gets_a_schedule_of_its_own():
     failover, *others = runs("lost/failover", "stale/failover", "missing/restart")
     outcomes = [failover, *map(with_deleted_value, others)]
+    assert listing(outcomes, []) == "stale+missing:2 lost:1"
     stale, deleted = (each.failure for each in outcomes[1].findings)
     symptoms = ((stale, 1.0), (deleted, 1.0))
     # The schedule for the lost write makes a replica lag, and so shows the deleted value too.

@@ -130,7 +130,7 @@ def test_three_bugs_are_three_entries_worst_first_each_with_its_schedule(tmp_pat
     assert "then rely on it" in found["stale read"].trigger
     assert search.entries[2].bug.patterns == ["Crash freedom after a power failure containing bad vote"]
     for entry in search.entries:
-        assert (len(entry.bug.schedule.episodes), entry.bug.schedule.failed >= 3) == (1, True)
+        assert (len(entry.bug.schedule.episodes), entry.bug.schedule.failed >= 2) == (1, True)
         assert (entry.possibly_same_as, len([*entry.lines()]) <= 5) == (None, True)
     assert 0 < search.reducing_s <= search.now_s / 3
     assert 0.9 * 1800 < search.now_s < 1830

@@ -258,7 +258,7 @@ def test_an_episode_of_several_faults_is_played_once_if_it_fails_at_once(episode
     assert shrunk.schedule.recipe == f"lag, then lead, {recipe}"
 
 
-@pytest.mark.parametrize(("is_frugal", "runs"), [(False, 5), (True, 4)])
+@pytest.mark.parametrize(("is_frugal", "runs"), [(False, 5), (True, 2)])
 def test_a_frugal_measurement_ends_once_the_schedule_is_known_to_be_reliable(is_frugal, runs):
     shrunk, _ = shrink(lambda counts, _: counts["c"], is_frugal=is_frugal)
     assert (shrunk.rate.failed, shrunk.rate.runs) == (runs, runs)
