@@ -23,6 +23,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.bugs import Occurrence, Reduction, list_bugs, next_to_reduce, occurrences_in
+from raftstorm.harness.exploring.real_search.episodes import Background
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial, plan_trial
@@ -93,13 +94,14 @@ class Reducer:
         usual_s, is_limited = USUAL_ROUNDS * round_s, isfinite(self.progress.budget_s)
         if left_s < (MIN_ROUNDS * round_s if is_limited else usual_s):
             return None
+        is_last_chance = not is_limited or self.progress.time_left_s() <= left_s + LONGEST_RUN_S
         bugs = list_bugs(outcomes, self.reductions)
         distinct = [bug for bug in bugs if not bug.may_have_schedule]
         if occurrence := next_to_reduce(distinct, self.reductions, MAX_ATTEMPTS):
             waiting = sum(not (bug.reductions or bug.possibly_same_as) for bug in distinct)
             fair_s = max(left_s / max(waiting, 1), MIN_ROUNDS * round_s)
-            return Due(occurrence, min(left_s, MAX_S, fair_s, max(left_s / 2, usual_s)))
-        if is_limited and self.progress.time_left_s() > left_s + LONGEST_RUN_S:
+            return Due(occurrence, min(left_s, MAX_S, fair_s, left_s if is_last_chance else max(left_s / 2, usual_s)))
+        if not is_last_chance:
             left_s -= usual_s
             if left_s < usual_s:
                 return None
@@ -172,11 +174,11 @@ class Reducer:
             return attempt
         experiment = runner.template.experiment
         if recording.episodes:
-            # Fewer repetitions save the time of a failure that ends its run. The others gain from each one.
-            spoils = occurrence.finding.spoils
-            trial_s = TRIAL_S if spoils else WRONG_DATA_TRIAL_S
+            # Fewer repetitions save the time of a failure that ends its run. Wrong data gains from each one.
+            ends_run = triggers.harm_of(occurrence.failure) is not triggers.Harm.WRONG_DATA
+            trial_s = TRIAL_S if ends_run else WRONG_DATA_TRIAL_S
             shrinker: RealShrinker = EpisodeShrinker(
-                runner, recording, experiment, progress, trial_s=trial_s, shortens=spoils
+                runner, recording, experiment, progress, trial_s=trial_s, shortens=ends_run
             )
         else:
             shrinker = RealShrinker(runner, recording, experiment, progress)
@@ -210,6 +212,8 @@ class Reducer:
         # Only silent damage needs the extra chances. A deleted value returns on a node that was away from the others.
         if occurrence.specific or triggers.harm_of(occurrence.failure) is not triggers.Harm.WRONG_DATA:
             kinds = frozenset()
+        if template.choices.get("rate") == (trickle_rate := Background().trickle_rate):
+            recording = replace(recording, trickle_rate=trickle_rate)
         return replace(recording, settings=(), final_restart=FINAL_RESTART in occurrence.after, may_hit_all=kinds)
 
 
@@ -238,7 +242,7 @@ class _Runner:
             shown = self.reproductions(outcome)
             title = next((each.group.title for each in (*shown, *occurrences_in([outcome]))), "")
             result = shrinking.Outcome(outcome.verdict, bool(shown), title, "".join(outcome.reasons[:1]), trial.path)
-            shows_more = not all(map(self._is_alike, occurrences_in([outcome])))
+            shows_more = any(map(self._is_another_bug, occurrences_in([outcome])))
             episode = next((each.finding.episode for each in shown), None)
             yield task, replace(result, shows_more=shows_more, episode=episode)
         yield from ((task, shrinking.Outcome(interrupted=True)) for task in waiting.values())
@@ -280,6 +284,12 @@ class _Runner:
         is_same_kind = bool(other.failure.workload) and other.failure.kind == target.kind
         is_related = is_same_kind or any(map(target.is_related, other.group.symptoms))
         return is_related and bool(other.specific) == bool(self.source.specific)
+
+    def _is_another_bug(self, other: Occurrence) -> bool:
+        """Wrong data in a second workload is more likely to be the same bug."""
+        harms = {triggers.harm_of(each.failure) for each in (other, self.source)}
+        is_like = len(harms) == 1 and bool(other.specific) == bool(self.source.specific)
+        return not is_like or any(schedule.target.has_name_of(other.failure) for schedule in self.known)
 
     def _is_known(self, symptom: Failure) -> bool:
         return any(schedule.share_of(symptom) >= KNOWN_SHARE for schedule in self.known)

@@ -40,12 +40,9 @@ class EpisodeShrinker(RealShrinker):
 
     def _search(self) -> None:
         self.progress.begin("reproducing")
-        if (found := self._first_failure([without_faults(self.recording), *self._guesses()])) is None:
+        if self._first_failure([without_faults(self.recording), *self._guesses()]) is None:
             return
-        # A guess that sets off a second bug as well cannot tell the two apart.
-        trials = ((each, outcome) for each, outcomes in self._outcomes.items() for outcome in outcomes)
-        found = next((each for each, outcome in trials if outcome.reproduced and not outcome.shows_more), found)
-        self._accept(found)
+        self._accept(found := self._simplest_failure())
         self._out_of_time = False
         if found.episodes:
             self._remove_kinds()
@@ -59,6 +56,12 @@ class EpisodeShrinker(RealShrinker):
             self._accept(reliable)
             self._remove_settings()
             self._measure_one(self._best)
+
+    def _simplest_failure(self) -> Candidate:
+        """Several guesses may fail at once. One that sets off a second bug as well cannot tell the two apart."""
+        trials = [(each, outcome) for each, own in self._outcomes.items() for outcome in own if outcome.reproduced]
+        found, _ = min(trials, key=lambda trial: (trial[1].shows_more, len(trial[0].episodes)))
+        return found
 
     def _guesses(self) -> Iterator[Candidate]:
         """Yields the likeliest fault, its episode, that with others, and all. One may set the scene for another."""

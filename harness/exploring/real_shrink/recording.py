@@ -120,6 +120,8 @@ class Recording:
     """The ids of the faults that the cause cites, and then of those on the failing nodes, the most relevant first."""
     may_hit_all: frozenset[str] = frozenset()
     """The kinds of fault that a trial may inject into all nodes at once, even if the run did not."""
+    trickle_rate: float = 0.0
+    """The run's rate, if that is too low for a short trial to pass. Each trial then ends with a burst of requests."""
 
     def suspect_episodes(self) -> list[int]:
         """Returns the positions of all episodes, starting with the most likely cause of the failure."""

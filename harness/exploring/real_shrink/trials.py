@@ -68,7 +68,7 @@ class Outcome:
     """Why the trial could not run."""
     interrupted: bool = False
     shows_more: bool = False
-    """True if the trial showed an unrelated failure too."""
+    """True if the trial showed another bug too."""
     episode: int | None = None
     """The position of the episode that caused the failure, if that is known."""
 

@@ -3,6 +3,7 @@
 from collections import Counter
 from dataclasses import replace
 from itertools import count
+from math import ceil
 from random import Random
 from typing import NamedTuple
 
@@ -143,7 +144,7 @@ def test_what_spoils_runs_is_avoided_ever_more_widely_and_also_after_resuming(tm
     assert "partition faults on the leader" in first.outcomes[-1].reach.avoided
     resumed = Search(None, [GHOST_LEADER], minutes=20, earlier=first)
     later = resumed.outcomes[len(first.outcomes) :]
-    assert 0 < sum(spoiled(later)) <= len(later) / 10
+    assert 0 < sum(spoiled(later)) <= ceil(len(later) / 12)
     assert (len(resumed.entries), resumed.reducing_s) == (1, 0)
     assert any("kill the leader" in each.name for outcome in later for each in outcome.reach.episodes)
 
