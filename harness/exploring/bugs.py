@@ -3,6 +3,7 @@
 A bug is a symptom and what it needs. A reduction (real_search/reduction.py) establishes that by experiment:
 
 - The symptoms that a reduced schedule produces are one bug, in every run that has the schedule's circumstance.
+  Crashes with the same error need only some fault.
 - Two reduced schedules are one bug if they have the same episodes, or each produces the other's symptom.
 - A schedule that brings back deleted values, and loses no other write, has a bug of its own.
 - An unclassified violation belongs to a bug that the same workload shows in the same run.
@@ -209,8 +210,8 @@ def _reduced_bugs(reductions: Iterable[Reduction]) -> list[Bug]:
 def _are_same(later: ShortSchedule, earlier: ShortSchedule) -> bool:
     if later.target.has_name_of(earlier.target):
         circumstances = {later.circumstance, earlier.circumstance}
-        is_absence = triggers.NO_FAULT not in circumstances and not circumstances.isdisjoint(_ABSENCES)
-        return len(circumstances) == 1 or is_absence or bool(later.specific)
+        any_fault_will_do = later.specific or later.failure.site or not circumstances.isdisjoint(_ABSENCES)
+        return len(circumstances) == 1 or (bool(any_fault_will_do) and triggers.NO_FAULT not in circumstances)
     if later.specific or earlier.specific:  # few writes are deletes, so a bug that hits any write would hit others too
         return False
     # A symptom that the earlier schedule seldom shows is what the later one was tuned for.
@@ -226,7 +227,9 @@ def _account_for(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
     if own := [bug for bug in reduced if specific and bug.was_reduced_for(specific)]:
         return own[0]
     triggered = [(bug, each) for bug in reduced for each in bug.schedules if _has_trigger(occurrence, each)]
-    triggered.sort(key=lambda each: bool(each[1].specific))
+    harm = triggers.harm_of(occurrence.failure)
+    # A schedule for a crash or a deleted value often sets off a more common bug too.
+    triggered.sort(key=lambda each: (triggers.harm_of(each[1].failure) is not harm, bool(each[1].specific)))
     for bug, schedule in triggered:
         if schedule.failure.has_name_of(occurrence.failure):
             return bug
@@ -253,7 +256,8 @@ def _has_trigger(occurrence: Occurrence, schedule: ShortSchedule) -> bool:
     after = {*occurrence.after}
     if schedule.circumstance in (triggers.NO_FAULT, *after):
         return True
-    if triggers.FAULT in after and schedule.circumstance in _ABSENCES:
+    # The error of a crash says more than what came before it: a power failure and a disk error can tear the same file.
+    if triggers.FAULT in after and (schedule.circumstance in _ABSENCES or occurrence.failure.site):
         return True
     if schedule.circumstance != triggers.FAILOVER or triggers.FAULT not in after:
         return False

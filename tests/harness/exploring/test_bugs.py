@@ -70,6 +70,14 @@ LOST = reduced("lost", "isolate", "failover", low=0.8)
     [
         (["lost low crash"], [], "lost:1 low:1=1? crash:1"),
         (["crash stuck"], [], "crash:1 stuck-node:1=1?"),
+        (["dead/power_failure", "dead/disk_fault"], [reduced("dead", "tear", "power failure")], "dead:2"),
+        (["dead/power_failure", "dead/none"], [reduced("dead", "tear", "power failure")], "dead:1=2? dead:1"),
+        (
+            ["dead/disk_fault"],
+            [reduced("dead", "tear", "power failure"), reduced("dead", "eio", "disk fault")],
+            "dead:1",
+        ),
+        (["low/failover"], [reduced("crash", "vote", "failover", low=1), LOST], "lost+low:1 crash:0"),
         (["lost stuck"], [], "lost:1 stuck-node:1=1?"),
         (["lost stuck", "stuck"], [], "lost:1 stuck-node:2"),
         (["lost", "low", "lost"], [], "lost:2 low:1"),
