@@ -14,6 +14,7 @@ The list is derived from the search's two journals alone, so the terminal, the p
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
@@ -306,6 +307,9 @@ def _may_be_same(bug: Bug, other: Bug) -> bool:
 def next_to_reduce(bugs: Sequence[Bug], reductions: Sequence[Reduction], max_attempts: int) -> Occurrence | None:
     """Returns the worst failure that has no schedule, or else a symptom that a schedule explains only weakly."""
     candidates = []
+    runs_with: defaultdict[object, set[int]] = defaultdict(set)
+    for occurrence in (each for bug in bugs for each in bug.occurrences):
+        runs_with[_name_of(occurrence)].add(occurrence.outcome.number)
     for position, bug in enumerate(bugs):
         for occurrence in bug.occurrences:
             attempts = [each for each in reductions if each.failure.has_name_of(occurrence.failure)]
@@ -318,13 +322,19 @@ def next_to_reduce(bugs: Sequence[Bug], reductions: Sequence[Reduction], max_att
                 is_due = not attempts and _may_be_another_bug(occurrence.failure, bug)
             failed_attempts = sum(each.schedule is None for each in attempts)
             if is_due and failed_attempts < max_attempts:
-                is_repetition = bug.possibly_same_as is not None and not bug.may_have_schedule
+                other = bug.possibly_same_as
+                is_repetition = other is not None and bool(other.reductions) and not bug.may_have_schedule
                 doubts = (bug.may_have_schedule, failed_attempts, is_repetition)
                 harm = triggers.harm_of(occurrence.failure)
-                key = (*doubts, harm, is_explained, _awkwardness(occurrence), -len(bug.outcomes))
+                # A common symptom is quick to reduce, and until then it hides in every other schedule.
+                key = (*doubts, harm, -len(runs_with[_name_of(occurrence)]), is_explained, _awkwardness(occurrence))
                 # The fewer kinds of fault came before it, the fewer episodes are suspect.
                 candidates.append(((*key, position, len(occurrence.after)), occurrence))
     return min(candidates, key=lambda candidate: candidate[0])[1] if candidates else None
+
+
+def _name_of(occurrence: Occurrence) -> tuple[str, ...]:
+    return (occurrence.specific or occurrence.failure).name_key
 
 
 def _awkwardness(occurrence: Occurrence) -> int:

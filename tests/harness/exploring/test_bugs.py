@@ -146,6 +146,7 @@ def failed_attempt(name, source):
         (["lost/failover", "low/failover"], [LOST], ("low", 1)),
         (["lost/failover low/failover"], [reduced("lost", "isolate", "failover", low=0.2)], ("low", 0)),
         (["lost/failover", "low/failover", "stuck"], [LOST], ("stuck", 2)),
+        (["stale/failover lost/failover", *["low/failover"] * 2], [LOST], ("low", 1)),
         (["lost/failover", "low/failover stuck"], [LOST], ("low", 1)),
     ],
 )
