@@ -33,8 +33,6 @@ UNCLASSIFIED: Final = "not-linearizable"
 """A checker gives this kind to the violations that fit none of its others, so it tells no two bugs apart."""
 DELETED_VALUE: Final = "deleted-value"
 """A search adds this symptom if a deleted value returns. A checker's name for that depends on who has read it."""
-_ABSENCES: Final = ("partition", "pause")
-"""A schedule with just one of these needs a node to be away, which many other faults bring about too."""
 
 
 class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -211,7 +209,9 @@ def _reduced_bugs(reductions: Iterable[Reduction]) -> list[Bug]:
 def _are_same(later: ShortSchedule, earlier: ShortSchedule) -> bool:
     if later.target.has_name_of(earlier.target):
         circumstances = {later.circumstance, earlier.circumstance}
-        any_fault_will_do = later.specific or later.failure.site or not circumstances.isdisjoint(_ABSENCES)
+        any_fault_will_do = (
+            later.specific or later.failure.site or later.needs_only_absence or earlier.needs_only_absence
+        )
         return len(circumstances) == 1 or (bool(any_fault_will_do) and triggers.NO_FAULT not in circumstances)
     if later.specific or earlier.specific:  # few writes are deletes, so a bug that hits any write would hit others too
         return False
@@ -258,7 +258,7 @@ def _has_trigger(occurrence: Occurrence, schedule: ShortSchedule) -> bool:
     if schedule.circumstance in (triggers.NO_FAULT, *after):
         return True
     # The error of a crash says more than what came before it: a power failure and a disk error can tear the same file.
-    if triggers.FAULT in after and (schedule.circumstance in _ABSENCES or occurrence.failure.site):
+    if triggers.FAULT in after and (schedule.needs_only_absence or occurrence.failure.site):
         return True
     if schedule.circumstance != triggers.FAILOVER or triggers.FAULT not in after:
         return False

@@ -80,6 +80,8 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     labels: dict[str, int] = {}
     """If the failure spoils a run, the labels by which a search can avoid it."""
     needs_strict_power: bool = False
+    needs_only_absence: bool = False
+    """True if it only cuts a node off or pauses it. Many other faults take a node away too."""
     specific: Failure | None = None
     """The symptom for which it was reduced, if that says more than `failure`."""
 

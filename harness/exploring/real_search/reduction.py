@@ -17,13 +17,14 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.events import FINAL_RESTART
+from raftstorm.checkers.fault_effects import Effect
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.bugs import Occurrence, Reduction, list_bugs, next_to_reduce
 from raftstorm.harness.exploring.real_search.episodes import Background
 from raftstorm.harness.exploring.real_search.reduction_trials import ReductionTrials, short_schedule
-from raftstorm.harness.exploring.real_search.space import SearchSpace
+from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind
 from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial, plan_trial
 from raftstorm.harness.exploring.real_shrink import trials as shrinking
@@ -59,6 +60,7 @@ LONGEST_RUN_S: Final = 200.0
 MAX_S: Final = 600.0
 MAX_ATTEMPTS: Final = 2
 """A failure that did not recur gets another attempt if another run shows it."""
+ABSENCES: Final = frozenset({Effect.CUTS_LINKS, Effect.PAUSES_PROCESS})
 FOLDER: Final = "reduced"
 
 
@@ -186,6 +188,8 @@ class Reducer:
         if not shrunk.rate.failed and len(tries) >= MEASURED_RUNS - 1:  # another run may lead to a better schedule
             return attempt
         schedule = short_schedule(occurrence, shrunk, runner)
+        if (kind := self.space.kinds.get(schedule.circumstance)) and effects_of_kind(kind) & ABSENCES:
+            schedule = msgspec.structs.replace(schedule, needs_only_absence=True)
         with suppress(StoreError):  # the journal has the schedule, even if its run did not come back from a worker
             _save_as_test(RunFolder(example), shrunk, occurrence)
         return msgspec.structs.replace(attempt, schedule=schedule, run=str(example.relative_to(self.store.folder)))

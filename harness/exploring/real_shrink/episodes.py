@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.fault_effects import Effect, Effects
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
@@ -21,13 +22,8 @@ RESUMED_S: Final = 1.0
 """An episode goes on for this long after it has restored the load, and so does a single outage after its end."""
 MAX_OVERLAPPED: Final = 4
 """In a schedule without labels, a fault that outlasts more faults than this is a background to their episodes."""
-_VERBS: Final = {
-    "kill": "kill",
-    "partition": "isolate",
-    "pause": "pause",
-    "power": "power off",
-    "terminate": "shut down",
-}
+_OUTAGES: Final = frozenset({Effect.STOPS_PROCESS, Effect.PAUSES_PROCESS, Effect.CUTS_LINKS})
+_VERBS: Final = {Effect.LOSES_UNSYNCED_DATA: "power off", Effect.CUTS_LINKS: "isolate"}
 _VICTIMS: Final = {
     "all": "all nodes",
     "leader": "the leader",
@@ -111,16 +107,17 @@ def _describe(fault: ScriptedFault) -> str:
     return " ".join(filter(None, (fault.kind, fault.variant, *roles)))
 
 
-def outage_alone(episode: Episode, note: str, lasted_s: float) -> Episode | None:
+def outage_alone(episode: Episode, note: str, lasted_s: float, effects: Mapping[str, Effects]) -> Episode | None:
     """Returns an episode with only one fault of another, if that fault takes a node or a role away."""
     [fault] = (each for each in episode.faults if each.note == note)
     details = fault.exact or {}
     groups = details.get("groups") or [details.get("nodes") or [fault.variant]]
-    if fault.kind not in _VERBS or len(episode.faults) == 1 or [*map(len, groups)] != [1] or not groups[0][0]:
+    is_outage = not _OUTAGES.isdisjoint(effects.get(fault.kind, ()))
+    if not is_outage or len(episode.faults) == 1 or [*map(len, groups)] != [1] or not groups[0][0]:
         return None
     victim = _VICTIMS.get(groups[0][0]) or re.sub(r"follower-\d+", "a follower", groups[0][0])
     writes = fault.end_when.writes if fault.end_when else 0
-    kind = f"{_VERBS[fault.kind]} {victim}" + (f" for {plural(writes, 'write')}" if writes else "")
+    kind = f"{_verb(fault.kind, effects)} {victim}" + (f" for {plural(writes, 'write')}" if writes else "")
     pairs = zip(episode.loads[::2], episode.loads[1::2], strict=False)
     loads = [load for pair in pairs if pair[0].at_s <= fault.until_s and fault.at_s <= pair[1].at_s for load in pair]
     alone = Episode(kind, (replace(fault, begin_when=episode.faults[0].begin_when),), 0.0, loads=tuple(loads))
@@ -128,16 +125,20 @@ def outage_alone(episode: Episode, note: str, lasted_s: float) -> Episode | None
     return alone._replace(length_s=length_s, took_s=max(length_s, lasted_s + RESUMED_S))
 
 
-def crash_of_all(episode: Episode, note: str, kinds: Collection[str]) -> Episode | None:
-    """Returns an episode that crashes all nodes, if a fault of this one crashes only some, in one of these ways."""
+def crash_of_all(episode: Episode, note: str, effects: Mapping[str, Effects]) -> Episode | None:
+    """Returns an episode that crashes all nodes, if a fault of this one crashes only some and is in `effects`."""
     [fault] = (each for each in episode.faults if each.note == note)
     actions = [step.get("do") for step in (fault.exact or {}).get(STEPS, ())] or [fault.kind]
-    kind = next((each for each in actions if each in ("kill", "power") and each in kinds), None)
+    kind = next((each for each in actions if Effect.STOPS_PROCESS in effects.get(each, ())), None)
     if kind is None or fault.variant == ALL:
         return None
     ready = episode.faults[0].begin_when
     crash = ScriptedFault(0.0, TICK_S, kind, ALL, begin_when=ready, end_when=Condition(), strict=fault.strict)
-    return Episode(f"{_VERBS[kind]} {_VICTIMS[ALL]}", (crash,), RESUMED_S, took_s=2 * RESUMED_S)
+    return Episode(f"{_verb(kind, effects)} {_VICTIMS[ALL]}", (crash,), RESUMED_S, took_s=2 * RESUMED_S)
+
+
+def _verb(kind: str, effects: Mapping[str, Effects]) -> str:
+    return next((verb for effect, verb in _VERBS.items() if effect in effects[kind]), kind)
 
 
 def play(episodes: Sequence[Episode]) -> tuple[Script, float]:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from math import ceil, exp
 from statistics import median
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.leadership import polled_groups
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
-from raftstorm.checkers.fault_effects import Effect, effects_of
+from raftstorm.checkers.fault_effects import Effect, Effects, effects_of
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
@@ -118,6 +118,8 @@ class Recording:
     """The episodes that were played, if the run had a dense schedule with conditions."""
     related: Sequence[str] = ()
     """The ids of the faults that the cause cites, and then of those on the failing nodes, the most relevant first."""
+    effects: Mapping[str, Effects] = field(default_factory=dict)
+    """The effects of each kind of fault in the run."""
     may_hit_all: frozenset[str] = frozenset()
     """The kinds of fault that a trial may inject into all nodes at once, even if the run did not."""
     trickle_rate: float = 0.0
@@ -137,9 +139,10 @@ class Recording:
         owners = {fault.note: episode for episode in self.episodes for fault in episode.faults}
         lasted_s = {scripted_id(fault.id): fault.until_s - fault.at_s for fault in self.faults}
         notes = [note for note in map(scripted_id, self.related) if note in owners]
-        alone = [outage_alone(owners[note], note, lasted_s.get(note, 0.0)) for note in notes[:1]]
+        alone = [outage_alone(owners[note], note, lasted_s.get(note, 0.0), self.effects) for note in notes[:1]]
         notes += [fault.note for position in self.suspect_episodes() for fault in self.episodes[position].faults]
-        crashes = filter(None, (crash_of_all(owners[note], note, self.may_hit_all) for note in notes))
+        allowed = {kind: effects for kind, effects in self.effects.items() if kind in self.may_hit_all}
+        crashes = filter(None, (crash_of_all(owners[note], note, allowed) for note in notes))
         return [*filter(None, [*alone, next(crashes, None)])]
 
     def pinned_episode(self, position: int) -> Episode:
@@ -244,6 +247,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure, positions: 
         settings=[] if operations else settings_of(replay.experiment, replay.system, target.workload),
         moments_s=moments_s,
         blamed=blamed,
+        effects={event.f: effects_of(event) for event in history.nemesis if event.effects},
         explained_without_faults=bool(causes) and causes[0].circumstance == LAGGING_NODE,
         episodes=_played_episodes(replay.script, history, ends_ns) if replay.script else (),
         related=[*dict.fromkeys([*suspected, *cited])],

@@ -51,6 +51,7 @@ def reduced(name, episode, circumstance, *, strict=False, source=0, **others):
     schedule = ShortSchedule(
         failure=failure, text="", options={}, size="", failed=5, runs=5, episodes=(episode,),
         circumstances=("fault", *circumstance.split("+")), symptoms=symptoms, needs_strict_power=strict,
+        needs_only_absence=circumstance in ("partition", "pause"),
     )  # fmt: skip
     return Reduction(source=source, failure=failure, schedule=schedule)
 

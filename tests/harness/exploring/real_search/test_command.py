@@ -156,8 +156,7 @@ def test_two_jobs_run_at_the_same_time(capsys):
 
 
 def test_a_bug_is_reduced_within_the_search_and_its_pattern_covers_it(capsys, monkeypatch):
-    monkeypatch.setattr(reduction, "MEASURED_RUNS", 2)
-    monkeypatch.setattr(reduction, "TRIAL_S", 1.0)
+    monkeypatch.setattr(reduction, "WRONG_DATA_TRIAL_S", 1.0)
     monkeypatch.setattr(candidate, "GAP_S", 0.4)
     shutil.copy(forgetful.__file__, "system.py")
     options = ["raftstorm.toml", "--param=bug=true", "--nemesis=compact,idle", "--time-limit=5", "--runs=1", "--seed=1"]

@@ -267,3 +267,9 @@ def test_a_failure_that_a_schedule_may_explain_leaves_time_for_a_new_bug_until_t
         due = search.due(outcomes, 8)
         allowed.append(due and (due.occurrence.group.title, due.seconds))
     assert allowed == [("stale read", 200), None, ("stale read", 150)]
+
+
+@pytest.mark.parametrize(("after", "only_absence"), [("partition", True), ("clock", False), ("failover", False)])
+def test_a_schedule_records_whether_it_only_takes_a_node_away(tmp_path, after, only_absence):
+    [reduction] = Search(tmp_path / "search", [GHOST_LEADER._replace(after=("fault", after))], minutes=8).reductions
+    assert reduction.schedule.needs_only_absence is only_absence

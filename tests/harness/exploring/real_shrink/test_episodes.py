@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.exploring.real_shrink.episode_search import EpisodeShrinker
@@ -211,7 +212,9 @@ LAG = (
 
 
 def lagging(*related, **more):
-    return Recording(faults=(), length_s=7, episodes=split_episodes(Script(LAG)), related=related, **more)
+    effects = {"kill": {Effect.STOPS_PROCESS}, "partition": {Effect.CUTS_LINKS}, "clock": {Effect.SKEWS_CLOCK}}
+    episodes = split_episodes(Script(LAG))
+    return Recording(faults=(), length_s=7, episodes=episodes, related=related, effects=effects, **more)
 
 
 @pytest.mark.parametrize(
