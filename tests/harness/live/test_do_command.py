@@ -108,7 +108,8 @@ def test_a_manual_run_is_checked_and_exported(session: Session) -> None:
     assert commands == [Note("a <b>second</b> election"), Load(80.0)]
     assert command("schedule", "session", "--out", "story.toml") == 0
     ends_s = max(fault["until"] for fault in tomllib.loads(Path("story.toml").read_text())["fault"])
-    simulated = ["--cluster", "sim", "--nodes", "3", "--rate", "20", "--time-limit", f"{ends_s + 1}", "--name", "again"]
+    limit_s = ends_s + 5  # the first fault waits for writes, which postpones the others
+    simulated = ["--cluster", "sim", "--nodes", "3", "--rate", "20", "--time-limit", f"{limit_s}", "--name", "again"]
     assert command("run", *simulated, "--schedule", "story.toml") in (0, 2)
     assert tomllib.loads(Path("story.toml").read_text())["fault"][0]["nodes"] == ["leader"]
     replayed, replayed_commands = timeline(session.folder, "again")
