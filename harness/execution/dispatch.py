@@ -66,6 +66,9 @@ def create_run(plan: Plan, number: int = 0) -> tuple[Plan, RunFolder]:
     root, name = Path(experiment.results), _name(experiment, number)
     if experiment.name is None and (root / name).exists():  # a replay can reuse a seed within one second
         name = next(f"{name}-{suffix}" for suffix in count(2) if not (root / f"{name}-{suffix}").exists())
+    if experiment.name is None and not experiment.keep:
+        # A run in another directory may get the same name. A kept cluster must be easy to find by it.
+        plan = replace(plan, cluster_name=f"{name}-{secrets.token_hex(2)}")
     return replace(plan, experiment=experiment), create(root, name)
 
 
