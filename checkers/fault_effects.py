@@ -45,6 +45,9 @@ Effects = frozenset[Effect]
 
 CRASHES: Final[Effects] = frozenset({Effect.STOPS_PROCESS, Effect.RESTARTS_PROCESS, Effect.IMPAIRS_DISK})
 """A server may exit because of a fault that has any of these effects."""
+ABSENCES: Final[Effects] = frozenset({Effect.PAUSES_PROCESS, Effect.CUTS_LINKS})
+"""These keep a node away from the others, and leave its memory intact."""
+OUTAGES: Final[Effects] = CRASHES | ABSENCES
 ASSUMED: Final[Effects] = frozenset({Effect.RESTARTS_PROCESS, Effect.DAMAGES_FILES})
 """The effects of a fault that declares none. They are those that keep a checker from blaming a correct system."""
 

@@ -296,12 +296,27 @@ def _may_be_same(bug: Bug, other: Bug) -> bool:
         return all(produces) or (is_alike and any(produces))
     shared_runs = {*map(id, bug.outcomes)} & {*map(id, other.outcomes)}
     is_real = all(each.after for each in bug.occurrences)
-    if (
-        triggers.harm_of(bug.group.primary) is triggers.Harm.UNAVAILABILITY
-    ):  # damaged state may keep a node from serving
+    # Damaged state may keep a node from serving.
+    if triggers.harm_of(bug.group.primary) is triggers.Harm.UNAVAILABILITY:
         is_alike |= len(shared_runs) == len(bug.outcomes)
     is_namesake = bug.group.primary.has_name_of(other.group.primary)
     return any(produces) or (is_real and (is_namesake or (is_alike and bool(shared_runs))))
+
+
+class _Urgency(NamedTuple):
+    """Orders the failures that wait for a reduction, lowest first."""
+
+    may_have_schedule: bool
+    failed_attempts: int
+    resembles_failed_attempt: bool
+    harm: triggers.Harm
+    rarity: int
+    """A common symptom is quick to reduce, and until then it hides in every other schedule."""
+    is_explained: bool
+    awkwardness: int
+    rank: int
+    circumstances: int
+    """The fewer kinds of fault came before it, the fewer episodes are suspect."""
 
 
 def next_to_reduce(bugs: Sequence[Bug], reductions: Sequence[Reduction], max_attempts: int) -> Occurrence | None:
@@ -310,27 +325,36 @@ def next_to_reduce(bugs: Sequence[Bug], reductions: Sequence[Reduction], max_att
     runs_with: defaultdict[object, set[int]] = defaultdict(set)
     for occurrence in (each for bug in bugs for each in bug.occurrences):
         runs_with[_name_of(occurrence)].add(occurrence.outcome.number)
-    for position, bug in enumerate(bugs):
+    for rank, bug in enumerate(bugs):
+        other = bug.possibly_same_as
         for occurrence in bug.occurrences:
             attempts = [each for each in reductions if each.failure.has_name_of(occurrence.failure)]
-            is_due = not any(_is_source(each, occurrence) for each in attempts)
-            is_explained = bug.schedule is not None
-            if is_explained and occurrence.specific:  # a schedule for another symptom may have met it by the way
-                is_explained = bug.was_reduced_for(occurrence.specific)
-                is_due &= not is_explained
-            elif is_explained:
-                is_due = not attempts and _may_be_another_bug(occurrence.failure, bug)
             failed_attempts = sum(each.schedule is None for each in attempts)
-            if is_due and failed_attempts < max_attempts:
-                other = bug.possibly_same_as
-                is_repetition = other is not None and bool(other.reductions) and not bug.may_have_schedule
-                doubts = (bug.may_have_schedule, failed_attempts, is_repetition)
-                harm = triggers.harm_of(occurrence.failure)
-                # A common symptom is quick to reduce, and until then it hides in every other schedule.
-                key = (*doubts, harm, -len(runs_with[_name_of(occurrence)]), is_explained, _awkwardness(occurrence))
-                # The fewer kinds of fault came before it, the fewer episodes are suspect.
-                candidates.append(((*key, position, len(occurrence.after)), occurrence))
+            if failed_attempts < max_attempts and _is_due(occurrence, bug, attempts):
+                urgency = _Urgency(
+                    bug.may_have_schedule,
+                    failed_attempts,
+                    resembles_failed_attempt=bool(other and other.reductions) and not bug.may_have_schedule,
+                    harm=triggers.harm_of(occurrence.failure),
+                    rarity=-len(runs_with[_name_of(occurrence)]),
+                    is_explained=_is_explained(occurrence, bug),
+                    awkwardness=_awkwardness(occurrence),
+                    rank=rank,
+                    circumstances=len(occurrence.after),
+                )
+                candidates.append((urgency, occurrence))
     return min(candidates, key=lambda candidate: candidate[0])[1] if candidates else None
+
+
+def _is_explained(occurrence: Occurrence, bug: Bug) -> bool:
+    """A schedule for another symptom may have met a deleted value by the way."""
+    return bug.was_reduced_for(occurrence.specific) if occurrence.specific else bug.schedule is not None
+
+
+def _is_due(occurrence: Occurrence, bug: Bug, attempts: Sequence[Reduction]) -> bool:
+    if not _is_explained(occurrence, bug):
+        return not any(_is_source(each, occurrence) for each in attempts)
+    return not occurrence.specific and not attempts and _may_be_another_bug(occurrence.failure, bug)
 
 
 def _name_of(occurrence: Occurrence) -> tuple[str, ...]:

@@ -12,7 +12,7 @@ import msgspec
 from raftstorm.checkers.cluster.node_timelines import NodeTimeline
 from raftstorm.checkers.crash_points import REMOVED, crash_point_of
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_effects import CRASHES, Effect
+from raftstorm.checkers.fault_effects import CRASHES, OUTAGES, Effect
 from raftstorm.checkers.invariants.outages import NS, Gap, is_served, is_write
 from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.harness.execution.crash_points import read_crash_points
@@ -46,7 +46,6 @@ MAX_LINES: Final = 20_000
 MAX_EVENTS: Final = 400
 LEADER_OUTAGES: Final = ("leader", "isolate-leader")
 """The variants that take only the leader away, and so show how long a failover takes."""
-OUTAGES: Final = frozenset({*CRASHES, Effect.PAUSES_PROCESS, Effect.CUTS_LINKS})
 IMPAIRMENTS: Final = frozenset({Effect.IMPAIRS_LINKS, Effect.CUTS_CLIENTS, Effect.SKEWS_CLOCK})
 """Faults with these effects start no task in a server, so they explain no event."""
 

@@ -17,12 +17,11 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.events import FINAL_RESTART
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.fault_effects import ABSENCES
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.bugs import Occurrence, Reduction, list_bugs, next_to_reduce
-from raftstorm.harness.exploring.real_search.episodes import Background
 from raftstorm.harness.exploring.real_search.reduction_trials import ReductionTrials, short_schedule
 from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind
 from raftstorm.harness.exploring.real_search.trials import RealTrials
@@ -60,7 +59,6 @@ LONGEST_RUN_S: Final = 200.0
 MAX_S: Final = 600.0
 MAX_ATTEMPTS: Final = 2
 """A failure that did not recur gets another attempt if another run shows it."""
-ABSENCES: Final = frozenset({Effect.CUTS_LINKS, Effect.PAUSES_PROCESS})
 FOLDER: Final = "reduced"
 
 
@@ -210,8 +208,6 @@ class Reducer:
         # Only silent damage needs the extra chances. A deleted value returns on a node that was away from the others.
         if occurrence.specific or triggers.harm_of(occurrence.failure) is not triggers.Harm.WRONG_DATA:
             kinds = frozenset()
-        if template.choices.get("rate") == (trickle_rate := Background().trickle_rate):
-            recording = replace(recording, trickle_rate=trickle_rate)
         return replace(recording, settings=(), final_restart=FINAL_RESTART in occurrence.after, may_hit_all=kinds)
 
 

@@ -18,11 +18,9 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.real_shrink.episodes import Episode, play, shifted, split_episodes
 from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting
-from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.schedules import Script, ScriptedFault
-from raftstorm.harness.schedules.timeline import TimedCommand
 
 GAP_S: Final = 3.0
 """The time without faults before, between and after those of a guess."""
@@ -41,8 +39,6 @@ MIN_SAVING: Final = 0.15
 """A shorter candidate is only worth its trials if it saves this share of the time, and at least a second."""
 TICK_S: Final = 0.01
 REPEATS: Final = 3
-BURST_RATE: Final = 200.0
-BURST_S: Final = 3
 
 
 @dataclass(frozen=True)
@@ -155,9 +151,6 @@ def _schedule_of_episodes(candidate: Candidate, recording: Recording) -> Schedul
     played = [episode for episode in chosen if not episode.is_background] * candidate.repeats
     script, clock_s = play(played + [episode for episode in chosen if episode.is_background])
     length_s = ceil(max(clock_s, sum(episode.took_s for episode in played)))
-    if recording.trickle_rate:
-        burst = TimedCommand(clock_s, Load(BURST_RATE)), TimedCommand(clock_s + BURST_S, Load(recording.trickle_rate))
-        script, length_s = replace(script, timed_commands=(*script.timed_commands, *burst)), length_s + BURST_S
     return Schedule(script, length_s, candidate.final_restart, candidate.removed, candidate.pinned, has_episodes=True)
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from raftstorm.checkers.fault_effects import Effect, Effects
+from raftstorm.checkers.fault_effects import ABSENCES, Effect, Effects
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
@@ -22,7 +22,6 @@ RESUMED_S: Final = 1.0
 """An episode goes on for this long after it has restored the load, and so does a single outage after its end."""
 MAX_OVERLAPPED: Final = 4
 """In a schedule without labels, a fault that outlasts more faults than this is a background to their episodes."""
-_OUTAGES: Final = frozenset({Effect.STOPS_PROCESS, Effect.PAUSES_PROCESS, Effect.CUTS_LINKS})
 _VERBS: Final = {Effect.LOSES_UNSYNCED_DATA: "power off", Effect.CUTS_LINKS: "isolate"}
 _VICTIMS: Final = {
     "all": "all nodes",
@@ -112,7 +111,7 @@ def outage_alone(episode: Episode, note: str, lasted_s: float, effects: Mapping[
     [fault] = (each for each in episode.faults if each.note == note)
     details = fault.exact or {}
     groups = details.get("groups") or [details.get("nodes") or [fault.variant]]
-    is_outage = not _OUTAGES.isdisjoint(effects.get(fault.kind, ()))
+    is_outage = not {Effect.STOPS_PROCESS, *ABSENCES}.isdisjoint(effects.get(fault.kind, ()))
     if not is_outage or len(episode.faults) == 1 or [*map(len, groups)] != [1] or not groups[0][0]:
         return None
     victim = _VICTIMS.get(groups[0][0]) or re.sub(r"follower-\d+", "a follower", groups[0][0])

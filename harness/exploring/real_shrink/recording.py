@@ -122,8 +122,6 @@ class Recording:
     """The effects of each kind of fault in the run."""
     may_hit_all: frozenset[str] = frozenset()
     """The kinds of fault that a trial may inject into all nodes at once, even if the run did not."""
-    trickle_rate: float = 0.0
-    """The run's rate, if that is too low for a short trial to pass. Each trial then ends with a burst of requests."""
 
     def suspect_episodes(self) -> list[int]:
         """Returns the positions of all episodes, starting with the most likely cause of the failure."""

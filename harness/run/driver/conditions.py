@@ -34,6 +34,8 @@ OVERLAP_WAIT_S: Final = 5.0
 SERVING: Final = Condition(writes=1)
 FINAL_LOAD_S: Final = 1.0
 """How long the clients continue after the last entry, once the cluster serves."""
+MAX_EXTRA_LOAD_S: Final = 15.0
+"""They continue for up to this much longer if the run has too few operations to be valid."""
 RECENT_WRITES: Final = 100
 STALL_IN_GAPS: Final = 10
 STALL_NS: Final = (NS // 4, NS)
@@ -126,7 +128,9 @@ class ConditionalSchedule:
         self._leaders_before: dict[str, set[tuple[str, str]]] = {}
         self._members: list[str] = []
 
-    async def play(self, schedule: Iterable[ScheduledCommand]) -> None:
+    async def play(
+        self, schedule: Iterable[ScheduledCommand], is_too_short: Callable[[], bool] = lambda: False
+    ) -> None:
         """Returns once the schedule is over and the cluster serves again, or a node has failed to recover."""
         self._members = [name for name in self._monitor.view() if self._serves(name, since_ns=0)]
         clock_s = 0.0
@@ -146,6 +150,7 @@ class ConditionalSchedule:
             return
         await self._wait_for(SERVING)
         await self._world.sleep(FINAL_LOAD_S)
+        await self._wait_until(lambda: not is_too_short(), MAX_EXTRA_LOAD_S)
 
     def _send(self, command: Command) -> None:
         if isinstance(command, End):

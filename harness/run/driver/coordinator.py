@@ -371,7 +371,12 @@ class Coordinator:
         recovers = None if self._recovery is None or self._experiment.steered else self._recovery.between_faults
         player = ConditionalSchedule(self._world, self._monitor, self._put_scheduled, recovers)
         self._recorder.subscribe(player.observe)
-        await player.play(self._schedule())
+        if self._plan.backend.simulated:  # a stored simulation must replay to the same end
+            await player.play(self._schedule())
+        else:
+            shortfall = self._workload_mix.shortfall()
+            self._recorder.subscribe(shortfall.observe)
+            await player.play(self._schedule(), shortfall.remains)
         if not self._experiment.steered:
             self.interpreter.stop()
 

@@ -9,9 +9,13 @@ decides which of them is used.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Final
 
+from raftstorm.checkers.coverage.stats import Statistics
+from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Client, ClientFactory, Completion, Invocation
 from raftstorm.harness.plugins.generator import Generator
@@ -97,8 +101,40 @@ class WorkloadMix:
     def drains_in_steps(self, number: int) -> bool:
         return getattr(self._workloads[number], "drains_in_steps", False)
 
+    def shortfall(self) -> Shortfall:
+        """Returns the operations that must succeed before the checkers can call a run valid."""
+        needed = {
+            (number, f): least
+            for number, workload in enumerate(self._workloads)
+            for checker in workload.checkers(self._options)
+            if isinstance(checker, Statistics)
+            for f, least in checker.minimum.items()
+        }
+        return Shortfall(self._workloads, Counter(() if self._scripted else needed))
+
     def _reserve(self, generators: Sequence[Generator | None]) -> Generator:
         return gen.reserve(*((self._per_workload, generator) for generator in generators[:-1]), generators[-1])
+
+
+@dataclass
+class Shortfall:
+    """Counts down the successful operations that each workload still needs."""
+
+    workloads: Sequence[Workload]
+    needed: Counter[tuple[int | None, str]]
+    _pending: dict[int | str, tuple[int | None, str]] = field(default_factory=dict)
+
+    def observe(self, event: Event) -> None:
+        if not self.remains() or event.process == NEMESIS:
+            return
+        if event.type is EventType.INVOKE:
+            number = owner(self.workloads, Invocation(f=event.f, key=event.key, value=event.value))
+            self._pending[event.process] = number, event.f
+        elif (done := self._pending.pop(event.process, None)) and event.type is EventType.OK:
+            self.needed -= Counter([done])
+
+    def remains(self) -> bool:
+        return bool(self.needed)
 
 
 def _client_block(number: int, home: int) -> int:

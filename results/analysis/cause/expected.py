@@ -14,7 +14,7 @@ import msgspec
 
 from raftstorm.checkers.coverage.fault_coverage import NO_EFFECT
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_effects import CRASHES, Effect
+from raftstorm.checkers.fault_effects import CRASHES, OUTAGES, Effect
 from raftstorm.checkers.history import READS, Operation
 from raftstorm.checkers.servers.server_exits import QUOTED_LINES
 from raftstorm.checkers.servers.stack_traces import logged_error
@@ -38,7 +38,6 @@ NEAR_NS: Final = 2_000_000_000
 """A failover explains a lost write only if it was this close: a write that is older has had time to replicate."""
 RECONNECTION_NS: Final = 1_000_000_000
 """A node may take this long after a fault to rejoin the others."""
-_OUTAGES: Final = frozenset({*CRASHES, Effect.PAUSES_PROCESS, Effect.CUTS_LINKS})
 _LOSSES: Final = ("lost-write", "lost-element")
 _TERMS: Final = {
     **dict.fromkeys(CRASHES - {Effect.IMPAIRS_DISK}, triggers.RESTART),
@@ -104,7 +103,7 @@ def _is_delete(operation: Operation) -> bool:
 def _suspect(faults: Sequence[Fault], cause: Cause | None, miss: Miss | None, evidence: Evidence) -> str:
     """Returns the id of the likeliest fault. One that lasted through all the others is only their background."""
     first, last = faults[0], faults[-1]
-    is_background = first is not last and first.overlaps(last.from_ns, last.from_ns) and not first.effects & _OUTAGES
+    is_background = first is not last and first.overlaps(last.from_ns, last.from_ns) and not first.effects & OUTAGES
     ids = [fault.id for fault in (faults[1:] if is_background else faults) if fault.id]
     absences = [fault.id for fault in _absences(miss, evidence)] if miss else []
     cited = [claim.fault for claim in (*cause.claims, *cause.account) if claim.fault] if cause else []
@@ -115,7 +114,7 @@ def _absences(miss: Miss, evidence: Evidence) -> list[Fault]:
     """Returns the faults that kept the reading node away as the others took the write that it has missed."""
     sent_ns, written_ns = miss.write.span_ns
     during = evidence.during(sent_ns - RECONNECTION_NS, written_ns + REPLICATION_NS)
-    outages = [fault for fault in during if fault.effects & _OUTAGES and miss.reader.node in victims(fault)]
+    outages = [fault for fault in during if fault.effects & OUTAGES and miss.reader.node in victims(fault)]
     return [fault for fault in outages if miss.write.node not in victims(fault)]
 
 

@@ -5,9 +5,12 @@ from types import SimpleNamespace
 import pytest
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.nemesis.commands import End
 from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.harness.run.driver.conditions import ConditionalSchedule
+from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.world.virtual import VirtualWorld
 
@@ -68,3 +71,32 @@ def test_a_trigger_stays_armed_for_each_step_and_lets_its_actions_finish(actions
         for second, action in zip(seconds, ("begin", "end"), strict=True)
     }
     assert seconds_until_healed(fault, faults) == expected_s
+
+
+@pytest.mark.parametrize(
+    ("cas_at", "cas_key", "expected_s"),
+    [({1, 2, 3}, "r0", 10), ({4, 8, 13}, "r0", 13), ({1, 2}, "r0", 17), ({1, 2, 3}, "other", 17)],
+)
+def test_a_short_schedule_goes_on_for_a_while_until_the_run_has_enough_operations(cas_at, cas_key, expected_s):
+    plan, _ = prepare_plan({"cluster": "sim", "workload": ["register"]})
+    shortfall = WorkloadMix(plan.workloads, plan.experiment, WorkloadOptions()).shortfall()
+    world = VirtualWorld(0)
+    monitor = SimpleNamespace(view=dict, leadership=SimpleNamespace(group_statuses=dict))
+    player = ConditionalSchedule(world, monitor, lambda command: None)
+
+    async def serve():
+        for second in range(1, 90):
+            await world.sleep(1)
+            for f, key in [("read", "r0"), ("write", "r0"), *([("cas", cas_key)] if second in cas_at else [])]:
+                for type in (EventType.INVOKE, EventType.OK):
+                    event = Event(index=0, time=world.now(), type=type, process=0, f=f, key=key, value=1, node="n1")
+                    player.observe(event)
+                    shortfall.observe(event)
+
+    async def main():
+        serving = world.spawn(serve(), name="clients")
+        await player.play([], shortfall.remains)
+        serving.cancel()
+        return round(world.now() / 1e9)
+
+    assert world.run(main()) == expected_s

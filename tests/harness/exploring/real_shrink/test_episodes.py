@@ -265,11 +265,3 @@ def test_an_episode_of_several_faults_is_played_once_if_it_fails_at_once(episode
 def test_a_frugal_measurement_ends_once_the_schedule_is_known_to_be_reliable(is_frugal, runs):
     shrunk, _ = shrink(lambda counts, _: counts["c"], is_frugal=is_frugal)
     assert (shrunk.rate.failed, shrunk.rate.runs) == (runs, runs)
-
-
-def test_a_schedule_under_a_trickle_ends_with_enough_requests_to_pass_and_can_be_shrunk_again():
-    shrunk, _ = shrink(lambda counts, _: counts["c"], replace(RECORDING, trickle_rate=15))
-    script = shrunk.schedule.script
-    assert [each.command for each in script.timed_commands] == [Load(200), Load(15)]
-    assert script.faults[-1].until_s <= script.timed_commands[0].at_s < shrunk.schedule.time_limit_s - 2
-    assert split_episodes(script)[-1].loads == script.timed_commands
