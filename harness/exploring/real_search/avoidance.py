@@ -19,6 +19,8 @@ EXACT: Final = 1
 SIMILAR: Final = 2
 KIND: Final = 3
 """The levels of labels. Each is also the number of episodes that it takes to avoid such a label."""
+DISK_ERRORS: Final = ("eio", "enospc")
+KIND_NAMES: Final = {"isolate": "partition", **dict.fromkeys(DISK_ERRORS, "I/O")}
 UNRESTRICTED_EVERY: Final = 12
 """One in this many runs avoids nothing, so that the rest of what was avoided is still tested now and then."""
 
@@ -32,19 +34,21 @@ def labels_of(episode: Episode, *, to_blame: bool = False) -> dict[str, int]:
     labels = dict(zip(episode.aim, (EXACT, SIMILAR), strict=True)) if episode.aim else {episode.name: EXACT}
     for fault in episode.faults:
         if fault.actions or not (to_blame and episode.aim):
-            labels |= labels_of_fault(fault)
+            labels |= labels_of_fault(fault, to_blame=to_blame)
     return dict(sorted(labels.items(), key=lambda label: label[1]))
 
 
-def labels_of_fault(fault: Fault) -> dict[str, int]:
+def labels_of_fault(fault: Fault, *, to_blame: bool = False) -> dict[str, int]:
     details = fault.details or {}
     strikes = [(step["do"], LEADER in (step.get("node"), step.get("target"))) for step in details.get(STEPS, ())]
+    if to_blame and strikes and strikes[0][0] in DISK_ERRORS:  # the kill that follows only shows the damage
+        strikes = strikes[:1]
     if not strikes:
         sides = [details.get("nodes", ()), *details.get("groups", ()), *details.get("links", ())]
         strikes = [(fault.kind, LEADER in (fault.variant or "") or any(LEADER in side for side in sides))]
     labels = {}
     for action, hits_leader in strikes:
-        kind = "partition" if action == "isolate" else action
+        kind = KIND_NAMES.get(action, action)
         if hits_leader:
             labels[f"{kind} faults on the leader"] = SIMILAR
         labels[f"{kind} faults"] = KIND

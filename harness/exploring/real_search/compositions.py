@@ -16,6 +16,7 @@ from itertools import product
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.crash_points import CrashPoint
+from raftstorm.harness.exploring.real_search.avoidance import DISK_ERRORS
 from raftstorm.harness.exploring.real_search.episodes import (
     ARMING_S,
     BRIEF_S,
@@ -173,7 +174,6 @@ AT_ONCE_KINDS: Final = {
     "terminate": "terminate",
 }
 """The kind of fault behind each action that needs no trigger. A calibration fails over in this order."""
-DISK_ERRORS: Final = ("eio", "enospc")
 ANY_WRITE: Final = Moment(f"{POINT}write *", CrashPoint("write", "*"), frozenset({STEADY}), 0)
 """Whatever a server's files are called, most of its writes store a request."""
 ROLE_CHANGES: Final = {"elected": "is elected", "step-down": "steps down"}

@@ -47,3 +47,13 @@ def test_the_narrowest_label_that_the_suspects_share_is_avoided(suspects, avoide
 )
 def test_a_workload_is_avoided_if_it_alone_shows_a_failure_with_several_triggers(points, workloads, pool, avoided):
     assert what_to_avoid([labels_of(at(point, "kill")) for point in points], workloads, pool) == avoided
+
+
+def test_a_disk_error_is_not_blamed_on_the_kill_that_shows_its_damage():
+    def error_at(point, action):
+        steps = trigger(strike("disk", action), strike("applied", "kill"))
+        return Episode("", point, [steps], aim=(f"{action} at {point}", f"anything at {point}"))
+
+    episodes = [error_at("vote", "eio"), error_at("wal", "enospc"), error_at("snap", "eio")]
+    assert what_to_avoid([labels_of(each, to_blame=True) for each in episodes], [""], ["set"]) == ["I/O faults"]
+    assert {"I/O faults", "kill faults"} <= {*labels_of(episodes[0])}
