@@ -310,9 +310,9 @@ class _Urgency(NamedTuple):
     failed_attempts: int
     resembles_failed_attempt: bool
     harm: triggers.Harm
+    has_own_schedule: bool
     rarity: int
     """A common symptom is quick to reduce, and until then it hides in every other schedule."""
-    is_explained: bool
     awkwardness: int
     rank: int
     circumstances: int
@@ -336,8 +336,8 @@ def next_to_reduce(bugs: Sequence[Bug], reductions: Sequence[Reduction], max_att
                     failed_attempts,
                     resembles_failed_attempt=bool(other and other.reductions) and not bug.may_have_schedule,
                     harm=triggers.harm_of(occurrence.failure),
+                    has_own_schedule=_has_own_schedule(occurrence, bug),
                     rarity=-len(runs_with[_name_of(occurrence)]),
-                    is_explained=_is_explained(occurrence, bug),
                     awkwardness=_awkwardness(occurrence),
                     rank=rank,
                     circumstances=len(occurrence.after),
@@ -346,13 +346,16 @@ def next_to_reduce(bugs: Sequence[Bug], reductions: Sequence[Reduction], max_att
     return min(candidates, key=lambda candidate: candidate[0])[1] if candidates else None
 
 
-def _is_explained(occurrence: Occurrence, bug: Bug) -> bool:
-    """A schedule for another symptom may have met a deleted value by the way."""
-    return bug.was_reduced_for(occurrence.specific) if occurrence.specific else bug.schedule is not None
+def _has_own_schedule(occurrence: Occurrence, bug: Bug) -> bool:
+    """A schedule for a crash may have met wrong data by the way, and so may one for a deleted value."""
+    if occurrence.specific:
+        return bug.was_reduced_for(occurrence.specific)
+    harm = triggers.harm_of(occurrence.failure)
+    return any(triggers.harm_of(each.failure) is harm and not each.specific for each in bug.schedules)
 
 
 def _is_due(occurrence: Occurrence, bug: Bug, attempts: Sequence[Reduction]) -> bool:
-    if not _is_explained(occurrence, bug):
+    if bug.schedule is None or (occurrence.specific and not _has_own_schedule(occurrence, bug)):
         return not any(_is_source(each, occurrence) for each in attempts)
     return not occurrence.specific and not attempts and _may_be_another_bug(occurrence.failure, bug)
 

@@ -182,8 +182,8 @@ class Reducer:
         attempt = msgspec.structs.replace(attempt, trials=shrinker.runs)
         if shrunk is None or (example := shrunk.example.path) is None:
             return attempt
-        tries = runner.outcomes_like(shrunk.schedule)
-        if not shrunk.rate.failed and len(tries) >= MEASURED_RUNS - 1:  # another run may lead to a better schedule
+        failed = [bool(runner.reproductions(each)) for each in runner.outcomes_like(shrunk.schedule)]
+        if sum(failed) == 1 and len(failed) >= MEASURED_RUNS - 1:  # another run may lead to a better schedule
             return attempt
         schedule = short_schedule(occurrence, shrunk, runner)
         if (kind := self.space.kinds.get(schedule.circumstance)) and effects_of_kind(kind) & ABSENCES:

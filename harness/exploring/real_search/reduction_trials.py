@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
-from raftstorm.harness.exploring.bugs import Occurrence, occurrences_in
+from raftstorm.harness.exploring.bugs import UNCLASSIFIED, Occurrence, occurrences_in
 from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.real_shrink import trials as shrinking
@@ -43,16 +43,22 @@ class ReductionTrials:
     def run(
         self, tasks: Iterable[shrinking.Trial], tick: Callable[[], object], /
     ) -> Iterator[tuple[shrinking.Trial, shrinking.Outcome]]:
-        waiting = {task.number: task for task in tasks}
-        for trial, outcome in self.trials.run([*map(self._trial, waiting.values())], tick):
-            task = waiting.pop(trial.number)
+        """A trial that needs more than one that has just failed is cancelled, and yields nothing."""
+        started = {task.number: task for task in tasks}
+        waiting = dict(started)
+        for trial, outcome in self.trials.run((self._trial(started[n]) for n in started if n in waiting), tick):
+            task = started[trial.number]
+            waiting.pop(trial.number, None)
             self.results.append((task.schedule, trial, outcome))
             shown = self.reproductions(outcome)
             title = next((each.group.title for each in (*shown, *occurrences_in([outcome]))), "")
             result = shrinking.Outcome(outcome.verdict, bool(shown), title, "".join(outcome.reasons[:1]), trial.path)
             shows_more = any(map(self._is_another_bug, occurrences_in([outcome])))
             episode = next((each.finding.episode for each in shown), None)
-            yield task, replace(result, shows_more=shows_more, episode=episode)
+            if shown and not shows_more:
+                for number in [number for number, other in waiting.items() if _needs_more(other, task)]:
+                    self.trials.cancel(waiting.pop(number).number)
+            yield task, replace(result, shows_more=shows_more, symptoms=len(outcome.findings), episode=episode)
         yield from ((task, shrinking.Outcome(interrupted=True)) for task in waiting.values())
 
     def _trial(self, task: shrinking.Trial) -> RealTrial:
@@ -66,9 +72,9 @@ class ReductionTrials:
         return replace(self.template, number=task.number, choices=choices, script=schedule.script, path=path)
 
     def outcomes_like(self, schedule: Schedule) -> list[Outcome]:
-        """Returns the outcomes of the trials with the same episodes, however often they were repeated."""
-        names = _episode_names(schedule)
-        return [outcome for other, _, outcome in self.results if _episode_names(other) == names]
+        """Returns the outcomes of the trials with the same episodes, whatever their repetitions and background."""
+        names = _foreground(schedule)
+        return [outcome for other, _, outcome in self.results if _foreground(other) == names]
 
     def new_failures(self, earlier: Sequence[Outcome]) -> Iterator[tuple[RealTrial, Outcome]]:
         """Yields the first trial with each failure that is like none of the earlier runs'."""
@@ -90,7 +96,8 @@ class ReductionTrials:
         """One bug shows as related anomalies, such as a counter too high or too low, or as one in two workloads."""
         target = self.source.failure
         is_same_kind = bool(other.failure.workload) and other.failure.kind == target.kind
-        is_related = is_same_kind or any(map(target.is_related, other.group.symptoms))
+        could_be_any = target.kind == UNCLASSIFIED and triggers.harm_of(other.failure) is triggers.Harm.WRONG_DATA
+        is_related = is_same_kind or could_be_any or any(map(target.is_related, other.group.symptoms))
         return is_related and bool(other.specific) == bool(self.source.specific)
 
     def _is_another_bug(self, other: Occurrence) -> bool:
@@ -105,6 +112,16 @@ class ReductionTrials:
 
 def _episode_names(schedule: Schedule) -> list[str]:
     return [*dict.fromkeys(episode.kind for episode in split_episodes(schedule.script))]
+
+
+def _foreground(schedule: Schedule) -> set[str]:
+    """Returns the kinds of episode, without the background unless there is nothing else."""
+    episodes = split_episodes(schedule.script)
+    return {each.kind for each in episodes if not each.is_background} or {each.kind for each in episodes}
+
+
+def _needs_more(trial: shrinking.Trial, other: shrinking.Trial) -> bool:
+    return len(_episode_names(trial.schedule)) > len(_episode_names(other.schedule))
 
 
 def short_schedule(occurrence: Occurrence, shrunk: Shrunk, runner: ReductionTrials) -> ShortSchedule:

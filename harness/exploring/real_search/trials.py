@@ -23,6 +23,7 @@ from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.real_search.summary import describe_run
 from raftstorm.harness.exploring.real_search.timing import calibration_failure, observed
 from raftstorm.harness.exploring.real_search.worker import (
+    CANCELLED_FILE,
     SIGNALS_FILE,
     RealTrial,
     TrialResult,
@@ -107,6 +108,11 @@ class RealTrials:
         if self._mailbox is not None:
             (self._mailbox / SIGNALS_FILE).write_text("!" * self._signals)
 
+    def cancel(self, number: int) -> None:
+        """Aborts a trial whose result is no longer needed, if it runs on this machine."""
+        if self._mailbox is not None and number in self._running:
+            (self._mailbox / CANCELLED_FILE.format(number=number)).touch()
+
     def _keep_to_the_time(self) -> None:
         """A cluster may heal more slowly than any before it. Only a session's first run takes as long as it needs."""
         late_s = -self._progress.time_left_s()
@@ -118,6 +124,7 @@ class RealTrials:
         self._phases.pop(number, None)
         if self._mailbox is not None:
             (self._mailbox / str(number)).unlink(missing_ok=True)
+            (self._mailbox / CANCELLED_FILE.format(number=number)).unlink(missing_ok=True)
 
     def _prepare(self, trial: RealTrial) -> RealTrial:
         path = trial.path or self._store.run_path(trial.outcome(verdict=Verdict.UNKNOWN))

@@ -49,6 +49,8 @@ from raftstorm.results.storage.stored_verdict import decode_verdict
 
 SIGNALS_FILE: Final = "signals"
 """Has one character for each interrupt that the runs should act on: the first stops them, and the second aborts."""
+CANCELLED_FILE: Final = "{number}.cancelled"
+"""Aborts one run, as two interrupts would."""
 _RELOCATED: Final = ("compose", "system")
 """The options that name files, which a Dask worker has in another place."""
 LASTING: Final = 100
@@ -119,7 +121,8 @@ class _Mailbox:
             if (status := msgspec.json.encode(TrialStatus(self.progress.phase, self.notices))) != self._posted:
                 write_atomically(directory / str(self.trial.number), status)
                 self._posted = status
-            if (directory / SIGNALS_FILE).stat().st_size > self._signals:
+            is_cancelled = (directory / CANCELLED_FILE.format(number=self.trial.number)).exists()
+            if (2 if is_cancelled else (directory / SIGNALS_FILE).stat().st_size) > self._signals:
                 self._signals += 1
                 os.kill(os.getpid(), signal.SIGTERM)
 

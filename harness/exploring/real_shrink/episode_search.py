@@ -37,12 +37,15 @@ class EpisodeShrinker(RealShrinker):
     """The first trials repeat their episodes for about this long. Each further round doubles that."""
     shortens: bool = field(default=True, kw_only=True)
     """Whether trials are spent on fewer repetitions."""
+    _rivals: list[Candidate] = field(default_factory=list, init=False)
+    """Other guesses that have failed, in case the chosen one was only lucky."""
 
     def _search(self) -> None:
         self.progress.begin("reproducing")
         if self._first_failure([without_faults(self.recording), *self._guesses()]) is None:
             return
-        self._accept(found := self._simplest_failure())
+        found, *self._rivals = self._failing_guesses()
+        self._accept(found)
         self._out_of_time = False
         if found.episodes:
             self._remove_kinds()
@@ -57,11 +60,14 @@ class EpisodeShrinker(RealShrinker):
             self._remove_settings()
             self._measure_one(self._best)
 
-    def _simplest_failure(self) -> Candidate:
-        """Several guesses may fail at once. One that sets off a second bug as well cannot tell the two apart."""
+    def _failing_guesses(self) -> list[Candidate]:
+        """Returns the simplest guesses that have failed, the most convincing first.
+
+        One that sets off a second bug as well cannot tell the two apart."""
         trials = [(each, outcome) for each, own in self._outcomes.items() for outcome in own if outcome.reproduced]
-        found, _ = min(trials, key=lambda trial: (trial[1].shows_more, len(trial[0].episodes)))
-        return found
+        trials.sort(key=lambda trial: -trial[1].symptoms)
+        complexity = {each: (outcome.shows_more, len(each.episodes)) for each, outcome in trials}
+        return [each for each in complexity if complexity[each] == min(complexity.values())]
 
     def _guesses(self) -> Iterator[Candidate]:
         """Yields the likeliest fault, its episode, that with others, and all. One may set the scene for another."""
@@ -157,5 +163,15 @@ class EpisodeShrinker(RealShrinker):
 
     def _finalists(self) -> Iterator[Candidate]:
         """A failure that was not shortened has occurred only once, which may have been luck."""
-        for doublings in range(0 if self.shortens else 1, MAX_DOUBLINGS + 1):
-            yield replace(self._best, repeats=self._best.repeats * 2**doublings)
+        first = 0 if self.shortens else 1
+        for doublings in range(first, MAX_DOUBLINGS + 1):
+            for candidate in (self._best, *(self._rivals if doublings == first else ())):
+                yield replace(candidate, repeats=candidate.repeats * 2**doublings)
+
+    def _chosen(self) -> Candidate:
+        """If no candidate has proved reliable, fewer repetitions were a step too far."""
+        chosen = super()._chosen()
+        if self._is_reliable(chosen):
+            return chosen
+        longer = [each for each in self._accepted if replace(each, repeats=chosen.repeats) == chosen]
+        return max([chosen, *longer], key=lambda each: each.repeats)

@@ -326,7 +326,7 @@ class RealShrinker:
     def _run(self, candidates: Sequence[Candidate], reserve: int = 0) -> Iterator[tuple[Candidate, Outcome | None]]:
         """Runs the trials that leave time for `reserve` measurements, in batches, for as long as the caller iterates.
 
-        The outcome is None if the trial was skipped or interrupted, or could not start."""
+        The outcome is None if the trial was skipped, cancelled or interrupted, or could not start."""
         while candidates:
             batch, candidates = candidates[: self._jobs], candidates[self._jobs :]
             self._interrupted |= self.progress.interrupted()
@@ -348,7 +348,7 @@ class RealShrinker:
             outcomes[trial.number] = outcome if self._record(trial, outcome, began_s) else None
         if trials:
             self._affordable_jobs = affordable_jobs(meter.read(), len(trials), searching=True)
-        ordered = [outcomes[trial.number] for trial in trials]
+        ordered = [outcomes.get(trial.number) for trial in trials]
         for candidate, completed in zip(candidates, ordered, strict=True):
             if completed is not None:
                 self._outcomes[candidate].append(completed)

@@ -69,6 +69,8 @@ class Outcome:
     interrupted: bool = False
     shows_more: bool = False
     """True if the trial showed another bug too."""
+    symptoms: int = 0
+    """The more symptoms a trial showed, the less likely it was only lucky."""
     episode: int | None = None
     """The position of the episode that caused the failure, if that is known."""
 

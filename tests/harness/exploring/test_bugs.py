@@ -64,6 +64,7 @@ def listing(outcomes, reductions):
 
 
 LOST = reduced("lost", "isolate", "failover", low=0.8)
+CRASH_AND_LOW = reduced("crash", "isolate", "failover", low=0.4, stale=0.4)
 
 
 @pytest.mark.parametrize(
@@ -147,7 +148,8 @@ def failed_attempt(name, source):
         (["lost/failover", "low/failover"], [LOST], ("low", 1)),
         (["lost/failover low/failover"], [reduced("lost", "isolate", "failover", low=0.2)], ("low", 0)),
         (["lost/failover", "low/failover", "stuck"], [LOST], ("stuck", 2)),
-        (["stale/failover lost/failover", *["low/failover"] * 2], [LOST], ("low", 1)),
+        (["stale/failover lost/failover", *["low/failover"] * 2], [LOST], ("stale", 0)),
+        (["stale/failover crash/failover", *["low/failover"] * 2], [CRASH_AND_LOW], ("low", 1)),
         (["lost/failover", "low/failover stuck"], [LOST], ("low", 1)),
     ],
 )

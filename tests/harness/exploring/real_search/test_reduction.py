@@ -90,6 +90,9 @@ class Search(Reducer):
                 self.scripts[trial.number] = trial.script
             yield trial, outcome
 
+    def cancel(self, number):
+        pass
+
     def _adopt(self, trial, outcome, number):
         self.scripts[number] = trial.script
         return super()._adopt(trial, msgspec.structs.replace(outcome, reach=None), number)
@@ -273,3 +276,18 @@ def test_a_failure_that_a_schedule_may_explain_leaves_time_for_a_new_bug_until_t
 def test_a_schedule_records_whether_it_only_takes_a_node_away(tmp_path, after, only_absence):
     [reduction] = Search(tmp_path / "search", [GHOST_LEADER._replace(after=("fault", after))], minutes=8).reductions
     assert reduction.schedule.needs_only_absence is only_absence
+
+
+def test_a_guess_with_more_episodes_is_cancelled_once_a_simpler_one_has_failed(tmp_path):
+    cancelled = []
+
+    class Parallel(Search):
+        jobs = capacity = 4
+
+        def cancel(self, number):
+            cancelled.append(number)
+
+    search = Parallel(tmp_path / "search", [FAILED_WRITE._replace(chance=1)], minutes=10)
+    [reduction] = search.reductions
+    assert cancelled
+    assert (len(reduction.schedule.episodes), reduction.schedule.failed) == (1, reduction.schedule.runs)

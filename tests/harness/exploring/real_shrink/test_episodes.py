@@ -265,3 +265,38 @@ def test_an_episode_of_several_faults_is_played_once_if_it_fails_at_once(episode
 def test_a_frugal_measurement_ends_once_the_schedule_is_known_to_be_reliable(is_frugal, runs):
     shrunk, _ = shrink(lambda counts, _: counts["c"], is_frugal=is_frugal)
     assert (shrunk.rate.failed, shrunk.rate.runs) == (runs, runs)
+
+
+@pytest.mark.parametrize(("lucky_symptoms", "wastes_trials"), [(1, False), (3, True)])
+def test_a_guess_that_was_only_lucky_gives_way_to_another_that_failed_with_it(lucky_symptoms, wastes_trials):
+    partitions = []
+
+    def behavior(schedule):
+        if "partition" in schedule.script.kinds:
+            partitions.append(schedule)
+            return len(partitions) == 1 and failure(symptoms=lucky_symptoms)
+        return bool(schedule.script.faults) and failure(symptoms=2)
+
+    cluster = Cluster(behavior)
+    recording = lagging("f2", may_hit_all=frozenset({"kill"}))
+    runner = cluster.shrinker.runner
+    runner.concurrency = 3
+    options = {"parallel": runner, "jobs": 3, "shortens": False}
+    shrunk = EpisodeShrinker(runner, recording, Experiment(), cluster.progress, **options).shrink()
+    assert (shrunk.schedule.script.kinds, shrunk.rate.failed, len(partitions) > 1) == (("kill",), 5, wastes_trials)
+
+
+def test_fewer_repetitions_that_prove_unreliable_are_taken_back_even_without_time_to_measure_again():
+    short = []
+
+    def behavior(schedule):
+        if 0 < len(schedule.script.faults) < 10:
+            short.append(schedule)
+            if len(short) == 3:
+                cluster.progress.budget_s = 0
+        return bool(schedule.script.faults) and len(short) < 3
+
+    cluster = Cluster(behavior)
+    recording = Recording(faults=(), length_s=48, episodes=split_episodes(DENSE), related=["f11-1"])
+    shrunk = EpisodeShrinker(cluster.shrinker.runner, recording, Experiment(), cluster.progress).shrink()
+    assert (len(short), shrunk.schedule.recipe) == (3, "c leader, 25 times")
