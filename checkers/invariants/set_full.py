@@ -4,7 +4,8 @@ An element is *known* once an add of it is acknowledged or a read returns it. It
 
 - stable: every later read contains it.
 - stale: a later read missed it, but it reappeared. This is a violation if reads must be linearizable.
-- lost: a later read missed it, and it never reappeared.
+- lost: a later read missed it, and it never reappeared. If reads must be linearizable, an element that most nodes still
+  return after the last fault is only stale, whichever node happened to be read last.
 - never read: no read began after it was known, or its add was indeterminate and never observed.
 
 It is also a violation if a read contains an element that had not been added, contains one twice, or resurrects one
@@ -15,13 +16,14 @@ checked separately; without removes, this is all that linearizability implies fo
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Hashable, Iterable
 from dataclasses import dataclass
 from typing import Any, Final
 
 import numpy as np
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.cluster.fault_intervals import HEAL
 from raftstorm.checkers.coverage.stats import quantiles
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, value
@@ -48,12 +50,16 @@ class SetFull:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings, tally = Findings(), _Tally()
-        checked = 0
+        checked, nemesis = 0, recording.history.nemesis
+        is_healed = self.linearizable and any(event.f == HEAL for event in nemesis)
         for key, operations in by_key(recording.history.operations).items():
             observations = SetObservations(operations, budget)
             checked += observations.reads
-            tally.count(key, observations)
-            _Reporter(findings, key, observations).report_all(self.linearizable, key not in self.unsettled_keys)
+            held = _held_by_most_nodes(operations, since=nemesis[-1].index) if is_healed else ()
+            outcomes = Outcomes(observations, held)
+            tally.count(key, observations, outcomes)
+            reporter = _Reporter(findings, key, observations, outcomes)
+            reporter.report_all(self.linearizable, key not in self.unsettled_keys)
         return findings.result(
             self.name,
             GUARANTEE + (STRICT if self.linearizable else ""),
@@ -71,12 +77,23 @@ def _unknown_reason(reads: int, tally: _Tally) -> str | None:
     return None
 
 
-class Outcomes:
-    """The classification of a set's elements, stored as boolean masks indexed by element id."""
+def _held_by_most_nodes(operations: Iterable[Operation], since: int) -> set[Hashable]:
+    """Returns the elements in most of the nodes' last reads, counting only the reads that began after an event."""
+    reads = (op for op in operations if op.invoked > since and op.f == "read" and op.outcome is EventType.OK)
+    last = {op.node: op.value for op in reads if isinstance(op.value, list)}
+    holders = Counter(element for elements in last.values() for element in {*map(canonical, elements)})
+    return {element for element, count in holders.items() if 2 * count > len(last) > 1}
 
-    def __init__(self, observations: SetObservations) -> None:
+
+class Outcomes:
+    """The classification of a set's elements, stored as boolean masks indexed by element id.
+
+    The `held` elements are known not to be lost."""
+
+    def __init__(self, observations: SetObservations, held: Iterable[Hashable] = ()) -> None:
         missing, seen = observations.last_missing, observations.last_seen
         self.lost = (missing != NEVER) & (seen < missing)
+        self.lost[[observations.numbers[each] for each in held if each in observations.numbers]] = False
         self.stale = (missing != NEVER) & ~self.lost
         self.stable = (missing == NEVER) & (seen != NEVER)
         self.never_read = ~(self.lost | self.stale | self.stable)
@@ -95,8 +112,7 @@ class _Tally:
         self._seen_ns: list[int] = []
         self._worst: list[dict[str, Any]] = []
 
-    def count(self, key: str | None, observations: SetObservations) -> None:
-        outcomes = Outcomes(observations)
+    def count(self, key: str | None, observations: SetObservations, outcomes: Outcomes) -> None:
         self.counts["elements"] += len(observations.numbers)
         for name in ("stable", "stale", "lost", "never_read", "back"):
             self.counts[name] += int(getattr(outcomes, name).sum())
@@ -139,11 +155,11 @@ def _plain(element: Any) -> Any:
 class _Reporter:
     """Reports the findings for one set."""
 
-    def __init__(self, findings: Findings, key: str | None, observations: SetObservations) -> None:
+    def __init__(self, findings: Findings, key: str | None, observations: SetObservations, outcomes: Outcomes) -> None:
         self._findings = findings
         self._key = key
         self._observations = observations
-        self._outcomes = Outcomes(observations)
+        self._outcomes = outcomes
         self._names = list(observations.numbers)
 
     def report_all(self, linearizable: bool, is_settled: bool) -> None:

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from hypothesis import given, settings
 
-from raftstorm.checkers.events import EventType
+from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants import SetFull
 from raftstorm.checkers.verdict import Verdict
@@ -182,3 +182,27 @@ def against_every_order(rng: Random) -> None:
 @given(randoms)
 def test_against_every_order_of_one_elements_operations(rng: Random) -> None:
     against_every_order(rng)
+
+
+@pytest.mark.parametrize(
+    ("reads", "linearizable", "found"),
+    [
+        ("heal a+ b+ c-", True, "stale"),
+        ("heal a+ b- c-", True, "lost"),
+        ("heal a+ b-", True, "lost"),
+        ("heal a+ b+ a- c-", True, "lost"),
+        ("a+ b+ heal c-", True, "lost"),
+        ("heal a+ b+ restart c-", True, "lost"),
+        ("a+ b+ c-", True, "lost"),
+        ("heal a+ b+ c-", False, "lost"),
+    ],
+)
+def test_an_element_that_most_nodes_still_have_in_the_end_is_not_lost(reads, linearizable, found):
+    events = [*history(add(0, 1)).events]
+    for word in reads.split():
+        if word[-1] in "+-":
+            events += history(call(1, "read"), ok(1, [1] * (word[-1] == "+"), node=word[0])).events
+        else:
+            events.append(Event(index=0, time=0, type=EventType.INFO, process=NEMESIS, f=word, value=None))
+    numbered = [msgspec.structs.replace(event, index=index, time=index) for index, event in enumerate(events)]
+    assert kinds(check(SetFull(linearizable), History(numbered))) == [found]
