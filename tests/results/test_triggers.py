@@ -184,3 +184,28 @@ def test_the_suspect_is_what_kept_the_reader_away_from_the_write_and_never_a_bac
 )
 def test_an_anomaly_says_whether_a_deleted_value_has_returned(operations, is_delete):
     assert ("missed_delete" in details_of([(1, "n1", "write", 1), *operations], [SLOW_LINKS])) is is_delete
+
+
+def suspect_of_failed_add(kind, faults):
+    """An add fails at 11 s, and a read shows its element at 30 s. A fault is its start and its effects."""
+    steps = [(10, "invoke", "add", 7), (11, "fail", "add", 7), (30, "invoke", "read", None), (31, "ok", "read", [7])]
+    events = [{"time": s * NS, "process": 0, "type": type, "f": f, "key": "s", "value": v} for s, type, f, v in steps]
+    for number, (at_s, effects) in enumerate(faults, start=1):
+        common = {"process": "nemesis", "f": "any", "fault": f"f{number}", "effects": effects}
+        details = {} if effects else {"steps": [{"on": "elected", "do": "kill"}]}
+        events += [
+            {"time": time_s * NS + 5, "type": type, "value": {"action": action, **details}, **common}
+            for time_s, action in ((at_s, "begin"), (at_s + 2, "end"))
+            for type in ("invoke", "ok")
+        ]
+    events.sort(key=lambda event: event["time"])
+    history = decode("".join(json.dumps({"index": at, **each}) + "\n" for at, each in enumerate(events)).encode())
+    anomaly = {"checker": "set: any", "kind": kind, "text": "", "operations": [history.operations[-1].invoked]}
+    verdict = with_circumstances({"verdict": "invalid", "anomalies": [anomaly]}, Evidence.of(history, {}, {}, []))
+    return verdict["anomalies"][0]["details"]["suspect"]
+
+
+@pytest.mark.parametrize(("kind", "suspect"), [("element-of-failed-add", "f2"), ("not-linearizable", "f3")])
+def test_a_failed_write_is_blamed_on_the_outage_before_it_and_nothing_on_an_armed_trigger(kind, suspect):
+    faults = [(2, ["cuts-links"]), (9, ["cuts-links"]), (20, ["stops-process"]), (29, [])]
+    assert suspect_of_failed_add(kind, faults) == suspect

@@ -25,7 +25,7 @@ from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILE
 from raftstorm.results.analysis.cause.disruptions import REPLICATION_NS, cited_faults, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.interrupted_requests import follow_request, is_application
-from raftstorm.results.analysis.cause.missed_writes import Miss, find_miss
+from raftstorm.results.analysis.cause.missed_writes import Miss, find_miss, shows
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_failures
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
@@ -39,6 +39,7 @@ NEAR_NS: Final = 2_000_000_000
 RECONNECTION_NS: Final = 1_000_000_000
 """A node may take this long after a fault to rejoin the others."""
 _LOSSES: Final = ("lost-write", "lost-element")
+_FAILED_WRITES: Final = ("read-of-failed-write", "element-of-failed-add")
 _TERMS: Final = {
     **dict.fromkeys(CRASHES - {Effect.IMPAIRS_DISK}, triggers.RESTART),
     **dict.fromkeys((Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES), triggers.DISK_FAULT),
@@ -83,7 +84,8 @@ def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Eviden
     kinds = {fault.kind for fault in faults if fault.effects or not fault.details.get("steps")}
     after = {triggers.FAULT, *terms, *kinds, *([triggers.FAILOVER] if in_failover else [])}
     miss = miss or _missed_delete(operations, evidence)
-    details = {triggers.AFTER: sorted(after), triggers.SUSPECT: _suspect(faults, cause, miss, evidence)}
+    suspect = _failed_by(anomaly.kind, operations, faults, evidence) or _suspect(faults, cause, miss, evidence)
+    details = {triggers.AFTER: sorted(after), triggers.SUSPECT: suspect}
     return details | ({triggers.MISSED_DELETE: True} if miss and _is_delete(miss.write) else {})
 
 
@@ -100,11 +102,25 @@ def _is_delete(operation: Operation) -> bool:
     return operation.f == "write" and operation.invoke.value is None
 
 
+def _failed_by(kind: str, operations: Sequence[Operation], faults: Sequence[Fault], evidence: Evidence) -> str:
+    """If a read shows a write that had failed, returns the id of the last outage before that failure."""
+    if kind not in _FAILED_WRITES or not operations:
+        return ""
+    reader = operations[-1]
+    earlier = [each for each in evidence.on_key(reader.key) if each.invoked < reader.returned]
+    failed_ns = [each.span_ns[1] for each in earlier if each.outcome is EventType.FAIL and shows(reader, each)]
+    outages = [fault for fault in faults if fault.effects & OUTAGES and failed_ns and fault.from_ns <= max(failed_ns)]
+    return "".join(fault.id or "" for fault in outages[-1:])
+
+
 def _suspect(faults: Sequence[Fault], cause: Cause | None, miss: Miss | None, evidence: Evidence) -> str:
     """Returns the id of the likeliest fault. One that lasted through all the others is only their background."""
     first, last = faults[0], faults[-1]
     is_background = first is not last and first.overlaps(last.from_ns, last.from_ns) and not first.effects & OUTAGES
-    ids = [fault.id for fault in (faults[1:] if is_background else faults) if fault.id]
+    candidates = faults[1:] if is_background else faults
+    # A trigger that is only armed has done nothing yet.
+    effective = [fault for fault in candidates if fault.effects]
+    ids = [fault.id for fault in effective or candidates if fault.id]
     absences = [fault.id for fault in _absences(miss, evidence)] if miss else []
     cited = [claim.fault for claim in (*cause.claims, *cause.account) if claim.fault] if cause else []
     return next((each for each in (*reversed(absences), *cited) if each in ids), "".join(ids[-1:]))
