@@ -3,7 +3,7 @@
 A bug is a symptom and what it needs. A reduction (real_search/reduction.py) establishes that by experiment:
 
 - The symptoms that a reduced schedule produces are one bug, in every run that has the schedule's circumstance.
-  Crashes with the same error need only some fault.
+  Crashes with the same error need only some fault. Failed restarts after the same strike may have different errors.
 - Two reduced schedules are one bug if they have the same episodes, or each produces the other's symptom.
 - A schedule that brings back deleted values, and loses no other write, has a bug of its own.
 - An unclassified violation belongs to a bug that the same workload shows in the same run.
@@ -108,6 +108,12 @@ class Bug:
     def may_have_schedule(self) -> bool:
         """True if it has a schedule, or is possibly the same as a bug that has one."""
         return any(bug and bug.schedule for bug in (self, self.possibly_same_as))
+
+    @property
+    def is_unexplored(self) -> bool:
+        """True if no schedule may account for it, or it has deleted values that were not reduced for their own sake."""
+        deleted = [each for each in self.occurrences if each.specific]
+        return not self.may_have_schedule or not all(_has_own_schedule(each, self) for each in deleted)
 
     @property
     def group(self) -> FailureGroup:
@@ -232,12 +238,18 @@ def _account_for(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
     # A schedule for a crash or a deleted value often sets off a more common bug too.
     triggered.sort(key=lambda each: (triggers.harm_of(each[1].failure) is not harm, bool(each[1].specific)))
     for bug, schedule in triggered:
-        if schedule.failure.has_name_of(occurrence.failure):
+        if schedule.failure.has_name_of(occurrence.failure) or _has_same_damage(occurrence, schedule):
             return bug
     for symptom in occurrence.group.symptoms:
         if most := max((schedule.share_of(symptom) for _, schedule in triggered), default=0.0):
             return next(bug for bug, schedule in triggered if schedule.share_of(symptom) >= ABOUT_AS_OFTEN * most)
     return None
+
+
+def _has_same_damage(occurrence: Occurrence, schedule: ShortSchedule) -> bool:
+    """Returns True if a server cannot restart after the very strike that the schedule makes. Its label comes first."""
+    is_same_strike = bool(schedule.labels) and [*occurrence.suspect][:1] == [*schedule.labels][:1]
+    return is_same_strike and occurrence.failure.cannot_restart and schedule.failure.cannot_restart
 
 
 def _classified_as(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:

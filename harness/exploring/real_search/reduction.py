@@ -18,6 +18,7 @@ import msgspec
 
 from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.fault_effects import ABSENCES
+from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.replay.planning import SCHEDULE
@@ -77,6 +78,8 @@ class Reducer:
     progress: BatchProgress
     reductions: list[Reduction]
     _spent_s: float = field(default=0.0, init=False)
+    _passed_without_faults: set[str] = field(default_factory=set, init=False)
+    """The workloads and settings with which a trial without any fault was valid."""
 
     def due(self, outcomes: Sequence[Outcome], overhead_s: float) -> Due | None:
         """Returns what to reduce now. Starting and ending a run takes `overhead_s`.
@@ -90,7 +93,7 @@ class Reducer:
             return None
         is_last_chance = not is_limited or self.progress.time_left_s() <= left_s + LONGEST_RUN_S
         bugs = list_bugs(outcomes, self.reductions)
-        distinct = [bug for bug in bugs if not bug.may_have_schedule]
+        distinct = [bug for bug in bugs if bug.is_unexplored]
         if occurrence := next_to_reduce(distinct, self.reductions, MAX_ATTEMPTS):
             waiting = sum(not (bug.reductions or bug.possibly_same_as) for bug in distinct)
             fair_s = max(left_s / max(waiting, 1), MIN_ROUNDS * round_s)
@@ -166,19 +169,23 @@ class Reducer:
             recording = self._read(occurrence, runner.template)
         except (BadInput, StoreError):  # its directory has been removed
             return attempt
-        experiment = runner.template.experiment
+        experiment, choices = runner.template.experiment, runner.template.choices
+        setup = repr((sorted(choices.get("workload", ())), choices.get("param"), recording.final_restart))
         if recording.episodes:
             # Fewer repetitions save the time of a failure that ends its run. Wrong data gains from each one.
             ends_run = triggers.harm_of(occurrence.failure) is not triggers.Harm.WRONG_DATA
             trial_s = TRIAL_S if ends_run else WRONG_DATA_TRIAL_S
+            needs_faults = setup in self._passed_without_faults and triggers.NO_FAULT not in occurrence.after
             shrinker: RealShrinker = EpisodeShrinker(
-                runner, recording, experiment, progress, trial_s=trial_s, shortens=ends_run
+                runner, recording, experiment, progress, trial_s=trial_s, shortens=ends_run, needs_faults=needs_faults
             )
         else:
             shrinker = RealShrinker(runner, recording, experiment, progress)
         shrinker.parallel, shrinker.jobs, shrinker.overheads_s = runner, self.trials.capacity, [overhead_s]
         shrinker.measured_runs, shrinker.is_frugal = MEASURED_RUNS, True
         shrunk = shrinker.shrink()
+        if any(not each.script.faults and outcome.verdict is Verdict.VALID for each, _, outcome in runner.results):
+            self._passed_without_faults.add(setup)
         attempt = msgspec.structs.replace(attempt, trials=shrinker.runs)
         if shrunk is None or (example := shrunk.example.path) is None:
             return attempt

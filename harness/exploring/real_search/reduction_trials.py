@@ -97,6 +97,8 @@ class ReductionTrials:
         target = self.source.failure
         is_same_kind = bool(other.failure.workload) and other.failure.kind == target.kind
         could_be_any = target.kind == UNCLASSIFIED and triggers.harm_of(other.failure) is triggers.Harm.WRONG_DATA
+        # What a crash leaves in a file is random, and so is the error of the server that reads it.
+        could_be_any |= target.cannot_restart and other.failure.cannot_restart
         is_related = is_same_kind or could_be_any or any(map(target.is_related, other.group.symptoms))
         return is_related and bool(other.specific) == bool(self.source.specific)
 

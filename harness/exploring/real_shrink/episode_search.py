@@ -37,12 +37,15 @@ class EpisodeShrinker(RealShrinker):
     """The first trials repeat their episodes for about this long. Each further round doubles that."""
     shortens: bool = field(default=True, kw_only=True)
     """Whether trials are spent on fewer repetitions."""
+    needs_faults: bool = field(default=False, kw_only=True)
+    """True if a trial without faults is already known to pass."""
     _rivals: list[Candidate] = field(default_factory=list, init=False)
     """Other guesses that have failed, in case the chosen one was only lucky."""
 
     def _search(self) -> None:
         self.progress.begin("reproducing")
-        if self._first_failure([without_faults(self.recording), *self._guesses()]) is None:
+        control = [] if self.needs_faults else [without_faults(self.recording)]
+        if self._first_failure([*control, *self._guesses()]) is None:
             return
         found, *self._rivals = self._failing_guesses()
         self._accept(found)

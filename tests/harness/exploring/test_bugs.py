@@ -180,10 +180,12 @@ def test_a_deleted_value_that_returns_is_one_bug_under_any_name_and_gets_a_sched
     both = msgspec.structs.replace(LOST.schedule, symptoms=(*LOST.schedule.symptoms, *symptoms))
     reductions = [msgspec.structs.replace(LOST, schedule=both)]
     assert next_to_reduce(list_bugs(outcomes, reductions), reductions, 2).specific == deleted
+    assert [bug.is_unexplored for bug in list_bugs(outcomes[:2], reductions)] == [True]
 
     own = msgspec.structs.replace(both, failure=stale, specific=deleted)
     reductions.append(Reduction(source=1, failure=stale, schedule=own))
     assert listing(outcomes, reductions) == "lost:1 stale+missing:2=1?"
+    assert not any(bug.is_unexplored for bug in list_bugs(outcomes, reductions))
     assert next_to_reduce(list_bugs(outcomes, reductions), reductions, 2) is None
 
 

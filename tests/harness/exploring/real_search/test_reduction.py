@@ -291,3 +291,33 @@ def test_a_guess_with_more_episodes_is_cancelled_once_a_simpler_one_has_failed(t
     [reduction] = search.reductions
     assert cancelled
     assert (len(reduction.schedule.episodes), reduction.schedule.failed) == (1, reduction.schedule.runs)
+
+
+def test_failed_restarts_after_the_same_strike_are_one_bug_whatever_their_errors(tmp_path):
+    errors = count()
+
+    class Torn(Search):
+        def with_failures(self, outcome, trial):
+            error = crash(f"bad byte {'x' * next(errors)}", cannot_restart=True)
+            self.bugs = [
+                Planted((error,), lambda e: TORN_VOTE.is_triggered(e) and "unsynced" in e.kind, TORN_VOTE.after)
+            ]
+            return super().with_failures(outcome, trial)
+
+    search = Torn(tmp_path / "search", [], minutes=30)
+    [entry] = search.entries
+    assert entry.bug.schedule.failed == entry.bug.schedule.runs >= 2
+    assert sum(bool(each.reach) for each in entry.bug.outcomes) > 1
+
+
+def test_the_trial_without_faults_is_not_repeated_for_each_bug(tmp_path):
+    controls = []
+
+    class Counting(Search):
+        def with_failures(self, outcome, trial):
+            controls.extend([trial] if trial.path and not trial.script.faults else [])
+            return super().with_failures(outcome, trial)
+
+    bugs = [FAILED_WRITE, OLD_STATE, TORN_VOTE]
+    search = Counting(tmp_path / "search", bugs, minutes=30, workload=["set"], param=["threshold=2"])
+    assert (len(search.reductions) >= 3, len(controls)) == (True, 1)
