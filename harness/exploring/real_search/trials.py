@@ -60,6 +60,8 @@ class RealTrials:
         self.capacity = executor.capacity
         self._running: dict[int, RealTrial] = {}
         self._phases: dict[int, str] = {}
+        self._cancelled: set[int] = set()
+        """What these trials say as they abort is about a directory that is removed."""
         self._company: dict[int, list[int]] = {}
         """For each run, samples of how many were going. Its CPU measurement covers them all."""
         self._finished: list[Outcome] = []
@@ -89,8 +91,9 @@ class RealTrials:
             running = fmean(self._company.pop(trial.number, [1]))
             if result.outcome is None and trial.path is None and not self._progress.interrupted():
                 self._progress.echo(f"run {trial.number}: stopped at the time limit, so it does not count")
+            if trial.number not in self._cancelled:
+                self._show(result.notices)
             self._forget_phase(trial.number)
-            self._show(result.notices)
             if result.cpu is not None and self._fixed_jobs is None:
                 machines = self._executor.machines
                 cap = self._store.settings.max_jobs
@@ -111,6 +114,7 @@ class RealTrials:
     def cancel(self, number: int) -> None:
         """Aborts a trial whose result is no longer needed, if it runs on this machine."""
         if self._mailbox is not None and number in self._running:
+            self._cancelled.add(number)
             (self._mailbox / CANCELLED_FILE.format(number=number)).touch()
 
     def _keep_to_the_time(self) -> None:
@@ -122,6 +126,7 @@ class RealTrials:
     def _forget_phase(self, number: int) -> None:
         """The trials of a reduction use the same numbers again."""
         self._phases.pop(number, None)
+        self._cancelled.discard(number)
         if self._mailbox is not None:
             (self._mailbox / str(number)).unlink(missing_ok=True)
             (self._mailbox / CANCELLED_FILE.format(number=number)).unlink(missing_ok=True)
@@ -147,7 +152,7 @@ class RealTrials:
     def _read_mailbox(self) -> None:
         if self._mailbox is None:
             return
-        for number in self._running:
+        for number in sorted(self._running.keys() - self._cancelled):
             with suppress(OSError):
                 status = msgspec.json.decode((self._mailbox / str(number)).read_bytes(), type=TrialStatus)
                 self._phases[number] = status.phase

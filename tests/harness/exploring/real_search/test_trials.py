@@ -189,12 +189,12 @@ def test_a_cancelled_trial_is_aborted_and_neither_its_neighbor_nor_the_next_with
         for _ in range(3):
             display.refresh()
         aborted.append(len(sent))
-        return TrialResult(None)
+        return TrialResult(None, notices=(f"see {each.path.name}",))
 
     workers.behavior, workers.before_end = behavior, lambda: len(aborted) < 2 and workers.trials.cancel(2)
     workers.run(trial(1, path=tmp_path / "one"), trial(2, path=tmp_path / "two"))
     workers.run(trial(2, path=tmp_path / "again"))
-    assert aborted == [0, 2, 0]
+    assert (aborted, workers.lines) == ([0, 2, 0], ["see one", "see again"])
 
 
 class Refusal(CannotRun):
