@@ -90,7 +90,7 @@ class RealTrials:
             del self._running[trial.number]
             running = fmean(self._company.pop(trial.number, [1]))
             if result.outcome is None and trial.path is None and not self._progress.interrupted():
-                self._progress.echo(f"run {trial.number}: stopped at the time limit, so it does not count")
+                self._progress.echo(f"run {trial.number}: stopped before its end, so it does not count")
             if trial.number not in self._cancelled:
                 self._show(result.notices)
             self._forget_phase(trial.number)

@@ -97,7 +97,7 @@ def test_a_run_that_is_being_checked_makes_room_and_its_notices_are_shown_once(t
     workers.before_end = before_end
     assert workers.run(trial(0), trial(1, path=tmp_path / "reduced")) == []
     assert statuses[::2] == [["run 0: running"], ["run 0: checking", "trial 1: running"]]
-    assert workers.lines == ["slow disk", "run 0: stopped at the time limit, so it does not count", "late"]
+    assert workers.lines == ["slow disk", "run 0: stopped before its end, so it does not count", "late"]
     workers.run(trial(0))
     assert statuses[-1] == ["run 0: running"]
 
