@@ -122,19 +122,22 @@ class Shortfall:
 
     workloads: Sequence[Workload]
     needed: Counter[tuple[int | None, str]]
+    _invoked: set[tuple[int | None, str]] = field(default_factory=set)
     _pending: dict[int | str, tuple[int | None, str]] = field(default_factory=dict)
 
     def observe(self, event: Event) -> None:
-        if not self.remains() or event.process == NEMESIS:
+        if not self.needed or event.process == NEMESIS:
             return
         if event.type is EventType.INVOKE:
             number = owner(self.workloads, Invocation(f=event.f, key=event.key, value=event.value))
             self._pending[event.process] = number, event.f
+            self._invoked.add((number, event.f))
         elif (done := self._pending.pop(event.process, None)) and event.type is EventType.OK:
             self.needed -= Counter([done])
 
     def remains(self) -> bool:
-        return bool(self.needed)
+        """An operation that has never been invoked may belong to the final reads, as the drain of a queue does."""
+        return not self._invoked.isdisjoint(self.needed)
 
 
 def _client_block(number: int, home: int) -> int:

@@ -75,7 +75,7 @@ def test_a_trigger_stays_armed_for_each_step_and_lets_its_actions_finish(actions
 
 @pytest.mark.parametrize(
     ("cas_at", "cas_key", "expected_s"),
-    [({1, 2, 3}, "r0", 10), ({4, 8, 13}, "r0", 13), ({1, 2}, "r0", 17), ({1, 2, 3}, "other", 17)],
+    [({1, 2, 3}, "r0", 10), ({4, 8, 13}, "r0", 13), ({1, 2}, "r0", 17), ({1, 2, 3}, "other", 10)],
 )
 def test_a_short_schedule_goes_on_for_a_while_until_the_run_has_enough_operations(cas_at, cas_key, expected_s):
     plan, _ = prepare_plan({"cluster": "sim", "workload": ["register"]})
@@ -100,3 +100,14 @@ def test_a_short_schedule_goes_on_for_a_while_until_the_run_has_enough_operation
         return round(world.now() / 1e9)
 
     assert world.run(main()) == expected_s
+
+
+def test_a_short_schedule_does_not_wait_for_what_only_the_final_reads_do():
+    plan, _ = prepare_plan({"cluster": "sim", "workload": ["queue"]})
+    shortfall = WorkloadMix(plan.workloads, plan.experiment, WorkloadOptions()).shortfall()
+    remained = []
+    for f in ("enqueue", "dequeue") * 10:
+        for type in (EventType.INVOKE, EventType.OK):
+            shortfall.observe(Event(index=0, time=0, type=type, process=0, f=f, key="queue0", value=1, node="n1"))
+        remained.append(shortfall.remains())
+    assert remained == [True] * 19 + [False]
