@@ -16,6 +16,8 @@ TORN_WRITE_PROBABILITY: Final = 0.7
 SECTOR_LOSS_PROBABILITY: Final = 0.3
 """The probability that a power failure also drops individual sectors of the surviving writes."""
 PER_SECTOR_LOSS_PROBABILITY: Final = 0.4
+GAP_PROBABILITY: Final = 0.5
+"""The probability that a write that is torn on purpose lacks a sector rather than its end."""
 INDEX_UNIT_BYTES: Final = 1 << 16
 
 
@@ -131,12 +133,16 @@ def survivors(changes: Sequence[Change], size: int, rng: Random) -> list[Change]
 
 
 def torn(changes: Sequence[Change], size: int, rng: Random) -> list[Change]:
-    """Returns the changes before the last tearable write, followed by part of that write. Requires `can_tear`."""
-    number, points = [(number, points) for number, points in enumerate(_tear_points_of_all(changes, size)) if points][
-        -1
-    ]
-    assert points is not None
-    return [*changes[:number], points.part(rng)]
+    """Returns the changes before the last tearable write, followed by part of that write. Requires `can_tear`.
+
+    The write either ends early, or has its full length without one sector, which a check of lengths cannot detect."""
+    tearable = [(number, points) for number, points in enumerate(_tear_points_of_all(changes, size)) if points]
+    number, points = tearable[-1]
+    if rng.random() >= GAP_PROBABILITY:
+        return [*changes[:number], points.part(rng)]
+    pieces = [piece for _, piece in split(points.write)]
+    del pieces[rng.randrange(len(pieces))]
+    return [*changes[:number], Resize(size_after(size, changes[: number + 1]), points.write.at), *pieces]
 
 
 def can_tear(changes: Sequence[Change], size: int) -> bool:

@@ -145,7 +145,8 @@ def test_a_torn_cut_waits_for_a_sync_that_can_be_torn(disk):
     disk.write(b"x" * 100, 103)
     assert cut.result == WAITING
     assert disk.sync().result == "EIO"
-    assert 103 < len(disk.stored) < 203
+    assert 100 <= disk.stored.count(b"x") < 200
+    assert len(disk.stored) > 103
 
 
 @pytest.mark.parametrize("cancel", [lambda disk: disk.do("power"), lambda disk: disk.cut(after=9)])

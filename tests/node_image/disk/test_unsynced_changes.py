@@ -75,11 +75,22 @@ def test_torn_write_survives_partially(changes: list[Change], rng: Random) -> No
     changes.append(Write(3000, b"the last"))
     assert can_tear(changes, 1500)
     surviving = torn(changes, 1500, rng)
-    assert surviving[:-1] == changes[:-1]
-    assert isinstance(surviving[-1], Write)
-    assert b"the last".startswith(surviving[-1].data)
-    assert 0 < len(surviving[-1].data) < len(b"the last")
+    assert surviving[: len(changes) - 1] == changes[:-1]
     assert written_bytes(surviving) < written_bytes(changes)
+
+
+def test_a_torn_write_ends_early_or_lacks_one_sector() -> None:
+    old = b"o" * 600
+    outcomes = {changed(old, torn([Write(500, b"n" * 600)], len(old), Random(seed))) for seed in range(200)}
+    whole = b"o" * 500 + b"n" * 600
+    shortened = {each for each in outcomes if len(each) < len(whole)}
+    assert len(shortened) > 10
+    assert all(each in (whole[: len(each)], whole[:512] + old[512:]) for each in shortened)
+    assert outcomes - shortened == {
+        old[:512] + whole[512:],
+        whole[:512] + old[512:] + bytes(1024 - len(old)) + whole[1024:],
+        whole[:1024] + bytes(len(whole) - 1024),
+    }
 
 
 def test_untearable_writes() -> None:
