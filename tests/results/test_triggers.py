@@ -172,6 +172,19 @@ def test_the_suspect_is_what_kept_the_reader_away_from_the_write_and_never_a_bac
     assert details_of(operations, faults)["suspect"] == suspect
 
 
+def test_slow_links_remain_a_background_if_a_fault_follows_them():
+    operations = [(1, "n1", "write", 1), (10, "n1", "write", 2), (50, "n1", "read", 1)]
+    pauses = [(at_s, at_s + 1, Effect.PAUSES_PROCESS, ["n2"]) for at_s in (20, 30, 45)]
+    assert details_of(operations, [SLOW_LINKS, *pauses])["suspect"] == "f4"
+
+
+@pytest.mark.parametrize(("written", "suspect"), [(None, "f3"), (2, "f4")])
+def test_a_deleted_value_is_blamed_on_the_readers_first_outage_after_the_delete(written, suspect):
+    operations = [(1, "n1", "write", 1), (10, "n1", "write", written), (30, "n2", "read", 1)]
+    kills = [(at_s, at_s + 1, Effect.STOPS_PROCESS, ["n2"]) for at_s in (3, 15, 25)]
+    assert details_of(operations, [SLOW_LINKS, *kills])["suspect"] == suspect
+
+
 @pytest.mark.parametrize(
     ("operations", "is_delete"),
     [

@@ -114,10 +114,11 @@ def _failed_by(kind: str, operations: Sequence[Operation], faults: Sequence[Faul
 
 
 def _suspect(faults: Sequence[Fault], cause: Cause | None, miss: Miss | None, evidence: Evidence) -> str:
-    """Returns the id of the likeliest fault. One that lasted through all the others is only their background."""
-    first, last = faults[0], faults[-1]
-    is_background = first is not last and first.overlaps(last.from_ns, last.from_ns) and not first.effects & OUTAGES
-    candidates = faults[1:] if is_background else faults
+    """Returns the id of the likeliest fault. One that lasted through most others is only their background."""
+    first, *others = faults
+    overlapped = sum(first.overlaps(other.from_ns, other.from_ns) for other in others)
+    is_background = 2 * overlapped > len(others) and not first.effects & OUTAGES
+    candidates = others if is_background else faults
     # A trigger that is only armed has done nothing yet.
     effective = [fault for fault in candidates if fault.effects]
     ids = [fault.id for fault in effective or candidates if fault.id]
@@ -127,11 +128,17 @@ def _suspect(faults: Sequence[Fault], cause: Cause | None, miss: Miss | None, ev
 
 
 def _absences(miss: Miss, evidence: Evidence) -> list[Fault]:
-    """Returns the faults that kept the reading node away as the others took the write that it has missed."""
+    """Returns the faults that kept the reading node away as the others took the write that it has missed.
+
+    A node that had applied a delete can also undo it, when it next catches up."""
     sent_ns, written_ns = miss.write.span_ns
-    during = evidence.during(sent_ns - RECONNECTION_NS, written_ns + REPLICATION_NS)
-    outages = [fault for fault in during if fault.effects & OUTAGES and miss.reader.node in victims(fault)]
-    return [fault for fault in outages if miss.write.node not in victims(fault)]
+
+    def outages(end_ns: int) -> list[Fault]:
+        during = evidence.during(sent_ns - RECONNECTION_NS, end_ns)
+        return [fault for fault in during if fault.effects & OUTAGES and miss.reader.node in victims(fault)]
+
+    absences = [fault for fault in outages(written_ns + REPLICATION_NS) if miss.write.node not in victims(fault)]
+    return absences or (outages(miss.reader.invoke.time)[:1] if _is_delete(miss.write) else [])
 
 
 def _faults_during(begin_ns: int, end_ns: int, evidence: Evidence) -> list[Fault]:
