@@ -148,10 +148,12 @@ def _check_recovery(findings: Findings, limit_s: float, row: Mapping[str, Any], 
         time_ms = row[name]
         late = last_ns / NS - row["lifted_s"] > limit_s if time_ms is None else time_ms > 1000 * limit_s
         if late:
-            took = "never" if time_ms is None else f"only after {time_ms / 1000:.3f} s"
+            outcome = f"no further {what} was served"
+            if time_ms is not None:
+                outcome = f"the next {what} was served only after {time_ms / 1000:.3f} s"
             text = (
                 f"after fault {fault_label(row['fault'])}, a {row['kind']} that was healed at {row['lifted_s']:.3f} s, "
-                f"the next {what} was served {took}; the limit is {limit_s:g} s"
+                f"{outcome}; the limit is {limit_s:g} s"
             )
             _report(findings, "slow-recovery", text)
             return
