@@ -51,6 +51,8 @@ def labels_of_fault(fault: Fault, *, to_blame: bool = False) -> dict[str, int]:
         kind = KIND_NAMES.get(action, action)
         if hits_leader:
             labels[f"{kind} faults on the leader"] = SIMILAR
+            if kind in ("partition", "pause"):  # either deposes a leader that keeps its state
+                labels["partition and pause faults on the leader"] = SIMILAR
         labels[f"{kind} faults"] = KIND
     return labels
 

@@ -3,7 +3,14 @@
 import pytest
 
 from raftstorm.harness.exploring.real_search.avoidance import labels_of, what_to_avoid
-from raftstorm.harness.exploring.real_search.episodes import ISOLATE_LEADER, exact, isolate, strike, trigger
+from raftstorm.harness.exploring.real_search.episodes import (
+    ISOLATE_LEADER,
+    PAUSE_LEADER,
+    exact,
+    isolate,
+    strike,
+    trigger,
+)
 from raftstorm.harness.exploring.real_search.schedule import Episode
 
 
@@ -28,6 +35,7 @@ def row(name, *faults):
         ([row("one", ISOLATE_LEADER), row("two", isolate("leader"))], ["partition faults on the leader"]),
         ([row("one", ISOLATE_LEADER), at("wal", "isolate", target="leader")], ["partition faults on the leader"]),
         ([row("one", ISOLATE_LEADER), row("two", isolate("n2"))], ["one", "two"]),
+        ([row("one", ISOLATE_LEADER), row("two", PAUSE_LEADER)], ["partition and pause faults on the leader"]),
         ([row("one", exact("kill", nodes=["leader"])), row("two", isolate("leader"))], ["one", "two"]),
     ],
 )
