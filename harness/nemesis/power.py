@@ -23,13 +23,22 @@ from raftstorm.harness.nemesis.fault_arguments import (
     node_set,
     require_free,
 )
-from raftstorm.harness.nemesis.targets import ALL, MAJORITY, MINORITY_WEIGHTS, WEIGHTS, choose_nodes, target_variants
+from raftstorm.harness.nemesis.targets import (
+    ALL,
+    MAJORITY,
+    MINORITY_WEIGHTS,
+    ONE,
+    WEIGHTS,
+    choose_nodes,
+    target_variants,
+)
 from raftstorm.harness.plugins.fault import ClusterView, Variant, require
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
 from raftstorm.results.storage.untrusted_values import mappings
 
 AT_WORK: Final = "at-work"
 MAX_EFFECTS: Final = 20
+TORN_ON_ONE: Final = f"{TORN}-{ONE}"
 
 
 @dataclass(frozen=True)

@@ -21,6 +21,7 @@ from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_o
 from raftstorm.harness.exploring.real_search.timing import CALIBRATION_S, MAX_WRITING_S, Timing
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.power import TORN_ON_ONE
 from raftstorm.harness.plugins.fault import IN_ROLE, stage_of
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, HEALED
 
@@ -250,6 +251,7 @@ COMPANION: Final = "failover with a second fault"
 DELAY: Final = "stall or late delivery"
 LAG: Final = "lagging replica"
 CRASH: Final = "crash"
+TORN_WRITE: Final = "torn write"
 TIMERS: Final = "long outage or quiet period"
 
 # fmt: off
@@ -283,6 +285,9 @@ TABLE: Final = (
     Row(CRASH, "cut the followers' power in turn", _power_off_in_turn),
     Row(CRASH, "fail a sync, restart the node and cut its power", _failed_sync, needs_leader=False),
     Row(CRASH, "cut a recovering node's power repeatedly", _interrupted_recovery, needs_leader=False),
+
+    Row(TORN_WRITE, "power off a node in the middle of a write", lambda s: [Fault("power", TORN_ON_ONE)],
+        needs_leader=False),
 
     Row(TIMERS, "leave the cluster alone after a failover", _quiet_period),
     Row(TIMERS, "isolate the leader for long", partial(_long_outage, ISOLATE_LEADER)),

@@ -24,6 +24,8 @@ REGULAR_SHARE: Final = 0.25
 """A case occurs regularly if it is at least this frequent, relative to the most common case."""
 MIN_SHARE: Final = 0.5
 """An event belongs to each situation that has at least this share of the occurrences in its most common one."""
+RUNS_TO_RECUR: Final = 3
+"""After this many runs, a crash point that has occurred only once probably has a random name, and is not awaited."""
 
 
 class Moment(NamedTuple):
@@ -118,6 +120,8 @@ def list_moments(runs: Sequence[Observed], changed: frozenset[str], declared: It
     moments = []
     for event, counts in situations.items():
         point, usual = points[event], _usual_situations(counts)
+        if point is not None and counts.total() == 1 and len(runs) >= RUNS_TO_RECUR:
+            continue
         moments.append(Moment(event, point, usual, counts.total(), frozenset(roles[event]), _replaces(point, renamed)))
     return [
         *(Moment(event, None, frozenset({STEADY, ELECTION, START_UP, CATCH_UP}), 0) for event in declared),

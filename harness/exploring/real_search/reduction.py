@@ -33,6 +33,7 @@ from raftstorm.harness.exploring.real_shrink.recording import Recording, read_re
 from raftstorm.harness.exploring.real_shrink.search import RealShrinker, Shrunk
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.harness.nemesis.power import TORN_ON_ONE
 from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.run.checking.stored_run import check_run, stored_experiment
 from raftstorm.harness.run.config.experiment import run_command
@@ -211,11 +212,22 @@ class Reducer:
             and triggers.circumstances_of(verdict.anomalies[position]) == occurrence.after
         ]
         recording = read_recording(folder, plan, occurrence.failure, positions)
-        kinds = frozenset(name for name, kind in self.space.kinds.items() if ALL in kind.variants)
-        # Only silent damage needs the extra chances. A deleted value returns on a node that was away from the others.
-        if occurrence.specific or triggers.harm_of(occurrence.failure) is not triggers.Harm.WRONG_DATA:
-            kinds = frozenset()
-        return replace(recording, settings=(), final_restart=FINAL_RESTART in occurrence.after, may_hit_all=kinds)
+        return replace(
+            recording,
+            settings=(),
+            final_restart=FINAL_RESTART in occurrence.after,
+            harsher_crashes=self._harsher_crashes(occurrence, recording),
+        )
+
+    def _harsher_crashes(self, occurrence: Occurrence, recording: Recording) -> dict[str, str]:
+        """Silent damage has more chances on all nodes. An unreadable file may have been torn by chance."""
+        if occurrence.failure.cannot_restart and not any(fault.pinned_steps for fault in recording.faults):
+            variant = TORN_ON_ONE
+        elif triggers.harm_of(occurrence.failure) is triggers.Harm.WRONG_DATA and not occurrence.specific:
+            variant = ALL  # but a deleted value returns on a node that was away from the others
+        else:
+            return {}
+        return {name: variant for name, kind in self.space.kinds.items() if variant in kind.variants}
 
 
 def _save_as_test(example: RunFolder, shrunk: Shrunk, occurrence: Occurrence) -> None:

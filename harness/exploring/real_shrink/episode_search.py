@@ -114,7 +114,10 @@ class EpisodeShrinker(RealShrinker):
         chosen = episodes_of(candidate, self.recording)
         lengths_s = [episode.took_s for episode in chosen if not episode.is_background] or [seconds]
         least, once_s = ceil(MIN_REPEATS / len(lengths_s)), sum(lengths_s)
-        return replace(candidate, repeats=max(least, round(seconds / once_s)))
+        repeats = max(least, round(seconds / once_s))
+        if self.shortens and repeats < 2 * least:  # so few repetitions are not worth the trials that would remove them
+            repeats = least
+        return replace(candidate, repeats=repeats)
 
     def _remove_kinds(self) -> None:
         self.progress.begin("reducing faults")

@@ -11,8 +11,8 @@ from raftstorm.checkers.fault_effects import ABSENCES, Effect, Effects
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.power import TORN_ON_ONE
 from raftstorm.harness.nemesis.schedule import Condition
-from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.timeline import TimedCommand
 
@@ -28,6 +28,7 @@ _VICTIMS: Final = {
     "leader": "the leader",
     "isolate-leader": "the leader",
     "followers": "the followers",
+    TORN_ON_ONE: "a node in the middle of a write",
 }
 
 
@@ -124,16 +125,18 @@ def outage_alone(episode: Episode, note: str, lasted_s: float, effects: Mapping[
     return alone._replace(length_s=length_s, took_s=max(length_s, lasted_s + RESUMED_S))
 
 
-def crash_of_all(episode: Episode, note: str, effects: Mapping[str, Effects]) -> Episode | None:
-    """Returns an episode that crashes all nodes, if a fault of this one crashes only some and is in `effects`."""
+def crash_as(
+    episode: Episode, note: str, variants: Mapping[str, str], effects: Mapping[str, Effects]
+) -> Episode | None:
+    """Returns an episode with only the crash that a fault of this one causes, in the variant for its kind."""
     [fault] = (each for each in episode.faults if each.note == note)
     actions = [step.get("do") for step in (fault.exact or {}).get(STEPS, ())] or [fault.kind]
-    kind = next((each for each in actions if Effect.STOPS_PROCESS in effects.get(each, ())), None)
-    if kind is None or fault.variant == ALL:
+    kind = next((each for each in actions if each in variants and Effect.STOPS_PROCESS in effects.get(each, ())), None)
+    if kind is None or fault.variant == variants[kind]:
         return None
-    ready = episode.faults[0].begin_when
-    crash = ScriptedFault(0.0, TICK_S, kind, ALL, begin_when=ready, end_when=Condition(), strict=fault.strict)
-    return Episode(f"{_verb(kind, effects)} {_VICTIMS[ALL]}", (crash,), RESUMED_S, took_s=2 * RESUMED_S)
+    ready, variant = episode.faults[0].begin_when, variants[kind]
+    crash = ScriptedFault(0.0, TICK_S, kind, variant, begin_when=ready, end_when=Condition(), strict=fault.strict)
+    return Episode(f"{_verb(kind, effects)} {_VICTIMS[variant]}", (crash,), RESUMED_S, took_s=2 * RESUMED_S)
 
 
 def _verb(kind: str, effects: Mapping[str, Effects]) -> str:

@@ -19,7 +19,7 @@ from raftstorm.harness.execution.crash_points import read_crash_points
 from raftstorm.harness.execution.replay.recorded_timing import fault_period, roles_in
 from raftstorm.harness.exploring.real_shrink.episodes import (
     Episode,
-    crash_of_all,
+    crash_as,
     loads_of,
     outage_alone,
     split_episodes,
@@ -120,8 +120,8 @@ class Recording:
     """The ids of the faults that the cause cites, and then of those on the failing nodes, the most relevant first."""
     effects: Mapping[str, Effects] = field(default_factory=dict)
     """The effects of each kind of fault in the run."""
-    may_hit_all: frozenset[str] = frozenset()
-    """The kinds of fault that a trial may inject into all nodes at once, even if the run did not."""
+    harsher_crashes: Mapping[str, str] = field(default_factory=dict)
+    """For some kinds of fault, a variant that a trial may use even if the run did not."""
 
     def suspect_episodes(self) -> list[int]:
         """Returns the positions of all episodes, starting with the most likely cause of the failure."""
@@ -133,14 +133,13 @@ class Recording:
 
     def suspect_outages(self) -> list[Episode]:
         """Returns episodes of one fault that may do the same harm more often: the likeliest fault without the rest of
-        its episode, and the likeliest crash on all nodes at once."""
+        its episode, and the likeliest crash in a harsher variant."""
         owners = {fault.note: episode for episode in self.episodes for fault in episode.faults}
         lasted_s = {scripted_id(fault.id): fault.until_s - fault.at_s for fault in self.faults}
         notes = [note for note in map(scripted_id, self.related) if note in owners]
         alone = [outage_alone(owners[note], note, lasted_s.get(note, 0.0), self.effects) for note in notes[:1]]
         notes += [fault.note for position in self.suspect_episodes() for fault in self.episodes[position].faults]
-        allowed = {kind: effects for kind, effects in self.effects.items() if kind in self.may_hit_all}
-        crashes = filter(None, (crash_of_all(owners[note], note, allowed) for note in notes))
+        crashes = filter(None, (crash_as(owners[note], note, self.harsher_crashes, self.effects) for note in notes))
         return [*filter(None, [*alone, next(crashes, None)])]
 
     def pinned_episode(self, position: int) -> Episode:

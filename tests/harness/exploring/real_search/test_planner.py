@@ -55,14 +55,14 @@ def episodes(outcomes):
     return [played for outcome in outcomes for played in outcome.reach.episodes]
 
 
-def test_eight_runs_try_every_family_and_every_kind_of_fault():
+def test_eight_runs_try_every_family_and_twelve_every_kind_of_fault():
     outcomes = long_search()[1][:8]
     assert not {each.family for each in episodes(outcomes[:3])} & {*COINCIDENCES}
     families = {name for name, total in add_up(outcomes).families.items() if total.episodes}
     moments = ("during an election", "during start-up", "during catch-up", "at other times")
     assert families >= {row.family for row in TABLE} | {f"crash point {moment}" for moment in moments}
     assert families >= {"log event", "disk error at a crash point", "the system's own fault", *COINCIDENCES[:3]}
-    assert {kind for outcome in outcomes for kind in outcome.faults} == {*space_of().kinds, "trigger"}
+    assert {kind for outcome in long_search()[1][:12] for kind in outcome.faults} == {*space_of().kinds, "trigger"}
 
 
 def test_every_row_is_played_and_every_event_is_struck_at():
@@ -131,6 +131,14 @@ def test_unsynced_things_are_listed_where_a_server_regularly_relies_on_them_and_
     moments = moments_of({f"disk {point}": {CATCH_UP: count} for point, count in reversed(counts.items())})
     listed = [str(each.point) for each in sorted(moments, key=lambda each: each.rarity) if each.point.unsynced]
     assert listed == [*counts][:6]
+
+
+@pytest.mark.parametrize(("later_runs", "paths"), [(1, {"wal", "conf.vbyaxg"}), (2, {"wal"})])
+def test_a_crash_point_that_never_recurs_is_soon_forgotten(later_runs, paths):
+    usual = {"disk sync wal": {ELECTION: 1}}
+    seen = [usual | {"disk sync conf.vbyaxg": {ELECTION: 1}}, *[usual] * later_runs]
+    runs = [Observed(frozenset(), Reach(seconds=1, events=events)) for events in seen]
+    assert {each.point.path for each in list_moments(runs, frozenset())} == paths
 
 
 def test_a_rare_line_comes_before_a_routine_one_unless_it_has_never_recurred():

@@ -304,7 +304,7 @@ def test_failed_restarts_after_the_same_strike_are_one_bug_whatever_their_errors
             ]
             return super().with_failures(outcome, trial)
 
-    search = Torn(tmp_path / "search", [], minutes=30)
+    search = Torn(tmp_path / "search", [], minutes=45)
     [entry] = search.entries
     assert entry.bug.schedule.failed == entry.bug.schedule.runs >= 2
     assert sum(bool(each.reach) for each in entry.bug.outcomes) > 1

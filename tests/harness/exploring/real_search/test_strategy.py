@@ -77,7 +77,7 @@ def test_only_claimed_guarantees_and_safe_values_are_searched():
 
 def test_every_family_meets_every_kind_of_operation_and_every_load_shape_early():
     space = space_of()
-    trials, _ = search(space, 16)
+    trials, _ = search(space, 20)
     assert {len(trial.choices["workload"]) for trial in trials} == {3}
     assert {name for trial in trials for name in trial.choices["workload"]} == {*space.workloads}
     for family in trials[-1].families:

@@ -227,10 +227,24 @@ def lagging(*related, **more):
     ],
 )
 def test_the_likeliest_outage_is_tried_alone_and_a_crash_on_all_nodes_if_that_is_allowed(related, may_hit_all, kinds):
-    outages = lagging(related, may_hit_all=frozenset(may_hit_all)).suspect_outages()
+    outages = lagging(related, harsher_crashes=dict.fromkeys(may_hit_all, "all")).suspect_outages()
     assert [(each.kind, [fault.begin_when for fault in each.faults]) for each in outages] == [
         (kind, [READY]) for kind in kinds
     ]
+
+
+def test_a_power_failure_that_tore_a_write_by_chance_becomes_one_that_always_does():
+    recording = Recording(
+        faults=(),
+        length_s=3,
+        episodes=split_episodes(Script((ScriptedFault(1, 2, "power", "all", episode="power off all nodes"),))),
+        effects={"power": {Effect.STOPS_PROCESS, Effect.LOSES_UNSYNCED_DATA}},
+        harsher_crashes={"power": "torn-one"},
+    )
+    shrunk, _ = shrink(
+        lambda _, schedule: any(each.variant == "torn-one" for each in schedule.script.faults), recording
+    )
+    assert shrunk.schedule.recipe == "power off a node in the middle of a write, 3 times"
 
 
 def test_an_episode_shrinks_to_the_one_outage_that_it_needs():
@@ -243,7 +257,7 @@ def test_of_two_guesses_that_fail_together_the_one_without_a_second_bug_is_taken
         return bool(schedule.script.faults) and failure(shows_more="partition" in schedule.script.kinds)
 
     cluster = Cluster(behavior)
-    recording = lagging("f2", may_hit_all=frozenset({"kill"}))
+    recording = lagging("f2", harsher_crashes={"kill": "all"})
     runner = cluster.shrinker.runner
     runner.concurrency = 3
     shrinker = EpisodeShrinker(runner, recording, Experiment(), cluster.progress, parallel=runner, jobs=3)
@@ -278,7 +292,7 @@ def test_a_guess_that_was_only_lucky_gives_way_to_another_that_failed_with_it(lu
         return bool(schedule.script.faults) and failure(symptoms=2)
 
     cluster = Cluster(behavior)
-    recording = lagging("f2", may_hit_all=frozenset({"kill"}))
+    recording = lagging("f2", harsher_crashes={"kill": "all"})
     runner = cluster.shrinker.runner
     runner.concurrency = 3
     options = {"parallel": runner, "jobs": 3, "shortens": False}
