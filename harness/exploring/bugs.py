@@ -323,9 +323,13 @@ class _Urgency(NamedTuple):
     resembles_failed_attempt: bool
     harm: triggers.Harm
     has_own_schedule: bool
+    is_unclassified: bool
+    """Any wrong data counts as its reproduction, so its trials may drift to another bug."""
     rarity: int
     """A common symptom is quick to reduce, and until then it hides in every other schedule."""
     awkwardness: int
+    episodes: int
+    """The fewer episodes its run has played, the likelier is the first guess."""
     rank: int
     circumstances: int
     """The fewer kinds of fault came before it, the fewer episodes are suspect."""
@@ -349,8 +353,10 @@ def next_to_reduce(bugs: Sequence[Bug], reductions: Sequence[Reduction], max_att
                     resembles_failed_attempt=bool(other and other.reductions) and not bug.may_have_schedule,
                     harm=triggers.harm_of(occurrence.failure),
                     has_own_schedule=_has_own_schedule(occurrence, bug),
+                    is_unclassified=occurrence.failure.kind == UNCLASSIFIED and not occurrence.specific,
                     rarity=-len(runs_with[_name_of(occurrence)]),
                     awkwardness=_awkwardness(occurrence),
+                    episodes=len(occurrence.outcome.reach.episodes) if occurrence.outcome.reach else 0,
                     rank=rank,
                     circumstances=len(occurrence.after),
                 )

@@ -5,7 +5,7 @@ import pytest
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.exploring.bugs import DELETED_VALUE, Reduction, list_bugs, next_to_reduce
-from raftstorm.harness.exploring.real_search.reach import Reach
+from raftstorm.harness.exploring.real_search.reach import Played, Reach
 from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 
@@ -195,3 +195,15 @@ def test_a_run_with_a_plain_background_is_reduced_first():
         msgspec.structs.replace(run, reach=reach) for run, reach in zip(runs(*["lost"] * 3), reaches, strict=True)
     ]
     assert [next_to_reduce(list_bugs(outcomes[:count]), [], 2).outcome.number for count in (2, 3)] == [1, 2]
+
+
+def test_a_run_with_few_episodes_is_reduced_first():
+    reaches = [Reach(seconds=9, episodes=(Played("", "kill", 1, True),) * count) for count in (7, 4, 9)]
+    outcomes = [
+        msgspec.structs.replace(run, reach=reach) for run, reach in zip(runs(*["lost"] * 3), reaches, strict=True)
+    ]
+    assert next_to_reduce(list_bugs(outcomes), [], 2).outcome.number == 1
+
+
+def test_an_unclassified_violation_is_reduced_after_a_rarer_one_that_has_a_kind():
+    assert next_to_reduce(list_bugs(runs("vague", "vague", "stale")), [], 2).finding.text == "stale"
