@@ -104,6 +104,8 @@ class Loss(NamedTuple):
     path: str
     lost_bytes: int
     kept_bytes: int
+    left_zeros: bool = False
+    """True if the file has grown by data that was lost."""
 
 
 class Unsynced(NamedTuple):
@@ -400,6 +402,7 @@ class Volume:
         paths, journal = self.paths(), self._names.journal
         unsynced = {inode: node for inode, node in self._nodes.items() if node.changes or node.cached_only}
         kept = {inode: _choose_survivors(node, rng, tear) for inode, node in unsynced.items()}
+        with_zeros = {inode for inode, node in unsynced.items() if _leaves_zeros(node, kept[inode])}
         layout_changes = [
             change for inode, node in unsynced.items() for change in self._store(inode, node, kept[inode])
         ]
@@ -407,7 +410,7 @@ class Volume:
         kept_steps = rng.randint(0 if strict else self._names.steps_until(horizon), len(journal))
         horizon = 0 if strict else max([horizon, *(step.at for step in journal[:kept_steps])])
         losses = [
-            self._lose(inode, node, paths.get(inode, f"inode {inode}"), kept[inode], horizon)
+            self._lose(inode, node, paths.get(inode, f"inode {inode}"), kept[inode], horizon, inode in with_zeros)
             for inode, node in unsynced.items()
         ]
         lost = self._names.lose_power(kept_steps)
@@ -420,7 +423,9 @@ class Volume:
         losses = [loss for loss in losses if loss.lost_bytes or loss.kept_bytes]
         return Outage(losses, [_describe(step, paths) for step in lost], only_under_posix)
 
-    def _lose(self, inode: Inode, node: Node, path: str, surviving: Sequence[Change], horizon: int) -> Loss:
+    def _lose(
+        self, inode: Inode, node: Node, path: str, surviving: Sequence[Change], horizon: int, left_zeros: bool
+    ) -> Loss:
         """Discards a file's other changes, except the truncations and holes that the journal has up to `horizon`."""
         last = max((change.at for change in surviving), default=0)
         self._store(
@@ -432,7 +437,7 @@ class Volume:
         node.size, node.settled = node.stored_size, 0
         for begin, end in node.stored:  # a truncation may have been undone
             node.allocated.add(begin, end)
-        return Loss(path, written - kept, kept)
+        return Loss(path, written - kept, kept, left_zeros)
 
     # Inspection and cleanup
 
@@ -520,6 +525,15 @@ def _choose_survivors(node: Node, rng: Random, tear: bool) -> list[Change]:
     if tear and can_tear(node.changes, node.stored_size):
         return torn(node.changes, node.stored_size, rng)
     return survivors(node.changes, node.stored_size, rng)
+
+
+def _leaves_zeros(node: Node, surviving: Sequence[Change]) -> bool:
+    """A file that would have holes even with all of its changes does not count."""
+
+    def has_holes(changes: Sequence[Change]) -> bool:
+        return size_after(node.stored_size, changes) > node.stored_size + written_bytes(changes)
+
+    return has_holes(surviving) and not has_holes(node.changes)
 
 
 def _describe(step: Step, paths: dict[Inode, str]) -> Unsynced:

@@ -58,7 +58,10 @@ def caveats_of(damages: Sequence[Damage]) -> list[Claim]:
 def _describe_loss(file: Mapping[str, Any]) -> str:
     lost, kept = whole(file.get("lost_bytes")) or 0, whole(file.get("kept_bytes")) or 0
     amount = f"kept {kept:,} of its {kept + lost:,}" if kept else f"lost its {lost:,}"
-    return f"{display_path(file.get('path'))} {amount} unsynced bytes"
+    zeros = ", which left zeros in the file" if file.get("left_zeros") is True else ""
+    if zeros and kept:
+        amount = f"lost {lost:,} of its {kept + lost:,}"
+    return f"{display_path(file.get('path'))} {amount} unsynced bytes{zeros}"
 
 
 def display_path(path: Any) -> str:

@@ -173,7 +173,7 @@ async def power(site: Site) -> None:
                 assert ended.details[name]["pid"] != begun.details[name]["pid"]
                 if outage.torn:
                     assert begun.details[name]["lost_bytes"] > 0
-                    assert begun.details[name]["kept_bytes"] > 0
+                    assert any(file["kept_bytes"] or file["left_zeros"] for file in begun.details[name]["files"])
         await site.verify()
         # Data is lost only if the power fails during a sync.
         async with asyncio.timeout(120):

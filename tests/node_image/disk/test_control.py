@@ -147,6 +147,7 @@ def test_a_torn_cut_waits_for_a_sync_that_can_be_torn(disk):
     assert disk.sync().result == "EIO"
     assert 100 <= disk.stored.count(b"x") < 200
     assert len(disk.stored) > 103
+    assert cut.result["files"][0]["left_zeros"] == (0 in disk.stored)
 
 
 @pytest.mark.parametrize("cancel", [lambda disk: disk.do("power"), lambda disk: disk.cut(after=9)])

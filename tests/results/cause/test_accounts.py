@@ -135,13 +135,20 @@ def test_a_crash_is_identified_by_its_error_and_function():
     assert [bool(each.get("expected")) for each in expected["anomalies"]] == [False, True, False]
 
 
-def test_a_crash_is_traced_to_the_file_that_a_power_failure_tore():
+@pytest.mark.parametrize(
+    ("more", "damage"),
+    [
+        ({}, "kept 12 of its 64 unsynced bytes"),
+        ({"left_zeros": True}, "lost 52 of its 64 unsynced bytes, which left zeros in the file"),
+    ],
+)
+def test_a_crash_is_traced_to_the_file_that_a_power_failure_tore(more, damage):
     events = fault("power", 5000, 8000, targets=["n1"])
-    torn = {"n1": {"files": [{"path": "0-data/state.json", "lost_bytes": 52, "kept_bytes": 12}]}}
+    torn = {"n1": {"files": [{"path": "0-data/state.json", "lost_bytes": 52, "kept_bytes": 12, **more}]}}
     events[1] = msgspec.structs.replace(events[1], evidence=torn)
     verdict, _ = crashed(["12:00:01 [ERROR] read state: bad JSON"], events=events)
     assert verdict["failures"][0]["site"] == "read state: bad JSON"
-    assert "at 5.0 s on n1, data/state.json kept 12 of its 64 unsynced bytes" in verdict["cause"]["text"]
+    assert f"at 5.0 s on n1, data/state.json {damage}" in verdict["cause"]["text"]
 
 
 def test_a_crash_after_a_restart_names_the_disk_error_before_that():
