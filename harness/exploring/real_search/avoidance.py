@@ -11,7 +11,10 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
+from raftstorm.checkers.fault_effects import ABSENCES
+from raftstorm.harness import plugins
 from raftstorm.harness.exploring.real_search.schedule import Episode, Fault
+from raftstorm.harness.exploring.real_search.space import effects_of_kind
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.targets import LEADER
 
@@ -51,10 +54,16 @@ def labels_of_fault(fault: Fault, *, to_blame: bool = False) -> dict[str, int]:
         kind = KIND_NAMES.get(action, action)
         if hits_leader:
             labels[f"{kind} faults on the leader"] = SIMILAR
-            if kind in ("partition", "pause"):  # either deposes a leader that keeps its state
+            if _is_absence(kind):
                 labels["partition and pause faults on the leader"] = SIMILAR
         labels[f"{kind} faults"] = KIND
     return labels
+
+
+def _is_absence(kind: str) -> bool:
+    """Returns True if a kind of fault only takes a node away, so that a deposed leader returns with its state."""
+    effects = effects_of_kind(plugins.load("fault", kind)) if kind in plugins.names("fault") else frozenset()
+    return bool(effects) and effects <= ABSENCES
 
 
 def avoided_labels(suspects: Iterable[Labels]) -> list[str]:
