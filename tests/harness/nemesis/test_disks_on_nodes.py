@@ -119,7 +119,7 @@ for seed in range(60):
     ask(do="power")
 """
 CUT_AT_SYNCS = f"""{ASK}
-path, sizes = os.path.join(sys.argv[1], "0"), []
+path, contents = os.path.join(sys.argv[1], "0"), []
 open(path, "wb").close()
 os.fsync(os.open(sys.argv[1], os.O_RDONLY))
 for seed in range(30):
@@ -136,8 +136,10 @@ for seed in range(30):
     os.waitpid(pid, 0)
     ask(do="power")
     with open(path, "rb") as file:
-        sizes.append(len(file.read()))
-assert 15 <= sum(0 < size < 100 for size in sizes) and 100 in sizes, sizes
+        contents.append(file.read())
+torn = [each for each in contents if each not in (b"", b"x" * 100)]
+assert 15 <= len(torn) and b"x" * 100 in contents, contents
+assert bytes(100) in torn and any(len(each) < 100 for each in torn), contents
 """
 
 
