@@ -1,5 +1,6 @@
 """Complete runs of a system in which a node is stuck, or only slow, after its first restart."""
 
+import socket
 import sys
 import time
 from collections import defaultdict
@@ -20,7 +21,7 @@ at = 0.1
 for = 0.1
 kind = "kill"
 nodes = ["n2"]
-begin_when = {all_nodes = true, writes = 10}
+begin_when = {all_nodes = true, writes = 20}
 end_when = {writes = 20}
 
 [[load]]
@@ -57,6 +58,11 @@ def system(recovery_s):
             self.own_data()[key] = value
 
         def own_data(self):
+            # The load is paused too soon after the restart to show the node's silence, which must begin at the kill.
+            try:
+                socket.create_connection((self.host, self.port)).close()
+            except OSError as error:
+                raise Definite("down") from error
             if time.monotonic() < failing_until[self.node.name]:
                 raise Definite("stuck")
             return data
