@@ -131,6 +131,6 @@ def _exit_with_parent() -> None:
 
 if __name__ == "__main__":
     tune_process()
-    os.nice(19)
     threading.Thread(target=_exit_with_parent, daemon=True).start()
+    os.nice(19)  # on Linux, the other thread keeps its priority, and so can exit promptly on a busy machine
     print(msgspec.json.encode(_check_continuously(RunFolder(Path(sys.argv[1])))).decode(), flush=True)

@@ -151,6 +151,7 @@ def test_clean_removes_a_killed_live_run(
         return "No run in" in capsys.readouterr().err
 
     wait(is_gone, "a starting child process to release the inherited socket")
+    wait(lambda: "online_checker" not in str(processes_of(name)), "the online checker to exit by itself")
     assert command("check", name) in (0, 2)
     code, out, err = run(tmp_path, "clean", environment={"DOCKER_HOST": "unix:///nowhere/docker.sock"})
     assert (code, name in out) == (0, True), out + err
