@@ -110,8 +110,8 @@ _PLANS: Final[Mapping[str, tuple[Variant, Callable[[ClusterView, Random], Cut]]]
     "majority-minority": (Variant(2), majority_minority),
     "isolate-leader": (Variant(5), isolate_leader),
     "isolate-one": (Variant(1), isolate_one),
-    "bridge": (Variant(1), bridge),
-    "majorities-ring": (Variant(1), majorities_ring),
+    "bridge": (Variant(1, min_nodes=3), bridge),
+    "majorities-ring": (Variant(1, min_nodes=4), majorities_ring),
     "one-way": (Variant(2), one_way),
 }
 

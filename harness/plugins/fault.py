@@ -154,6 +154,8 @@ class Variant(NamedTuple):
     """It needs this much time whatever the interval, so schedules also space such faults further apart."""
     feature: str | None = None
     """A feature, such as "membership", without which a simulated Raft implementation is spared this variant."""
+    min_nodes: int = 1
+    """With fewer nodes it has no target, so a search does not choose it."""
 
 
 SINGLE_TARGETS: Final = ("one", "leader", "deposed", "node", "link")

@@ -303,6 +303,8 @@ def single_fault(kind: str, scene: Scene, role: str | None = None) -> Steps:
     """Returns the steps for a random variant of a kind of fault, within `role` if that is given."""
     variants = scene.space.kinds[kind].variants
     names = [name for name in variants if role in (None, name.partition(IN_ROLE)[2])]
+    nodes = [*scene.space.roles.values()].count(role) if role else len(scene.replicas)
+    names = [name for name in names if variants[name].min_nodes <= nodes] or names
     [name] = scene.rng.choices(names, [variants[each].weight for each in names])
     variant, seconds = variants[name], scene.timing.outage_s
     if variant.brief:

@@ -15,7 +15,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.exploring.real_search.compositions import COINCIDENCES, compositions
-from raftstorm.harness.exploring.real_search.episodes import CRASH, LAG, TABLE, Background, Scene
+from raftstorm.harness.exploring.real_search.episodes import CRASH, LAG, TABLE, Background, Scene, single_fault
 from raftstorm.harness.exploring.real_search.items import list_moments, listed_events
 from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, START_UP, STEADY, Reach
 from raftstorm.harness.exploring.real_search.schedule import Fault, compile_episodes
@@ -73,6 +73,15 @@ def test_every_row_is_played_and_every_event_is_struck_at():
     assert fired["disk sync wal"].keys() >= {"power", "kill", "eio", "stall"}
     assert fired["disk sync wal; unsynced: new data of snap"]["power"]
     assert any("idle" in actions for actions in fired.values())
+
+
+@pytest.mark.parametrize(
+    ("nodes", "too_large"), [(2, {"bridge", "majorities-ring"}), (3, {"majorities-ring"}), (4, set())]
+)
+def test_no_partition_needs_more_nodes_than_the_cluster_has(nodes, too_large):
+    scene = Scene(space_of(), estimate_timing([], ()), [f"n{number + 1}" for number in range(nodes)], Random(1))
+    chosen = {single_fault("partition", scene)[0].variant for _ in range(200)}
+    assert scene.space.kinds["partition"].variants.keys() - chosen == too_large
 
 
 def test_no_trigger_waits_for_what_its_episode_or_the_settings_cannot_cause():
