@@ -8,6 +8,7 @@ to within a second are ignored.
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
@@ -25,6 +26,7 @@ BEFORE_NS: Final = 500_000_000
 """Lines logged up to this long before the invocation are included."""
 MAX_CHARACTERS: Final = 120
 MAX_UNCERTAINTY_NS: Final = 1_000_000_000
+MIN_REPEATS: Final = 3
 _LEVEL: Final = re.compile(
     r"^(?:<\d+\.\d+\.\d+>|\d+\|\w+\|[A-Z]+\||(?![-+][a-z])\W|UTC\b|\d+\]|INFO\b"
     r"|(?i:INFO?|LOG|NOTICE|DEBUG|WRN|ERR|FTL|WARN(?:ING)?|ERROR|FATAL)\b(?=[]:]))*"
@@ -45,6 +47,7 @@ _ELECTED: Final = re.compile(
     re.I,
 )
 _ERROR: Final = re.compile(r"\b(?:err|error|fatal|ftl)\b", re.I)
+_VARIABLE: Final = re.compile(r"\w*\d\w*")
 _NETWORK_ERROR: Final = re.compile(
     r"connection (?:refused|reset)|broken pipe|i/o timeout|deadline exceeded|no route|\bEOF\b|dial tcp|closed network",
     re.I,
@@ -95,6 +98,23 @@ def lines_between(log: str, topic: re.Pattern[str], begin: int, end: int, eviden
     """Returns the lines on a topic in a period, without network errors, which every fault causes."""
     lines = (line for line in _timed_lines(log, evidence) if begin <= line.time <= end)
     return [line for line in lines if topic.search(line.text) and not _NETWORK_ERROR.search(line.text)]
+
+
+def lasting_error(node: str, begin: int, end: int, evidence: Evidence) -> Claim | None:
+    """Returns an error that a node kept logging in a period, unless it had done so before or another log has it too."""
+
+    def template(line: LogLine) -> str:
+        return _VARIABLE.sub("", log_message(line.text))
+
+    errors = [line for log in evidence.logs for line in lines_between(log, _ERROR, -end, end, evidence)]
+    own = [line for line in errors if line.log == node and line.time >= begin]
+    familiar = {template(line) for line in errors if line.log != node or line.time < begin}
+    repeats = Counter(map(template, own))
+    late = (line for line in reversed(own) if line.time >= (begin + end) // 2)
+    for line in late:
+        if template(line) not in familiar and repeats[template(line)] >= MIN_REPEATS:
+            return line.claim()
+    return None
 
 
 def last_line(logs: Sequence[str], topic: re.Pattern[str], begin: int, end: int, evidence: Evidence) -> Claim | None:

@@ -25,7 +25,7 @@ from raftstorm.results.analysis.cause.disruptions import (
 )
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time
-from raftstorm.results.analysis.cause.log_messages import lines_between
+from raftstorm.results.analysis.cause.log_messages import lasting_error, lines_between
 from raftstorm.results.analysis.cause.ties import Suspects, Tie, shared_words, tie_of_file
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.logs.lines import WARNING
@@ -107,6 +107,9 @@ def outage_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> C
         fault = ([*filter(crash_effect, faults)] or faults)[-1]
         event = fault_event(fault, next(each for each in victims(fault) if each in nodes), evidence)
         claims.append(replace(event, text=f". {event.as_sentence()}"))
+    until = whole(anomaly.details.get("until")) or evidence.end_ns
+    if isinstance(node, str) and (error := lasting_error(node, claims[-1].span_ns[0], until, evidence)):
+        claims.append(replace(error, text=f", and then kept logging: {error.text}"))
     periods = dict.fromkeys(nodes, (since - NEAR_NS, time))
     return with_account(cause(UNKNOWN, claims, [position]), Suspects(periods), evidence)
 

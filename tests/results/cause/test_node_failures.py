@@ -225,6 +225,36 @@ def logged_at(*lines):
     return "\n".join(f"2023-11-14T22:13:{20 + time / 1000:06.3f}Z {text}" for time, text in ((0, "started"), *lines))
 
 
+def repeated(text, *times):
+    return [(time, text.format(time)) for time in times]
+
+
+STUCK = repeated("ERROR index {} is not synced", 4000, 12000, 20000)
+
+
+@pytest.mark.parametrize(
+    ("own", "peers", "quoted"),
+    [
+        (STUCK, [], "index 20000 is not synced"),
+        ([*STUCK, (21000, "ERROR once")], [], "index 20000 is not synced"),
+        (STUCK[1:], [], ""),
+        ([(500, "ERROR index 7 is not synced"), *STUCK], [], ""),
+        (STUCK, STUCK[:1], ""),
+        (repeated("ERROR catching up to {}", 4000, 5000, 6000), [], ""),
+        (repeated("ERROR send: broken pipe", 4000, 12000, 20000), [], ""),
+        (repeated("INFO waiting for {}", 4000, 12000, 20000), [], ""),
+    ],
+)
+def test_a_stuck_node_is_explained_by_an_error_that_only_it_has_kept_logging_since_it_served(own, peers, quoted):
+    evidence = story([read(1000), read(2000, "n2"), fault("kill", 3000, 3500, targets=["n1"]), read(25000, "n2")])
+    run = {**evidence.run, "wall_base_ns": 1_700_000_000 * 10**9}
+    evidence = replace(evidence, run=run, logs={"n1": logged_at(*own), "n2": logged_at(*peers)})
+    details = {"node": "n1", "time": 3500 * MS, "until": 24000 * MS}
+    anomaly = {"kind": "stuck-node", "text": "", "checker": "recovery", "operations": [], "details": details}
+    [headline] = headlines(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence))
+    assert headline.cause_text.partition("n1 was stopped, and then kept logging: ")[2] == quoted
+
+
 def crash_story(events, lines, error="ERROR cannot load snapshots", lives=((0, 3000, 137), (8000, 9000, 1))):
     """Returns the headline of the last exit of n1, which has logged these lines at these times."""
     exits = [
