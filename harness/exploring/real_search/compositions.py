@@ -31,7 +31,7 @@ from raftstorm.harness.exploring.real_search.episodes import (
 )
 from raftstorm.harness.exploring.real_search.items import Moment
 from raftstorm.harness.exploring.real_search.log_events import LOG, POINT
-from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, START_UP, STEADY
+from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
 from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Heal, Step, Steps
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.schedule import Condition
@@ -137,7 +137,7 @@ STATES: Final = (
           "during catch-up"),
     State(ABSENT, "a replica", "as it catches up", (CATCH_UP, STEADY), _catching_up, "during catch-up"),
     State(ABSENT, "a node", "as it restarts", (START_UP,), _restarting, "during start-up"),
-    State("any", "a node", "while a replica is behind", (STEADY,), _behind),
+    State("any", "a node", "while a replica is behind", (STEADY, OUTAGE), _behind),
     State(ABSENT, "a deposed leader", "as it returns", (CATCH_UP, STEADY), _deposed, needs_leader=True),
 )
 # fmt: on
@@ -305,7 +305,7 @@ class Composition(NamedTuple):
         background = scene.background
         if not background.is_idle:
             return steps
-        needs_requests = self.moment is not None and self.state.situations == (STEADY,)
+        needs_requests = self.moment is not None and {*self.state.situations} <= {STEADY, OUTAGE}
         quiet = Load(background.trickle_rate if needs_requests else 0)
         return [quiet, SETTLE_S, *steps, SETTLE_S, Load(background.rate), SETTLE_S]
 
@@ -377,7 +377,7 @@ def _states_of_roles(scene: Scene) -> Iterator[State]:
     space = scene.space
     callers = {caller for caller, _ in space.dependencies}
     for role in space.supporting_roles if scene.followers else dict.fromkeys(space.roles.values()):
-        state = State(role, role, "", (STEADY, CATCH_UP), _healthy, OTHER_TIMES, role=role)
+        state = State(role, role, "", (STEADY, CATCH_UP, OUTAGE), _healthy, OTHER_TIMES, role=role)
         yield state._replace(makes_calls=role in callers)
         if role in space.supporting_roles:
             yield State(

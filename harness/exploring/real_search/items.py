@@ -14,8 +14,8 @@ from pathlib import PurePosixPath
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.crash_points import RENAMING, TRUNCATION, CrashPoint, Unsynced
-from raftstorm.harness.exploring.real_search.log_events import crash_point_in, point_event
-from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, START_UP, STEADY
+from raftstorm.harness.exploring.real_search.log_events import LOG, crash_point_in, point_event
+from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY, Reach
 from raftstorm.harness.exploring.real_search.timing import Observed
 
 CALL_ORDER: Final = ("rename", "sync", "truncate", "remove", "create", "write")
@@ -26,6 +26,8 @@ MIN_SHARE: Final = 0.5
 """An event belongs to each situation that has at least this share of the occurrences in its most common one."""
 RUNS_TO_RECUR: Final = 3
 """After this many runs, a crash point that has occurred only once probably has a random name, and is not awaited."""
+LINES_PER_EPISODE: Final = {ELECTION: 0.1, START_UP: 0.1, CATCH_UP: 0.1, OUTAGE: 0.2, STEADY: 1.0}
+"""A line that is logged less often than this in a situation would hardly come while a trigger waits there."""
 
 
 class Moment(NamedTuple):
@@ -119,14 +121,34 @@ def list_moments(runs: Sequence[Observed], changed: frozenset[str], declared: It
     renamed = {point.path for point in points.values() if point and point.call == "rename" and point.unsynced}
     moments = []
     for event, counts in situations.items():
-        point, usual = points[event], _usual_situations(counts)
-        if point is not None and counts.total() == 1 and len(runs) >= RUNS_TO_RECUR:
+        capable = [run.reach for run in runs if needed[event] <= run.changed]
+        if not (recurring := _recurring(event, counts, capable, len(runs))):
             continue
+        point, usual = points[event], _usual_situations(recurring)
         moments.append(Moment(event, point, usual, counts.total(), frozenset(roles[event]), _replaces(point, renamed)))
     return [
         *(Moment(event, None, frozenset({STEADY, ELECTION, START_UP, CATCH_UP}), 0) for event in declared),
         *moments,
     ]
+
+
+def _recurring(event: str, counts: Counter[str], capable: Sequence[Reach], runs: int) -> Counter[str]:
+    """Returns the counts of the situations in which an event is worth awaiting. `capable` runs had its settings."""
+    if event.startswith(LOG):
+        return Counter({name: count for name, count in counts.items() if _is_predictable(event, name, capable)})
+    is_random = crash_point_in(event) is not None and counts.total() == 1 and runs >= RUNS_TO_RECUR
+    return Counter() if is_random else counts
+
+
+def _is_predictable(line: str, situation: str, runs: Sequence[Reach]) -> bool:
+    """Returns whether bringing a situation about is likely to make a node log a line.
+
+    The rarest lines are not: they have a random id in their text, or follow from an accident that is not repeated."""
+    counts = [run.events.get(line, {}).get(situation, 0) for run in runs]
+    if situation not in LINES_PER_EPISODE:  # a kind of fault, which few runs inject
+        return sum(counts) >= MIN_SHARE * sum(sum(run.events.get(line, {}).values()) for run in runs)
+    is_in_most_runs = 2 * sum(map(bool, counts)) >= len(runs)
+    return is_in_most_runs and sum(counts) >= LINES_PER_EPISODE[situation] * sum(len(run.episodes) for run in runs)
 
 
 def _replaces(point: CrashPoint | None, renamed: Collection[str]) -> bool:

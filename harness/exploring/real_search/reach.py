@@ -18,6 +18,7 @@ from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.harness.execution.crash_points import read_crash_points
 from raftstorm.harness.exploring.real_search.avoidance import labels_of
 from raftstorm.harness.exploring.real_search.log_events import (
+    LOG,
     POINT,
     STATUS_EVENTS,
     crash_point_in,
@@ -30,6 +31,7 @@ from raftstorm.harness.plugins.node.trigger_steps import CHAIN_EVENTS
 from raftstorm.harness.run.driver.conditions import stall_limit_ns
 from raftstorm.harness.run.driver.status_monitor import INTERVAL_S
 from raftstorm.harness.schedules import Script
+from raftstorm.results.analysis.cause.disruptions import victims
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.logs.lines import Line
 from raftstorm.results.model.run_model import RunModel
@@ -53,6 +55,8 @@ IMPAIRMENTS: Final = frozenset({Effect.IMPAIRS_LINKS, Effect.CUTS_CLIENTS, Effec
 ELECTION: Final = "election"
 START_UP: Final = "start-up"
 CATCH_UP: Final = "catch-up"
+OUTAGE: Final = "outage"
+"""A line was logged while a node was away, or by a peer of one that was returning."""
 STEADY: Final = ""
 """The event needs no fault, or its line has no timestamp."""
 
@@ -135,7 +139,7 @@ def measure(
     calm = _calm_latencies_ns(service, faults, main)
     elections = _elections(run, main)
     occurrences = [*_moments(run, folder, main)]
-    seen = _count_situations(occurrences, [*_periods(faults, elections, service)])
+    seen = _count_situations(occurrences, [*_periods(faults, elections, service)], [*_outages(faults, main)])
     if elections:
         seen |= {event: Counter({ELECTION: len(elections)}) for event in STATUS_EVENTS}
     # If there are too many, the chance combinations of unsynced things go first, and then the lines that never recur.
@@ -339,9 +343,28 @@ def _periods(faults: Sequence[Fault], elections: Iterable[int], service: _Servic
             yield _Period(fault.kind, Gap(fault.from_ns, fault.to_ns(end_ns)))
 
 
-def _count_situations(moments: Iterable[_Occurrence], periods: Sequence[_Period]) -> dict[str, Counter[str]]:
+def _outages(faults: Sequence[Fault], main: Gap) -> Iterator[_Period]:
+    """Yields the time from the beginning of each outage until its nodes have caught up."""
+    for fault in faults:
+        if fault.effects & OUTAGES:
+            yield _Period(OUTAGE, Gap(fault.from_ns, fault.to_ns(main.end) + AFTERMATH_NS), victims(fault))
+
+
+def _count_situations(
+    moments: Iterable[_Occurrence], periods: Sequence[_Period], outages: Sequence[_Period]
+) -> dict[str, Counter[str]]:
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for time_ns, node, event in moments:
-        current = (each for each in periods if time_ns is not None and each.gap.begin <= time_ns <= each.gap.end)
-        counts[event][next((each.situation for each in current if node in (each.nodes or [node])), STEADY)] += 1
+        current = (each for each in _at(time_ns, periods) if node in (each.nodes or [node]))
+        situation = next((each.situation for each in current), STEADY)
+        # The other states would wait for such a line in vain: in a healthy cluster, or on the wrong node.
+        if event.startswith(LOG) and (ongoing := _at(time_ns, outages)):
+            is_absent = any(node in (each.nodes or [node]) for each in ongoing)
+            if situation == STEADY or (situation == CATCH_UP and not is_absent):
+                situation = OUTAGE
+        counts[event][situation] += 1
     return counts
+
+
+def _at(time_ns: int | None, periods: Iterable[_Period]) -> list[_Period]:
+    return [each for each in periods if time_ns is not None and each.gap.begin <= time_ns <= each.gap.end]

@@ -17,7 +17,7 @@ from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.exploring.real_search.compositions import COINCIDENCES, compositions
 from raftstorm.harness.exploring.real_search.episodes import CRASH, LAG, TABLE, Background, Scene, single_fault
 from raftstorm.harness.exploring.real_search.items import list_moments, listed_events
-from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, START_UP, STEADY, Reach
+from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY, Played, Reach
 from raftstorm.harness.exploring.real_search.schedule import Fault, compile_episodes
 from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
@@ -148,6 +148,31 @@ def test_a_crash_point_that_never_recurs_is_soon_forgotten(later_runs, paths):
     seen = [usual | {"disk sync conf.vbyaxg": {ELECTION: 1}}, *[usual] * later_runs]
     runs = [Observed(frozenset(), Reach(seconds=1, events=events)) for events in seen]
     assert {each.point.path for each in list_moments(runs, frozenset())} == paths
+
+
+@pytest.mark.parametrize(
+    ("counts", "situations"),
+    [
+        pytest.param([{CATCH_UP: 3}] * 4, {CATCH_UP}, id="every catch-up"),
+        pytest.param([{CATCH_UP: 30}, {}, {}, {}], None, id="a random id in its text"),
+        pytest.param([{CATCH_UP: 1}, {CATCH_UP: 1}, {}, {}], None, id="after an accident"),
+        pytest.param([{STEADY: 3}] * 4, None, id="too seldom for a short wait"),
+        pytest.param([{STEADY: 3, ELECTION: 5}] * 4, {ELECTION}, id="an election, with imprecise times"),
+        pytest.param([{STEADY: 50, ELECTION: 5}] * 4, {STEADY}, id="routine"),
+        pytest.param([{"compact": 1}, {}, {}, {}], {"compact"}, id="a task that one run started"),
+        pytest.param([{"compact": 1}, {STEADY: 3}, {}, {}], None, id="by chance during a task"),
+    ],
+)
+def test_a_line_is_awaited_only_where_it_is_likely_to_come(counts, situations):
+    played = (Played("family", "name", 5, True),) * 10
+    events = [{"log line": each} if each else {} for each in counts]
+    runs = [Observed(frozenset(), Reach(seconds=50, episodes=played, events=each)) for each in events]
+    assert [each.situations for each in list_moments(runs, frozenset())] == ([situations] if situations else [])
+
+
+def test_a_line_about_an_absent_peer_is_awaited_on_any_node_while_a_replica_is_behind():
+    found = compositions(scene_of(), moments_of({"log sending a snapshot": {OUTAGE: 9}}))
+    assert {each.choices[0] for each in found if each.moment} == {"a node while a replica is behind"}
 
 
 def test_a_rare_line_comes_before_a_routine_one_unless_it_has_never_recurred():

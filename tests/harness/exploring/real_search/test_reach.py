@@ -7,7 +7,7 @@ import pytest
 from raftstorm.checkers.crash_points import REMOVED
 from raftstorm.harness.execution.crash_points import Occurrences
 from raftstorm.harness.exploring.real_search import reach as real_reach
-from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, START_UP, STEADY, measure
+from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY, measure
 from raftstorm.harness.exploring.real_search.schedule import Episode
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.results.storage.store import create
@@ -132,9 +132,11 @@ def fault(kind, *effects, evidence=None, **value):
     ("injected", "node", "time_s", "situation"),
     [
         (fault("kill", "stops-process"), "n1", 4.1, START_UP),
-        (fault("kill", "stops-process"), "n2", 4.1, CATCH_UP),
+        (fault("kill", "stops-process"), "n2", 4.1, OUTAGE),
         (fault("kill", "stops-process"), "n1", 4.9, CATCH_UP),
-        (fault("kill", "stops-process"), "n1", 3.0, STEADY),
+        (fault("kill", "stops-process"), "n2", 3.0, OUTAGE),
+        (fault("partition", "cuts-links", cut=["n1->n2", "n1->n3"], targets=["n1", "n2", "n3"]), "n1", 4.1, CATCH_UP),
+        (fault("partition", "cuts-links", cut=["n1->n2", "n1->n3"], targets=["n1", "n2", "n3"]), "n2", 4.1, OUTAGE),
         (fault("kill", "stops-process"), "n1", 6.0, STEADY),
         (fault("pause", "pauses-process"), "n1", 4.1, CATCH_UP),
         (fault("compact"), "n2", 3.0, "compact"),
