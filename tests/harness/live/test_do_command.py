@@ -18,6 +18,7 @@ import pytest
 from raftstorm.checkers.history import decode
 from raftstorm.harness.nemesis.commands import Load, Note
 from raftstorm.harness.schedules import script_from_history
+from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S
 from tests.command import command
 from tests.end_to_end.cleanup.machine import processes_of
 from tests.end_to_end.processes import finish, lines, run, start, wait
@@ -108,7 +109,8 @@ def test_a_manual_run_is_checked_and_exported(session: Session) -> None:
     assert commands == [Note("a <b>second</b> election"), Load(80.0)]
     assert command("schedule", "session", "--out", "story.toml") == 0
     ends_s = max(fault["until"] for fault in tomllib.loads(Path("story.toml").read_text())["fault"])
-    limit_s = ends_s + 5  # the first fault waits for writes, which postpones the others
+    # Each beginning and end may wait for writes, in vain if the simulated leader is n3 and no quorum is left.
+    limit_s = ends_s + 2 * len(faults) * TIMEOUT_S
     simulated = ["--cluster", "sim", "--nodes", "3", "--rate", "20", "--time-limit", f"{limit_s}", "--name", "again"]
     assert command("run", *simulated, "--schedule", "story.toml") in (0, 2)
     assert tomllib.loads(Path("story.toml").read_text())["fault"][0]["nodes"] == ["leader"]
