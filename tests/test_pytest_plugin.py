@@ -74,9 +74,11 @@ OUTCOMES = {
     "test_failover": ("passed", ""),
     "test_money_is_kept": ("passed", ""),
     "test_a_minority_may_fail": ("passed", ""),
+    # The loss is a "Lost write" only if two nodes return the old value before a client overwrites it. Otherwise, its
+    # title is that of another symptom, such as "Index behind".
     "test_a_known_bug": (
         "failure",
-        r"raftstorm: INVALID, Lost write on r\d+\n(.*\n)*Anomaly +Lost write(.*\n)*Report: .*/report.html\nReplay: ",
+        r"raftstorm: INVALID, (.+)\n(.*\n)*Anomaly +\1(.*\n)*Report: .*/report.html\nReplay: ",
     ),
     "test_fails_by_itself": ("failure", r"assert \['n1', 'n2', 'n3'\] == \['n9'\]"),
     "test_fails": ("failure", r"raftstorm: UNKNOWN, .*\n(.*\n)*Inconclusive .*kill"),
