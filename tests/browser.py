@@ -36,8 +36,9 @@ def browser() -> Iterator[Browser]:
     chromium = shutil.which("chromium-headless-shell") or shutil.which("chromium")  # the latter is slower
     if chromium is None:
         pytest.skip("no Chromium is installed (Debian's package chromium-headless-shell)")
-    from playwright.sync_api import sync_playwright  # a late import, because conftest.py loads this module
+    from playwright.sync_api import expect, sync_playwright  # a late import, because conftest.py loads this module
 
+    expect.set_options(timeout=TIMEOUT_MS)  # a context's default timeout does not apply to assertions
     with sync_playwright() as playwright:
         started = playwright.chromium.launch(executable_path=chromium, args=_OPTIONS, timeout=TIMEOUT_MS)
         yield started

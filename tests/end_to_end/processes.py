@@ -56,10 +56,10 @@ def run(folder: Path, *arguments: str, environment: Mapping[str, str] | None = N
     return finish(start(folder, *arguments, environment=environment))
 
 
-def run_extended(folder: Path, *arguments: str) -> tuple[int, str, str]:
+def run_extended(folder: Path, *arguments: str, environment: Mapping[str, str] | None = None) -> tuple[int, str, str]:
     """Like `run`, but a busy machine cannot leave the run with too few operations: see tests/main_phase.py."""
     program = f"from tests.main_phase import extend_main_phase; extend_main_phase(); {MAIN}"
-    return finish(start(folder, *arguments, program=program))
+    return finish(start(folder, *arguments, environment=environment, program=program))
 
 
 def leftovers(engine: docker.DockerClient, name: str) -> list[str]:

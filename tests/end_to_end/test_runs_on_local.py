@@ -22,7 +22,7 @@ from raftstorm.checkers.history import decode
 from raftstorm.harness.backends.local import run_directories
 from raftstorm.harness.backends.local.run_processes import run_processes
 from tests.command import command
-from tests.end_to_end.processes import ROOT, finish, lines, run, start, wait
+from tests.end_to_end.processes import ROOT, finish, lines, run, run_extended, start, wait
 
 pytestmark = [
     pytest.mark.processes,
@@ -138,7 +138,9 @@ def kept(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kept]:
         (machine.folder / "story.toml").write_text(SCHEDULE)
         requested = ["--drift", "20", "--schedule", "story.toml", "--time-limit", "6", "--seed", "1", "--keep"]
         began_ns = time.monotonic_ns()
-        code, _, err = machine.run("run", *LOCAL, *requested, "--name", "kept")
+        code, _, err = run_extended(
+            machine.folder, "run", *LOCAL, *requested, "--name", "kept", environment=machine.environment
+        )
         yield Kept(machine, began_ns, code, err)
 
 

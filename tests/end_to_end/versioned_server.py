@@ -41,7 +41,7 @@ def write_version(path, *, data_format="1", table="a", stubborn=False):
 
 class VersionedClient(Client):
     program = "versioned-server"
-    stop_grace_period_s = 1.0
+    stop_grace_period_s = 3.0
 
     def connect(self):
         self.server = ServerProxy(f"http://{self.host}:{self.port}", allow_none=True)

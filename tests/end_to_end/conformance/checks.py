@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import partial
@@ -11,7 +12,7 @@ from typing import Any, Final
 
 import pytest
 
-from raftstorm.checkers.coverage.fault_coverage import coverage
+from raftstorm.checkers.coverage.fault_coverage import coverage, idle_faults
 from raftstorm.harness.nemesis import Command, Nemesis, Stop, generate_schedule, load_kinds, partition_shapes
 from raftstorm.harness.nemesis.membership import LeadershipTransfer
 from raftstorm.harness.nemesis.restart import Rolling, Storm
@@ -155,7 +156,7 @@ async def one_way_is_one_way(site: Site) -> None:
     others = [name for name in site.names if name != node]
     unheard, deaf = partition_shapes.one_way([node], others), partition_shapes.one_way(others, [node])
     verified(await network.cut(FAULT, unheard))
-    assert await learns(site, node)
+    assert await learns(site, node, writes=20 * WRITES)  # it returns at the first success
     verified(await network.heal(FAULT))
     verified(await network.cut(OTHER, deaf))
     assert not await learns(site, node)
@@ -173,15 +174,15 @@ async def follower(site: Site) -> str:
                     return node
 
 
-async def learns(site: Site, name: str) -> bool:
+async def learns(site: Site, name: str, writes: int = WRITES) -> bool:
     """Write through the leader, and return True if the node learns of it."""
     await site.wait_leader()
     assert site.view.leader not in (None, name)
     leader = site.node(site.view.leader or "")
-    session = site.system.connect(site.world, leader, timeout_s=RESPONSE_TIMEOUT_S, session=f"s{site.world.now()}")
+    session = site.system.connect(site.world, leader, timeout_s=RETRY_TIMEOUT_S, session=f"s{site.world.now()}")
     try:
         index = (await session.write("k", 1)).log_index or 0
-        for _ in range(WRITES):
+        for _ in range(writes):
             await session.write("k", 1)  # the next entry carries the commit index
             status = await site.system.status(site.world, site.node(name), timeout_s=RESPONSE_TIMEOUT_S)
             if status is not None and status.applied >= index:
@@ -277,6 +278,8 @@ async def many_faults_at_once(site: Site) -> None:
     commands.put(Stop())
     await running
     await nemesis.heal_all()
+    # A partition between followers, or around a node that is down, meets no traffic and does not count as effective.
+    idle = Counter(event.f for event in idle_faults(recorder.events))
     for row in coverage(recorder.events, tuple(kinds)):
-        assert 0 < row["effective"] == row["lifted"], recorder.lines
+        assert 0 < row["effective"] == row["lifted"] - idle[row["kind"]], recorder.lines
     await site.verify()

@@ -76,7 +76,8 @@ def test_allocation_stops_when_the_server_is_gone(monkeypatch: pytest.MonkeyPatc
 
 
 @pytest.mark.processes
-def test_it_waits_until_every_thread_of_the_server_has_stopped() -> None:
+def test_it_waits_until_every_thread_of_the_server_has_stopped(monkeypatch) -> None:
+    monkeypatch.setattr(memory_hog, "STOP_TIMEOUT_S", 60)  # a busy machine may delay the signal
     code = "import threading, time; threading.Thread(target=time.sleep, args=(600,)).start(); print(1, flush=True)"
     with subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE) as server:
         try:

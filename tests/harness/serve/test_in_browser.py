@@ -10,6 +10,7 @@ from playwright.sync_api import Browser, Page, Route, expect
 from raftstorm.harness.live.control_server import ControlServer
 from raftstorm.results.storage.comments import read_comments
 from tests.browser import opened, steady
+from tests.end_to_end.processes import wait
 from tests.harness.serve.serving import Served, served
 from tests.results.fake_runs import make
 from tests.results.test_index import STALE, write
@@ -87,7 +88,7 @@ def test_a_run_is_read_and_commented(browser: Browser, server: Served, runs: Pat
         colleague.wait_for_url("**#t=4-4.5&op=42")
         shown = colleague.frame_locator("#report").locator("body")
         colleague.wait_for_function("() => document.getElementById('number').textContent === '1'")
-        assert shown.evaluate("() => location.hash") == "#t=4-4.5&op=42"
+        wait(lambda: shown.evaluate("() => location.hash") == "#t=4-4.5&op=42", "the report shows the comment's view")
 
 
 def test_two_runs_are_chosen_and_compared(page: Page, server: Served) -> None:

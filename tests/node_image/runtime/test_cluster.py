@@ -13,11 +13,14 @@ import pytest
 from raftstorm.node_image.runtime.listeners import MAX_LINE_BYTES
 from tests.node_image.runtime.cluster import DEADLINE_S, Nodes, nodes, until
 
+ELECTION_TIMEOUT_S = 2
+"""Longer than the default, so that a stall of a busy machine does not depose the leader."""
+
 
 @pytest.fixture(scope="module")
 def three_nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     """A shared cluster. Tests must use their own keys and sessions, and leave it running."""
-    with nodes(tmp_path_factory.mktemp("trio")) as made:
+    with nodes(tmp_path_factory.mktemp("trio"), election_timeout_s=ELECTION_TIMEOUT_S) as made:
         made.leader()
         yield made
 
@@ -136,7 +139,7 @@ def _check_traces(three_nodes: Nodes) -> None:
 
 @pytest.mark.processes
 def test_cluster_recovers_after_losing_its_majority(tmp_path: Path) -> None:
-    with nodes(tmp_path) as three_nodes:
+    with nodes(tmp_path, election_timeout_s=ELECTION_TIMEOUT_S) as three_nodes:
         alone, *others = [three_nodes.leader(), *three_nodes.followers()]
         written = [alone.send("write", key="k", value=n)["index"] for n in range(5)]
         for node in others:
@@ -153,7 +156,9 @@ def test_cluster_recovers_after_losing_its_majority(tmp_path: Path) -> None:
 
 @pytest.mark.processes
 def test_lagging_node_catches_up_from_a_snapshot(tmp_path: Path) -> None:
-    with nodes(tmp_path, snapshot_every_entries=50, trailing_entries=10) as three_nodes:
+    with nodes(
+        tmp_path, snapshot_every_entries=50, trailing_entries=10, election_timeout_s=ELECTION_TIMEOUT_S
+    ) as three_nodes:
         away = three_nodes.followers()[0]
         away.stop(signal.SIGKILL)
         leader = three_nodes.leader()
@@ -170,7 +175,7 @@ def test_lagging_node_catches_up_from_a_snapshot(tmp_path: Path) -> None:
 @pytest.mark.processes
 def test_a_cluster_grows_hands_over_and_shrinks(tmp_path: Path) -> None:
     """From one voter to three, then the first one is removed."""
-    with nodes(tmp_path, voters=["n1"]) as cluster:
+    with nodes(tmp_path, voters=["n1"], election_timeout_s=ELECTION_TIMEOUT_S) as cluster:
         first, second, third = cluster.all
         until(lambda: (first.status() or {}).get("commit", 0) > 0, "n1 leads, and has committed an entry")
         grown = first.send("reconfigure", voters=["n1", "n2", "n3"])

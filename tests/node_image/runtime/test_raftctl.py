@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.node_image import raftctl
-from tests.node_image.runtime.cluster import loopback, one_node
+from tests.node_image.runtime.cluster import loopback, nodes
 
 EXCHANGES: list[tuple[str, int, dict[str, object]]] = [
     ("write a 5", 0, {"ok": True}),
@@ -66,7 +66,8 @@ def run(address: str, command: str) -> int:
 
 @pytest.mark.processes
 def test_commands(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    with one_node(tmp_path) as alone:
+    # The lease is as short as the election timeout, and must outlast a stall of a busy machine.
+    with nodes(tmp_path, count=1, election_timeout_s=2) as alone:
         node = alone.leader()
         for command, code, expected in EXCHANGES:
             assert run(f"{node.host}:{node.port}", command) == code

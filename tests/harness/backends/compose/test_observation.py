@@ -10,6 +10,7 @@ import pytest
 from raftstorm.harness.backends.compose import observation
 from raftstorm.harness.cli.app import main
 from tests.harness.systems.custom import dictionary
+from tests.main_phase import extend_main_phase
 
 pytestmark = [pytest.mark.docker, pytest.mark.usefixtures("compose_installed")]
 
@@ -79,7 +80,8 @@ def test_doctor_corrects_the_port_and_the_members(raftstorm):
     } <= set(observed), output
 
 
-def test_a_run_finds_the_front_tier_and_waits_for_a_job(raftstorm):
+def test_a_run_finds_the_front_tier_and_waits_for_a_job(raftstorm, monkeypatch):
+    extend_main_phase(monkeypatch.setattr)
     slow_job = "sh -c 'sleep 2; echo formed'"
     services = {
         "front": {"environment": {"SERVE": 8080, "CALL": "middle/81 sto_re/82"}},

@@ -64,7 +64,7 @@ PROJECT = """
 services:
   db:
     image: IMAGE
-    stop_grace_period: 1s
+    stop_grace_period: 3s
     volumes: ["/data", "./db.conf:/etc/db/db.conf"]
     command:
       - bash

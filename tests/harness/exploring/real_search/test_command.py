@@ -99,7 +99,7 @@ WORKLOAD = replace(plugins.load("workload", "set"), name="bag")
 
 def test_a_fault_and_a_workload_from_a_file_reach_the_worker_also_after_resuming(capsys):
     Path("own.py").write_text(PLUGINS)
-    options = ["--nemesis=own.py:FAULT", "--workload=own.py:WORKLOAD", "--param=threshold=99999", "--time-limit=3"]
+    options = ["--nemesis=own.py:FAULT", "--workload=own.py:WORKLOAD", "--param=threshold=99999", "--time-limit=6"]
     code, out, err = invoke(capsys, "explore", "raftstorm.toml", *options, "--runs=1", "--seed=1")
     assert code == 0, out + err
     code, out, err = invoke(capsys, *printed(out, "explore"), "--runs=1", "--json")

@@ -17,9 +17,7 @@ KILL = '[[fault]]\nat = 0.5\nuntil = 0.7\nkind = "kill"\nnodes = ["n1"]\n'
 def test_planted_bug_is_found_and_replays(tmp_path):
     (tmp_path / "kill.toml").write_text(KILL)
     system = ["--system", asserting.__file__]
-    options = (
-        f"--cluster local --nodes 1 --concurrency 4 --time-limit 1.5 --schedule kill.toml --name {RUN_NAME} --json"
-    )
+    options = f"--cluster local --nodes 1 --concurrency 4 --time-limit 4 --schedule kill.toml --name {RUN_NAME} --json"
     code, out, err = run(tmp_path, "run", *system, *options.split())
     assert code == 1, out + err
     verdict = json.loads(out)

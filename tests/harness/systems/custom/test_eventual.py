@@ -8,6 +8,7 @@ import pytest
 import raftstorm
 from tests.command import RUN_NAME, command
 from tests.harness.systems.custom.leaderless import Leaderless, System
+from tests.main_phase import extend_main_phase
 
 pytestmark = [
     pytest.mark.processes,
@@ -17,14 +18,18 @@ pytestmark = [
 OPTIONS = {"cluster": "local", "nodes": 3, "nemesis": "none", "time_limit": 2, "rate": 200, "keys": 1, "seed": 1}
 
 
+@pytest.fixture(autouse=True)
+def enough_operations(monkeypatch):
+    extend_main_phase(monkeypatch.setattr)
+
+
 def run(client=Leaderless, **options):
     path = raftstorm.run(system=System(client), name=RUN_NAME, **OPTIONS | options).path
     return path, json.loads((path / "verdict.json").read_text())
 
 
 def verdicts(verdict):
-    """A busy machine may complete too few operations."""
-    return {row["checker"]: row["verdict"] for row in verdict["checkers"] if not row["checker"].endswith("stats")}
+    return {row["checker"]: row["verdict"] for row in verdict["checkers"]}
 
 
 def test_every_workload_waits_until_the_nodes_agree():

@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.client import Client, Node, NotLeader
 from raftstorm.harness.errors import PluginError
-from tests.end_to_end.processes import run
+from tests.end_to_end.processes import run, run_extended
 from tests.harness.execution.test_server_failures import QUIET, RUN, checker, kill_schedule, outcome, write_system
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
@@ -33,7 +33,7 @@ class DictionaryClient(DictionaryClient):
 @pytest.mark.processes
 def test_hooks_run_after_the_first_start_a_kill_and_the_final_restart(tmp_path):
     write_system(tmp_path, server=SEALED, client=HOOKS)
-    _, verdict, _ = outcome(tmp_path, *RUN, *kill_schedule(tmp_path), "--final-restart")
+    _, verdict, _ = outcome(tmp_path, *RUN, *kill_schedule(tmp_path), "--final-restart", run=run_extended)
     assert (tmp_path / "calls").read_text().splitlines() == ["setup", *["started n1"] * 3]
     assert [phase["name"] for phase in verdict["phases"]].count("reads after restart") == 1
 

@@ -8,7 +8,7 @@ import pytest
 
 from raftstorm.testing import Cluster
 from tests.command import RUN_NAME
-from tests.end_to_end.processes import run, wait
+from tests.end_to_end.processes import run, run_extended, wait
 from tests.harness.systems.custom import shards
 
 pytestmark = [
@@ -72,7 +72,7 @@ def test_a_fault_names_a_key_and_only_its_group_fails_over(start, tmp_path):
 def test_several_leaders_without_groups_get_one_hint_and_heal_at_once(tmp_path):
     (tmp_path / "kill.toml").write_text('[[fault]]\nat = 1.5\nfor = 0.3\nkind = "kill"\nnodes = ["follower-1"]\n')
     options = ["--param=reports=one-role", "--schedule=kill.toml", "--time-limit=2", "--no-final-restart"]
-    _, out, _ = run(tmp_path, "run", *OPTIONS, *options)
+    _, out, _ = run_extended(tmp_path, "run", *OPTIONS, *options)
     verdict, folder = json.loads(out), tmp_path / "results/runs/latest"
     assert [gap["kind"] for gap in verdict["gaps"] if "lead" in gap["text"]] == ["undeclared-groups"]
     assert not any("leader" in sentence for sentence in verdict["tested"])
@@ -83,7 +83,7 @@ def test_several_leaders_without_groups_get_one_hint_and_heal_at_once(tmp_path):
 def test_a_system_without_a_leader_never_mentions_one(tmp_path):
     (tmp_path / "kill.toml").write_text('[[fault]]\nat = 0.5\nfor = 0.3\nkind = "pause"\nvariant = "leader"\n')
     options = ["--param=reports=ready", "--schedule=kill.toml", "--time-limit=1", "--no-final-restart"]
-    _, _, err = run(tmp_path, "run", *OPTIONS, *options)
+    _, _, err = run_extended(tmp_path, "run", *OPTIONS, *options)
     folder = tmp_path / "results/runs/latest"
     assert '"variant":"one"' in (folder / "history.jsonl").read_text()
     assert "leader" not in err + (folder / "harness.log").read_text()
