@@ -131,7 +131,8 @@ class Session(ABC):
         named = [word for name, value in self._named_code().items() for word in (f"--{name}", value)]
         if first := self._to_shrink():
             yield f"shrink: {shlex.join(['raftstorm', 'shrink', str(first), *named])}"
-        yield f"resume: {shlex.join(['raftstorm', 'explore', '--resume', str(self.store.folder), *named])}"
+        options = ["--keep-going", *named] if self.explorer.keep_going else named  # a search does not store this flag
+        yield f"resume: {shlex.join(['raftstorm', 'explore', '--resume', str(self.store.folder), *options])}"
 
     def _entries(self) -> list[BugEntry]:
         totals = self.explorer.totals

@@ -89,8 +89,10 @@ def test_another_users_command_is_not_executed(capsys: pytest.CaptureFixture[str
 
 def test_another_users_search_needs_its_command_again(capsys: pytest.CaptureFixture[str], monkeypatch) -> None:
     options = ("--runs", "1", "--jobs", "1")
-    assert command("explore", "--node-command", adapter("ack-before-sync"), *SMALL, *options, "--name", "s") == 1
+    search = ("--node-command", adapter("ack-before-sync"), "--keep-going", "--name", "s")
+    assert command("explore", *search, *SMALL, *options) == 1
     printed = capsys.readouterr().out.splitlines()[-1].removeprefix("resume: raftstorm ")
+    assert printed.startswith("explore --resume results/explore/s --keep-going --node-command ")
     monkeypatch.setenv("XDG_STATE_HOME", "another-user")
     assert command("explore", "--resume", "results/explore/s", *options) == 3
     assert "only be used if you name" in capsys.readouterr().err
