@@ -33,23 +33,24 @@ from raftstorm.harness.nemesis.targets import (
     target_variants,
 )
 from raftstorm.harness.plugins.fault import ClusterView, Variant, require
-from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
+from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, Torn
 from raftstorm.results.storage.untrusted_values import mappings
 
 AT_WORK: Final = "at-work"
 MAX_EFFECTS: Final = 20
 TORN_ON_ONE: Final = f"{TORN}-{ONE}"
+SECTOR: Final = "sector"
 
 
 @dataclass(frozen=True)
 class Outage:
     targets: tuple[str, ...]
     after_effects: int | None = None
-    torn: bool = False
+    torn: Torn = False
 
     def describe(self) -> Mapping[str, Any]:
         if self.torn:
-            return {TORN: True}
+            return {TORN: self.torn}
         return {} if self.after_effects is None else {AFTER_EFFECTS: self.after_effects}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
@@ -86,8 +87,8 @@ class PowerFault:
         """Builds a scripted power fault from `nodes`, and optionally `after_effects` or `torn`."""
         check_names(details, ["nodes", AFTER_EFFECTS, TORN], "a power fault")
         after, torn = details.get(AFTER_EFFECTS), details.get(TORN, False)
-        if not isinstance(torn, bool):
-            raise BadInput(f"'torn' takes true or false, not {torn!r}")
+        if not isinstance(torn, bool) and torn != SECTOR:
+            raise BadInput(f"'torn' takes true, false or {SECTOR!r}, not {torn!r}")
         if torn and after is not None:
             raise BadInput("a power fault takes 'after_effects' or 'torn', not both")
         if after is not None and (isinstance(after, bool) or not isinstance(after, int) or after < 0):

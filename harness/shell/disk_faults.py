@@ -21,7 +21,7 @@ import msgspec
 from raftstorm.checkers.crash_points import LINUX, POSIX, SEMANTICS, crash_point_of, lost_names, read_crash_point
 from raftstorm.harness.errors import ControlError, HelperFailed, ServerEnded, StartFailed
 from raftstorm.harness.plugins.node import CommandResult, Node
-from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure, Evidence, FileKind
+from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure, Evidence, FileKind, Torn
 from raftstorm.harness.plugins.node.trigger_steps import Step
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.shell.execution import (
@@ -211,7 +211,7 @@ class ShellPower(DiskCapability):
         strict.semantics = POSIX
         return strict
 
-    async def cut(self, names: Collection[str], *, after_effects: int | None = None, torn: bool = False) -> Evidence:
+    async def cut(self, names: Collection[str], *, after_effects: int | None = None, torn: Torn = False) -> Evidence:
         return await self._each(names, lambda node: self._cut(node, after_effects, torn), "cut")
 
     async def restore(self, names: Collection[str]) -> Evidence:
@@ -220,7 +220,7 @@ class ShellPower(DiskCapability):
     async def verify_healed(self) -> Evidence:
         return await self._each(self._nodes, self._verify, "verify")
 
-    async def _cut(self, node: Node, after_effects: int | None, torn: bool) -> Details:
+    async def _cut(self, node: Node, after_effects: int | None, torn: Torn) -> Details:
         await self._check_disk_used(node)
         pid = await running_pid(self._system, node)
         command = {"do": "cut", "pid": pid, "seed": self._seed(), "after": after_effects, "tear": torn}

@@ -12,7 +12,15 @@ from typing import Any, Final
 
 from raftstorm.checkers.raft_invariants import APPLICATION
 from raftstorm.harness.on_nodes.link_impairment import Impairment, combine
-from raftstorm.harness.plugins.node.capabilities import Capabilities, Corruption, DiskFailure, Evidence, FileKind, Link
+from raftstorm.harness.plugins.node.capabilities import (
+    Capabilities,
+    Corruption,
+    DiskFailure,
+    Evidence,
+    FileKind,
+    Link,
+    Torn,
+)
 from raftstorm.harness.shell.disk_faults import file_patterns, majority_error
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.disk import Damage
@@ -212,7 +220,7 @@ class SimulatedPackets:
 
 
 class SimulatedPower(_MachineFaults):
-    async def cut(self, names: Collection[str], *, after_effects: int | None = None, torn: bool = False) -> Evidence:
+    async def cut(self, names: Collection[str], *, after_effects: int | None = None, torn: Torn = False) -> Evidence:
         machines = [machine for machine in self._machines(names) if machine.runs]
         before = {machine.name: machine.disk.lost_bytes for machine in machines}
         for machine in machines:

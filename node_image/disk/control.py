@@ -35,6 +35,7 @@ from .crash_points import Call, Occurrences, read_point
 from .event_loop import EventLoop
 from .filesystem import Faults, FileSystem, PowerCutTrigger, SyncStats
 from .held_calls import Watch
+from .unsynced_changes import Tear
 from .volume import Outage, Unsynced
 
 _MAX_REPORTED: Final = 20
@@ -140,7 +141,7 @@ class Control:
         return _describe(await self._disk.calls.watch(watch, within_s))
 
     async def _cut(
-        self, pid: int, seed: int, after: int | None, tear: bool, within_s: float, strict: bool = False
+        self, pid: int, seed: int, after: int | None, tear: Tear, within_s: float, strict: bool = False
     ) -> dict[str, Any]:
         rng, held = Random(seed), self._disk.calls.held
         if after is not None or tear:

@@ -23,6 +23,7 @@ from .event_loop import Event, sleep
 from .held_calls import HeldCalls
 from .namespace import Inode
 from .processes import kill_server
+from .unsynced_changes import Tear
 from .volume import ROOT, Node, Outage, Volume
 
 PROBE_NAME: Final = b".raftstorm-probe"
@@ -60,7 +61,7 @@ class PowerCutTrigger:
     pid: int
     rng: Random
     left: int
-    tear: bool
+    tear: Tear
     strict: bool
     outage: Outage | None = None
     """It stays None if the trigger is cancelled."""
@@ -109,7 +110,7 @@ class FileSystem:
         self._unreported: dict[Inode, int] = {}
         """The errors that no descriptor has received yet, and that new descriptors therefore inherit."""
 
-    def lose_power(self, pid: int, rng: Random, *, tear: bool, strict: bool) -> Outage:
+    def lose_power(self, pid: int, rng: Random, *, tear: Tear, strict: bool) -> Outage:
         """Kills the server, discards unsynced data and switches the disk off."""
         kill_server(pid)
         self.faults.off = True

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from random import Random
-from typing import Final
+from typing import Final, Literal
 
 SECTOR_BYTES: Final = 512
 EMPTY_FILE_PROBABILITY: Final = 0.5
@@ -19,6 +19,9 @@ PER_SECTOR_LOSS_PROBABILITY: Final = 0.4
 GAP_PROBABILITY: Final = 0.5
 """The probability that a write that is torn on purpose lacks a sector rather than its end."""
 INDEX_UNIT_BYTES: Final = 1 << 16
+
+Tear = bool | Literal["sector"]
+"""Whether to tear a write on purpose. With "sector", it always lacks a sector rather than its end."""
 
 
 @dataclass(slots=True)
@@ -132,13 +135,13 @@ def survivors(changes: Sequence[Change], size: int, rng: Random) -> list[Change]
     return _without_some_sectors(kept, size, rng)
 
 
-def torn(changes: Sequence[Change], size: int, rng: Random) -> list[Change]:
+def torn(changes: Sequence[Change], size: int, rng: Random, tear: Tear = True) -> list[Change]:
     """Returns the changes before the last tearable write, followed by part of that write. Requires `can_tear`.
 
     The write either ends early, or has its full length without one sector, which a check of lengths cannot detect."""
     tearable = [(number, points) for number, points in enumerate(_tear_points_of_all(changes, size)) if points]
     number, points = tearable[-1]
-    if rng.random() >= GAP_PROBABILITY:
+    if tear != "sector" and rng.random() >= GAP_PROBABILITY:
         return [*changes[:number], points.part(rng)]
     pieces = [piece for _, piece in split(points.write)]
     del pieces[rng.randrange(len(pieces))]

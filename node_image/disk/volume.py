@@ -25,6 +25,7 @@ from .unsynced_changes import (
     ChangeIndex,
     Hole,
     Resize,
+    Tear,
     Write,
     can_tear,
     overlay,
@@ -394,7 +395,7 @@ class Volume:
         """Returns True if some unsynced write can be torn."""
         return any(can_tear(self._nodes[inode].changes, self._nodes[inode].stored_size) for inode in self._dirty)
 
-    def lose_power(self, rng: Random, *, tear: bool = False, strict: bool = False) -> Outage:
+    def lose_power(self, rng: Random, *, tear: Tear = False, strict: bool = False) -> Outage:
         """Discards a random part of what is unsynced. With `tear`, each file's last write is torn where possible.
 
         Unless it is `strict`, metadata survives in the order of the journal: whatever change of a size, a block or a
@@ -521,9 +522,9 @@ def _check_size(size: int) -> None:
         raise _error(errno.EFBIG)
 
 
-def _choose_survivors(node: Node, rng: Random, tear: bool) -> list[Change]:
+def _choose_survivors(node: Node, rng: Random, tear: Tear) -> list[Change]:
     if tear and can_tear(node.changes, node.stored_size):
-        return torn(node.changes, node.stored_size, rng)
+        return torn(node.changes, node.stored_size, rng, tear)
     return survivors(node.changes, node.stored_size, rng)
 
 

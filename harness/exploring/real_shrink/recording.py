@@ -21,6 +21,7 @@ from raftstorm.harness.exploring.real_shrink.episodes import (
     Episode,
     crash_as,
     loads_of,
+    lost_sector,
     outage_alone,
     split_episodes,
 )
@@ -28,6 +29,7 @@ from raftstorm.harness.exploring.real_shrink.pinning import pinned_steps
 from raftstorm.harness.exploring.real_shrink.settings import Setting, settings_of
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.power import TORN_ON_ONE
 from raftstorm.harness.nemesis.targets import LEADER
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator.base import NS
@@ -45,7 +47,7 @@ from raftstorm.results.analysis.triggers import SUSPECT
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
-from raftstorm.results.storage.untrusted_values import mappings, plain, whole
+from raftstorm.results.storage.untrusted_values import mapping, mappings, plain, whole
 
 AFTERMATH_S: Final = 3.0
 """Suspicion falls by a factor of e for every such period between the end of a fault and an anomalous operation."""
@@ -69,6 +71,8 @@ class RecordedFault:
     by_name: ScriptedFault
     pinned_steps: Sequence[Mapping[str, Any]] = ()
     """For a trigger that the cause blames: steps that strike at the blamed crash point again and again."""
+    zeroed_node: str = ""
+    """For a power failure that left zeros in a file: that node, by its role if it was the only target."""
 
     @property
     def steps(self) -> Sequence[Mapping[str, Any]]:
@@ -123,6 +127,11 @@ class Recording:
     harsher_crashes: Mapping[str, str] = field(default_factory=dict)
     """For some kinds of fault, a variant that a trial may use even if the run did not."""
 
+    @property
+    def zeroing_crash(self) -> RecordedFault | None:
+        """A power failure that is related to the failure, and left zeros in a file."""
+        return next((fault for fault in self.faults if fault.zeroed_node and fault.id in self.related), None)
+
     def suspect_episodes(self) -> list[int]:
         """Returns the positions of all episodes, starting with the most likely cause of the failure."""
         owners = {fault.note: position for position, episode in enumerate(self.episodes) for fault in episode.faults}
@@ -133,11 +142,18 @@ class Recording:
 
     def suspect_outages(self) -> list[Episode]:
         """Returns episodes of one fault that may do the same harm more often: the likeliest fault without the rest of
-        its episode, and the likeliest crash in a harsher variant."""
+        its episode, and the likeliest crash in a harsher variant.
+
+        Only every second torn write leaves zeros, so a crash that has left some is repeated with a lost sector."""
         owners = {fault.note: episode for episode in self.episodes for fault in episode.faults}
         lasted_s = {scripted_id(fault.id): fault.until_s - fault.at_s for fault in self.faults}
         notes = [note for note in map(scripted_id, self.related) if note in owners]
         alone = [outage_alone(owners[note], note, lasted_s.get(note, 0.0), self.effects) for note in notes[:1]]
+        crash = self.zeroing_crash
+        if crash and self.harsher_crashes.get(crash.by_name.kind) == TORN_ON_ONE:
+            note = scripted_id(crash.id)
+            if note in owners:
+                return [lost_sector(owners[note], note, crash.zeroed_node, self.effects), *filter(None, alone)]
         notes += [fault.note for position in self.suspect_episodes() for fault in self.episodes[position].faults]
         crashes = filter(None, (crash_as(owners[note], note, self.harsher_crashes, self.effects) for note in notes))
         return [*filter(None, [*alone, next(crashes, None)])]
@@ -232,7 +248,11 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure, positions: 
     points = read_crash_points(folder.path)
     return Recording(
         faults=[
-            replace(fault, pinned_steps=pinned_steps(fault.id, fault.steps, blamed, history, points))
+            replace(
+                fault,
+                pinned_steps=pinned_steps(fault.id, fault.steps, blamed, history, points),
+                zeroed_node=_zeroed_node(fault, history),
+            )
             for fault in faults
         ],
         # A schedule with conditions has a generous time limit, and ends before it.
@@ -249,6 +269,15 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure, positions: 
         episodes=_played_episodes(replay.script, history, ends_ns) if replay.script else (),
         related=[*dict.fromkeys([*suspected, *cited])],
     )
+
+
+def _zeroed_node(fault: RecordedFault, history: History) -> str:
+    evidence = [mapping(event.evidence) for event in history.nemesis if event.fault == fault.id]
+    for node, details in (item for each in evidence for item in each.items()):
+        if any(file.get("left_zeros") is True for file in mappings(mapping(details).get("files"))):
+            is_only_target = (fault.by_name.exact or {}).get("nodes") == [node]
+            return str((fault.by_role.exact or {})["nodes"][0]) if is_only_target else node
+    return ""
 
 
 def _played_episodes(script: Script, history: History, ends_ns: int) -> list[Episode]:

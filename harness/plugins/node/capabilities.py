@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
+from typing import Any, Final, Literal, NamedTuple, Protocol, runtime_checkable
 
 from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.plugins.node.trigger_steps import Step
@@ -135,11 +135,15 @@ class Packets(Protocol):
         """Verifies that no link is impaired."""
 
 
+Torn = bool | Literal["sector"]
+
+
 class Power(Protocol):
-    async def cut(self, names: Collection[str], *, after_effects: int | None = None, torn: bool = False) -> Evidence:
+    async def cut(self, names: Collection[str], *, after_effects: int | None = None, torn: Torn = False) -> Evidence:
         """Cuts the power, losing some or all unsynced data.
 
-        `after_effects` delays the cut by that many disk operations. `torn` cuts in the middle of a sync.
+        `after_effects` delays the cut by that many disk operations. `torn` cuts in the middle of a sync. If it is
+        "sector", the last write lacks a sector rather than its end, provided that the disk has sectors.
         """
 
     async def restore(self, names: Collection[str]) -> Evidence: ...

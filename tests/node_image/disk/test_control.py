@@ -150,6 +150,15 @@ def test_a_torn_cut_waits_for_a_sync_that_can_be_torn(disk):
     assert cut.result["files"][0]["left_zeros"] == (0 in disk.stored)
 
 
+@pytest.mark.parametrize("seed", range(8))
+def test_a_cut_that_drops_a_sector_always_leaves_zeros(disk, seed):
+    cut = disk.cut(tear="sector", seed=seed)
+    disk.write(b"x" * 100, 3)
+    assert disk.sync().result == "EIO"
+    assert disk.stored[3:] == bytes(100)
+    assert cut.result["files"][0]["left_zeros"]
+
+
 @pytest.mark.parametrize("cancel", [lambda disk: disk.do("power"), lambda disk: disk.cut(after=9)])
 def test_a_deferred_cut_can_be_cancelled(disk, cancel):
     cut = disk.cut(after=0)

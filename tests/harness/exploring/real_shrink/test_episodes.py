@@ -247,6 +247,22 @@ def test_a_power_failure_that_tore_a_write_by_chance_becomes_one_that_always_doe
     assert shrunk.schedule.recipe == "power off a node in the middle of a write, 3 times"
 
 
+@pytest.mark.parametrize(("related", "pins_the_sector"), [(["f1.2"], True), ([], False)])
+def test_a_power_failure_that_left_zeros_becomes_one_that_always_does(related, pins_the_sector):
+    retried = ScriptedFault(1, 2, "power", exact={"nodes": ["n2"]}, note="f1.2")
+    recording = Recording(
+        faults=[RecordedFault(retried, retried, retried, zeroed_node="follower-1")],
+        length_s=3,
+        episodes=split_episodes(Script((ScriptedFault(1, 2, "power", "torn-one", episode="tear a write"),))),
+        effects={"power": {Effect.STOPS_PROCESS, Effect.LOSES_UNSYNCED_DATA}},
+        harsher_crashes={"power": "torn-one"},
+        related=related,
+    )
+    shrunk, _ = shrink(lambda _, schedule: bool(schedule.script.faults), recording)
+    details = {"nodes": ["follower-1"], "torn": "sector"} if pins_the_sector else None
+    assert [fault.exact for fault in shrunk.schedule.script.faults] == [details] * 3
+
+
 def test_an_episode_shrinks_to_the_one_outage_that_it_needs():
     shrunk, _ = shrink(lambda counts, _: counts["partition"], lagging("f2"))
     assert shrunk.schedule.recipe == "isolate n1 for 60 writes, 3 times"

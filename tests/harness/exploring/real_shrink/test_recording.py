@@ -112,6 +112,18 @@ def test_only_a_dense_schedule_whose_episodes_can_be_repeated_is_shrunk_by_episo
     assert len(recording._played_episodes(script, history, 9 * NS)) == count
 
 
+@pytest.mark.parametrize(
+    ("targets", "left_zeros", "node"),
+    [(["n2"], True, "follower-1"), (["n1", "n2"], True, "n2"), (["n2"], False, "")],
+)
+def test_the_node_on_which_a_power_failure_left_zeros(targets, left_zeros, node):
+    by_name = ScriptedFault(1, 2, "power", exact={"nodes": targets}, note="f1")
+    by_role = replace(by_name, exact={"nodes": ["leader", "follower-1"][-len(targets) :]})
+    evidence = {"n1": {"files": []}, "n2": {"files": [{"left_zeros": left_zeros}]}}
+    history = SimpleNamespace(nemesis=[SimpleNamespace(fault="f1", evidence=evidence)])
+    assert recording._zeroed_node(RecordedFault(by_role, by_role, by_name), history) == node
+
+
 def test_a_blamed_action_stands_for_its_trigger():
     actions = [nemesis(1, f"{trigger}-1", {TRIGGERED_BY: trigger}) for trigger in ("f1", "f3")]
     events = [*actions, nemesis(2, "f2", {}), nemesis(2, "f2")]
