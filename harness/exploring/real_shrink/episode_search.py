@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from math import ceil
+from statistics import median_high
 from typing import Final
 
 from raftstorm.checkers.shrinking import minimize
@@ -56,6 +57,8 @@ class EpisodeShrinker(RealShrinker):
         if self.shortens:
             self._reduce_repeats()
         self._measure()
+        if self.shortens:
+            self._reconsider_repeats()
         # Settings get only the time that is left, and stay unless the test is still reliable without them.
         reliable = self._chosen()
         if self._is_reliable(reliable):
@@ -155,12 +158,20 @@ class EpisodeShrinker(RealShrinker):
                 return
             self._accept(fewer)
 
+    def _reconsider_repeats(self) -> None:
+        """The first trial may have failed late by chance, and the measured runs much sooner."""
+        fewer = self._fewer_repeats()
+        if fewer is not None and not self._outcomes[fewer] and self._is_reliable(self._best):
+            self._measure_one(fewer, fallback=self._best)
+            if self._is_reliable(fewer):
+                self._accept(fewer)
+
     def _fewer_repeats(self) -> Candidate | None:
-        """How soon its trials have failed shows with how few repetitions a candidate is worth trying."""
+        """How soon its trials usually fail shows with how few repetitions a candidate is worth trying."""
         best = self._best
         per_repeat = sum(not episode.is_background for episode in episodes_of(best, self.recording))
         positions = [each.episode for each in self._outcomes[best] if each.reproduced and each.episode is not None]
-        needed = max(positions) // per_repeat + 1 if positions and per_repeat else None
+        needed = median_high(positions) // per_repeat + 1 if positions and per_repeat else None
         least = MIN_REPEATS
         if needed == 1:  # several faults make a long test already
             least = max(1, MIN_REPEATS * best.repeats // len(schedule_of(best, self.recording).script.faults))

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from dataclasses import replace
+from itertools import chain, repeat
 
 import pytest
 
@@ -289,6 +290,24 @@ def test_an_episode_of_several_faults_is_played_once_if_it_fails_at_once(episode
     recording = replace(lagging("f3"), episodes=[lagging().episodes[0]._replace(took_s=3)])
     shrunk, _ = shrink(lambda counts, _: counts["clock"] and failure(episode=episode), recording)
     assert shrunk.schedule.recipe == f"lag, then lead, {recipe}"
+
+
+@pytest.mark.parametrize("is_frugal", [False, True])
+@pytest.mark.parametrize(
+    ("later_episode", "needed", "repeats"),
+    [(0, 1, 3), (4, 1, 6), (0, 4, 6)],
+    ids=["late-by-chance", "always-late", "fewer-are-unreliable"],
+)
+def test_one_late_failure_does_not_decide_the_repetitions(later_episode, needed, repeats, is_frugal):
+    episodes = chain([4], repeat(later_episode))
+    recording = replace(RECORDING, episodes=[each._replace(took_s=2) for each in RECORDING.episodes])
+
+    def behavior(counts, _):
+        return counts["c"] >= needed and failure(episode=next(episodes))
+
+    shrunk, _ = shrink(behavior, recording, trial_s=12, is_frugal=is_frugal)
+    assert shrunk.schedule.recipe == f"c leader, {repeats} times"
+    assert shrunk.rate.failed == shrunk.rate.runs >= 2
 
 
 @pytest.mark.parametrize(("is_frugal", "runs"), [(False, 5), (True, 2)])
