@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.cluster.fault_intervals import FaultInterval, fault_intervals
+from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, fault_intervals
 from raftstorm.checkers.cluster.version_changes import version_changes
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects, declaration_advice, declared_effects, effects_of
@@ -145,24 +145,33 @@ def downtimes(nemesis: Iterable[Event]) -> list[Downtime]:
     """Returns the periods of the faults, and of the final restart, that can make a server exit."""
     events = [event for event in nemesis if isinstance(event.value, dict)]
     faults = fault_intervals(events, FaultInterval)
-    periods = [_downtime(fault) for fault in faults if effects_of(fault.recorded[0]) & (CRASHES | MAKES_SERVERS_QUIT)]
+    never_healed = any(event.f == HEAL and event.type is EventType.FAIL for event in events)
+    periods = [
+        _downtime(fault, never_healed)
+        for fault in faults
+        if effects_of(fault.recorded[0]) & (CRASHES | MAKES_SERVERS_QUIT)
+    ]
     if restart := [event for event in events if event.f == FINAL_RESTART]:
         periods.append(_final_downtime(restart[0], restart[-1]))
     return periods
 
 
-def _downtime(fault: FaultInterval) -> Downtime:
+def _downtime(fault: FaultInterval, never_healed: bool) -> Downtime:
     request = fault.recorded[0]
     heals = [event for event in fault.recorded if event.value.get("action") == "end"]
+    targets, effects = request.value.get("targets", ()), effects_of(request)
     end = None
     if heals and heals[-1].type is EventType.OK:
         end = heals[-1].time
     elif fault.begun is not None and fault.begun.type is EventType.FAIL:
         end = fault.begun.time  # an injection that fails is undone at once
+        if never_healed and not effects & MAKES_SERVERS_QUIT:
+            # It may have found nothing to kill, because the server was already exiting at every start.
+            return Downtime(targets, effects, request.time, healing=request.time, end=end, heal_failed=True)
     heal_failed = any(event.type is EventType.FAIL for event in heals)
     return Downtime(
-        request.value.get("targets", ()),
-        effects_of(request),
+        targets,
+        effects,
         request.time,
         undeclared_kind=fault.kind if declared_effects(request) is None else None,
         healing=heals[0].time if heals else None,

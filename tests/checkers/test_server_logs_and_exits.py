@@ -191,3 +191,15 @@ def test_a_crash_is_described_and_a_full_disk_is_not_blamed_on_the_server():
     assert anomaly.text == "at 1.000 s: n2 was terminated by signal 6 (SIGABRT). Its log ends with: b / c / d"
     assert check("a" * 300, "b").anomalies[0].text.endswith("ends with: b")
     assert check("write: No space left on device").verdict == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("kind", "healed", "crashes"),
+    [("kill", EventType.FAIL, 1), ("kill", EventType.OK, 0), ("disk", EventType.FAIL, 0)],
+)
+def test_a_failed_kill_does_not_excuse_a_server_that_never_starts_again(kind, healed, crashes):
+    request, begun, *_ = fault(kind, 10, 0, 0)
+    failed = msgspec.structs.replace(begun, type=EventType.FAIL, time=25 * S)
+    heal = Event(index=2, time=90 * S, process="nemesis", type=healed, f="heal", value={"action": "heal"})
+    exited = ServerExit(node="n1", code=1, started=12 * S, earliest=13 * S, time=13 * S, log=["Bad file format"])
+    assert len(check_exits([exited], [request, failed, heal]).anomalies) == crashes
