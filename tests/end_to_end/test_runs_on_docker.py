@@ -14,14 +14,15 @@ from raftstorm.checkers.history import decode
 from raftstorm.harness.plugins.node.layout import CLIENT_PORT, PEER_PORT
 from tests.command import clean_run, command
 from tests.end_to_end.pcap import flows_in
-from tests.end_to_end.processes import QUICK, ROOT, finish, leftovers, lines, run, start, wait
+from tests.end_to_end.processes import MAIN, QUICK, ROOT, finish, leftovers, lines, start, wait
 
 pytestmark = [pytest.mark.docker, pytest.mark.usefixtures("node_image")]
 
 
 def test_run_is_checked_and_stored(tmp_path: Path, name: str, engine: docker.DockerClient) -> None:
     requested = ["--nemesis", "none", "--seed", "5", "--name", name, "--tcpdump", "--json"]
-    code, out, err = run(tmp_path, "run", *QUICK, *requested)
+    program = f"from tests import main_phase; main_phase.MIN_OPERATIONS = 101; main_phase.extend_main_phase(); {MAIN}"
+    code, out, err = finish(start(tmp_path, "run", *QUICK, *requested, program=program))
     output = json.loads(out.strip().splitlines()[-1])
     assert (code, output["verdict"], output["seed"], output["anomalies"]) == (0, "valid", 5, []), err
     folder = tmp_path / "results" / "runs" / name
