@@ -162,7 +162,8 @@ def test_a_bug_is_reduced_within_the_search_and_its_pattern_covers_it(capsys, mo
     options = ["raftstorm.toml", "--param=bug=true", "--nemesis=compact,idle", "--time-limit=5", "--runs=1", "--seed=1"]
     code, out, err = invoke(capsys, "explore", *options, "--keep-going", "--minutes=10", "--json")
     [bug] = json.loads(out)["bugs"]
-    assert (code, bug["trigger"].partition(",")[0], bug["rate"]) == (1, "inject compact", {"failed": 2, "runs": 2}), err
+    assert (code, bug["trigger"].partition(",")[0]) == (1, "inject compact"), err
+    assert bug["rate"]["failed"] == bug["rate"]["runs"] >= 2, err  # how many run at once depends on the machine
     assert all(pattern.startswith("set: ") and pattern.endswith(" after compact") for pattern in bug["patterns"])
     assert bug["command"] in Path(bug["schedule"]).read_text()
     assert invoke(capsys, *shlex.split(bug["command"])[1:])[0] == 1
