@@ -22,6 +22,8 @@ REDUNDANT_EVENTS: Final = ("status", "back")
 """Events that only repeat a response."""
 CLOSING_COMMANDS: Final = ("wait until healed", "wait until serving --for 20s")
 """On real nodes, the last fault of a script lasts as long as the script asks, and clients see its aftermath."""
+SIGNAL_CHECK_S: Final = 0.2
+"""Python handles a signal that arrives just before `select` blocks only when `select` returns."""
 
 
 class LiveScript:
@@ -140,9 +142,10 @@ def _lines_and_events(client: ControlClient, source: TextIO) -> Iterator[str | E
     """Yields input lines and events as they arrive."""
     rest = b""
     while True:
-        ready = (
-            [client.fileno()] if client.has_buffered_input else select([source.fileno(), client.fileno()], [], [])[0]
-        )
+        if client.has_buffered_input:
+            ready = [client.fileno()]
+        else:
+            ready, _, _ = select([source.fileno(), client.fileno()], [], [], SIGNAL_CHECK_S)
         if client.fileno() in ready:
             event = next(client.events(), None)
             if event is None:

@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+import _thread
 import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
+import threading
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from raftstorm.checkers.history import decode
 from raftstorm.harness.cli.live import live as live_command
+from raftstorm.harness.cli.live_script import SimulatorScript
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.live.background_run import BackgroundRun
@@ -145,6 +150,27 @@ def test_ctrl_c_stops_gracefully(tmp_path: Path) -> None:
         assert "> stop\n" in process.stdout
         assert "Report: " in process.stdout.read()
     assert process.returncode == 2  # too few operations for a verdict
+
+
+def test_ctrl_c_is_handled_although_it_does_not_interrupt_the_wait_for_input() -> None:
+    """`interrupt_main` leaves a signal pending, like one that arrives just before the wait begins."""
+    ours, theirs = socket.socketpair()
+    client = Mock(has_buffered_input=False, fileno=ours.fileno, take_events=list, events=list)
+    client.request.return_value = {"past": [{"event": "still", "at_s": 0.5, "text": "paused"}], "text": "stopping"}
+    ctrl_c = threading.Timer(0.05, _thread.interrupt_main)
+    give_up = threading.Timer(30, theirs.close)
+
+    def start_timers_at_the_first_wait() -> int:
+        if ctrl_c.ident is None:
+            ctrl_c.start()
+            give_up.start()
+        return ours.fileno()
+
+    with ours, theirs:
+        SimulatorScript(client, []).execute(Mock(fileno=start_timers_at_the_first_wait))
+        give_up.cancel()
+        assert theirs.fileno() != -1, "only the end of the input ended the wait"
+    client.request.assert_called_with(["stop"], None)
 
 
 @pytest.mark.processes
