@@ -4,8 +4,8 @@ A removed member exits and cannot return. Its node rejoins as a new member with 
 actual members with the desired ones:
 
     an unwanted member   is removed
-    a learner            is started with an empty disk, and promoted once it has caught up
-    a missing node       is added as a learner, one at a time
+    a learner            is started, and promoted once it has caught up
+    a missing node       is emptied and added as a learner, one at a time
 
 The member list is reread before every step, so lost responses are harmless. An indeterminate removal could take effect
 at any later time, so it is always completed.
@@ -79,8 +79,8 @@ class EtcdMembership:
         self._removed: dict[str, tuple[str, ...]] = {}
         self._must_remove: set[int] = set()
         """The ids of members that must be removed even if their node is desired."""
-        self._renewed: dict[str, int] = {}
-        """The member id that each node was last reset for."""
+        self._started: set[int] = set()
+        """The ids of the learners whose servers have been started."""
         self._lock = Lock(world)
         self._progress_ns = 0
         """The time of the last progress. A fixed deadline could expire during one slow server start."""
@@ -173,9 +173,9 @@ class EtcdMembership:
         if leaving:
             await self._remove_one(leader, leaving, members)
         elif learners:
-            await self._start_and_promote(leader, learners[0], members)
+            await self._start_and_promote(leader, learners[0])
         elif missing:
-            await self._request(leader, ADD, {"peerURLs": [peer_url(self._nodes[missing[0]])], "isLearner": True})
+            await self._empty_and_add(leader, self._nodes[missing[0]], members)
         return bool(leaving or learners or missing)
 
     async def _remove_one(self, leader: str, leaving: Sequence[Member], members: Sequence[Member]) -> None:
@@ -195,12 +195,19 @@ class EtcdMembership:
             self._must_remove.add(member.id)
             raise
 
-    async def _start_and_promote(self, leader: str, learner: Member, members: Sequence[Member]) -> None:
+    async def _empty_and_add(self, leader: str, node: Node, members: Sequence[Member]) -> None:
+        """Deletes the data first. Once the learner exists, the end of another fault may start its server, which then
+        acknowledges entries. etcd rightly panics if it loses those."""
+        names = {node.name, *(member.node for member in members)}
+        async with node.starting:  # a kill that ends now must not start the server on half-deleted data
+            await self._system.renew(node, [other for other in self._nodes.values() if other.name in names])
+        await self._request(leader, ADD, {"peerURLs": [peer_url(node)], "isLearner": True})
+
+    async def _start_and_promote(self, leader: str, learner: Member) -> None:
         node = self._nodes[learner.node]
-        if self._renewed.get(node.name) != learner.id:
-            async with node.starting:  # a kill that ends now must not start the server on half-deleted data
-                await self._system.renew(node, [self._nodes[member.node] for member in members])
-                self._renewed[node.name] = learner.id
+        if learner.id not in self._started:
+            self._started.add(learner.id)
+            async with node.starting:
                 await self._system.start(node)
             self._progress_ns = self._world.now()
         if await self._system.status(self._world, node, timeout_s=REQUEST_TIMEOUT_S) is None:

@@ -50,6 +50,8 @@ class Members:
         self.requested_paths: list[str] = []
         self.failures: dict[str, list[Any]] = {}
         self.starts_s = 0.0
+        self.joins_at_once = False
+        """Whether something else starts a learner's server as soon as it is added."""
         self._new_ids = count(100)
         for node in self.nodes:
             FakeEtcd(self.world, self.respond, port=node.port)
@@ -71,6 +73,8 @@ class Members:
             assert self.learner is None
             self.learner = next(node.name for node in self.nodes if [peer_url(node)] == result["peerURLs"])
             self.ids[self.learner] = next(self._new_ids)
+            if self.joins_at_once:
+                self.runs[self.learner] = self.ids[self.learner]
         elif path == REMOVE:
             self._remove(named[int(result["ID"])])
         elif path == PROMOTE:
@@ -97,6 +101,7 @@ class Members:
 
     async def renew(self, node: Node, members: Sequence[Node]) -> None:
         assert node.starting.locked(), "another fault could start the server while its data is deleted"
+        assert node.name not in self.ids, "a member's server may have acknowledged entries, and must keep them"
         self.joined.append((node.name, [member.name for member in members]))
         self.runs[node.name] = 0
 
@@ -192,6 +197,14 @@ def test_a_newcomer_that_has_to_catch_up() -> None:
     cluster.failures[PROMOTE] = [BEHIND] * 3
     effective(cluster.run(cluster.membership.restore("f1")))
     assert (cluster.ids["n2"], cluster.joined) == (100, [("n2", list(NAMES))])
+
+
+def test_a_learner_that_another_fault_started_keeps_its_data() -> None:
+    cluster = Members()
+    effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
+    cluster.joins_at_once = True
+    effective(cluster.run(cluster.membership.restore("f1")))
+    assert (cluster.ids["n2"], cluster.runs["n2"], len(cluster.joined)) == (100, 100, 1)
 
 
 def test_slow_server_starts() -> None:
