@@ -12,7 +12,7 @@ import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.execution.replay.planning import SCHEDULE
-from raftstorm.harness.exploring.bugs import Bug, list_bugs
+from raftstorm.harness.exploring.bugs import Bug, bugs_to_report
 from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, Rate
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
@@ -48,6 +48,11 @@ class BugEntry(NamedTuple):
         return [title for title in titles if title != own]
 
     @property
+    def also_as(self) -> str:
+        is_undecided = self.possibly_same_as and not self.bug.schedule
+        return f"{'possibly also' if is_undecided else 'also'} as {', '.join(self.other_titles)}"
+
+    @property
     def trigger(self) -> str:
         if schedule := self.bug.schedule:
             return plain(schedule.recipe, 600) + (f" ({STRICT_ONLY})" if schedule.needs_strict_power else "")
@@ -64,7 +69,7 @@ class BugEntry(NamedTuple):
         elif trials := sum(each.trials for each in self.bug.reductions):
             parts.append(f"{plural(trials, 'trial')} found no schedule for it")
         if self.other_titles:
-            parts.append(f"also as {', '.join(self.other_titles)}")
+            parts.append(self.also_as)
         if self.possibly_same_as:
             parts.append(f"possibly the same as {self.possibly_same_as}")
         return "; ".join(parts)
@@ -116,7 +121,7 @@ class BugEntry(NamedTuple):
 
 def bug_entries(store: SearchStore, outcomes: Sequence[Outcome]) -> list[BugEntry]:
     """Returns the bugs that these runs of a search have shown, worst first. Raises BadInput."""
-    bugs = [bug for bug in list_bugs(outcomes, [*store.reductions.read()]) if bug.occurrences]
+    bugs = bugs_to_report(outcomes, [*store.reductions.read()])
     entries = []
     for number, bug in enumerate(bugs, start=1):
         group, reduced = bug.group, bug.reduced
@@ -125,7 +130,7 @@ def bug_entries(store: SearchStore, outcomes: Sequence[Outcome]) -> list[BugEntr
         reduced_run = store.folder / reduced.run if reduced and reduced.run and ".." not in reduced.run else None
         reduced_run = reduced_run if reduced_run and _is_run(reduced_run) else None
         group = _as_stored(group, [path for path in (reduced_run, found_in) if path])
-        if bug.has_namesake:
+        if any(other is not bug and other.group.primary.has_name_of(bug.group.primary) for other in bugs):
             group = _with_trigger(group, bug.circumstance)
         same = bugs.index(bug.possibly_same_as) + 1 if bug.possibly_same_as else None
         entries.append(BugEntry(number, bug, group, found_in, reduced_run, same, len(outcomes)))

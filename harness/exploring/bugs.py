@@ -8,6 +8,7 @@ A bug is a symptom and what it needs. A reduction (real_search/reduction.py) est
 - A schedule that brings back deleted values, and loses no other write, has a bug of its own.
 - An unclassified violation belongs to a bug that the same workload shows in the same run.
 - All other failures are listed by symptom, and as "possibly the same" as a bug that may account for them.
+  Those with wrong data that are possibly the same as one reduced bug share an entry.
 
 The list is derived from the search's two journals alone, so the terminal, the pages and a night cannot disagree.
 """
@@ -87,8 +88,6 @@ class Bug:
     """The reductions that gave a schedule, or else the attempts that did not."""
     occurrences: list[Occurrence] = field(default_factory=list)
     possibly_same_as: Bug | None = None
-    has_namesake: bool = False
-    """True if another bug has the same main symptom."""
 
     @property
     def reduced(self) -> Reduction | None:
@@ -195,10 +194,33 @@ def list_bugs(failed: Iterable[Outcome], reductions: Sequence[Reduction] = ()) -
         earlier = [other for other in seen[:position] if other.schedule or not bug.schedule]
         candidates = earlier if bug.schedule else [*earlier, *(other for other in seen[position:] if other.schedule)]
         bug.possibly_same_as = next((other for other in candidates if _may_be_same(bug, other)), None)
-        bug.has_namesake = any(
-            other is not bug and other.group.primary.has_name_of(bug.group.primary) for other in seen
-        )
     return bugs
+
+
+def bugs_to_report(failed: Iterable[Outcome], reductions: Sequence[Reduction]) -> list[Bug]:
+    """Returns the bugs that these runs have shown, with the undecided symptoms around each reduced bug in one entry.
+
+    One bug can corrupt data in more ways than a search has time to reduce. The search itself keeps these symptoms
+    apart, so that it can reduce each."""
+    bugs = [bug for bug in list_bugs(failed, reductions) if bug.occurrences]
+    for reduced in [bug for bug in bugs if bug.schedule]:
+        undecided = [bug for bug in bugs if bug.possibly_same_as is reduced and _is_only_a_symptom(bug)]
+        undecided.sort(key=lambda bug: (bug.group.primary.kind == UNCLASSIFIED, -len(bug.outcomes)))
+        for other in undecided[1:]:
+            undecided[0].occurrences += other.occurrences
+            undecided[0].reductions += other.reductions
+            bugs.remove(other)
+        for bug in bugs:
+            if bug.possibly_same_as in undecided:
+                bug.possibly_same_as = undecided[0]
+    return bugs
+
+
+def _is_only_a_symptom(bug: Bug) -> bool:
+    """A schedule, an error message, a deleted value or the absence of faults each identify a bug."""
+    is_wrong_data = triggers.harm_of(bug.group.primary) is triggers.Harm.WRONG_DATA
+    is_specific = any(each.specific or triggers.NO_FAULT in each.after for each in bug.occurrences)
+    return bug.schedule is None and is_wrong_data and not is_specific
 
 
 def _reduced_bugs(reductions: Iterable[Reduction]) -> list[Bug]:

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.exploring.bugs import DELETED_VALUE, Reduction, list_bugs, next_to_reduce
+from raftstorm.harness.exploring.bugs import DELETED_VALUE, Reduction, bugs_to_report, list_bugs, next_to_reduce
 from raftstorm.harness.exploring.real_search.reach import Played, Reach
 from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.results.nightly.journal_entry import ShortSchedule
@@ -56,8 +56,8 @@ def reduced(name, episode, circumstance, *, strict=False, source=0, **others):
     return Reduction(source=source, failure=failure, schedule=schedule)
 
 
-def listing(outcomes, reductions):
-    bugs = list_bugs(outcomes, reductions)
+def listing(outcomes, reductions, lister=list_bugs):
+    bugs = lister(outcomes, reductions)
     names = ["+".join(each.site or each.kind for each in bug.main_symptoms) for bug in bugs]
     doubts = [f"={bugs.index(bug.possibly_same_as) + 1}?" if bug.possibly_same_as else "" for bug in bugs]
     return " ".join(f"{name}:{len(bug.outcomes)}{doubt}" for name, bug, doubt in zip(names, bugs, doubts, strict=True))
@@ -120,6 +120,25 @@ CRASH_AND_LOW = reduced("crash", "isolate", "failover", low=0.4, stale=0.4)
 )
 def test_symptoms_are_one_bug_only_if_an_experiment_says_so(outcomes, reductions, listed):
     assert listing(runs(*outcomes), reductions) == listed
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "reductions", "listed"),
+    [
+        (["lost/failover a/failover b/failover", "b/failover"], [LOST], "lost:1 b+a:2=1?"),
+        (["lost/failover a/failover", "lost/failover b/failover"], [LOST], "lost:2 a+b:2=1?"),
+        (["low/failover vague/failover a/failover", "vague/failover"], [LOST], "lost+low:1 a+not-linearizable:2=1?"),
+        (["lost/failover a/failover b/failover", "b/failover c/failover"], [LOST], "lost:1 b+a:2=1? c:1=2?"),
+        (["lost/failover a/failover b/failover", "b/failover", "b/failover", "a/failover c/failover"], [LOST],
+         "lost:1 b+a:4=1? c:1=2?"),
+        (["lost/failover a/failover", "b/failover"], [LOST], "lost:1 a:1=1? b:1"),
+        (["lost/failover a/failover stuck/failover"], [LOST], "lost:1 a:1=1? stuck-node:1=1?"),
+        (["lost/failover a/failover", "lost/none"], [LOST], "lost:1=2? lost:1 a:1=2?"),
+        (["lost a b"], [], "lost:1 a:1=1? b:1=1?"),
+    ],
+)  # fmt: skip
+def test_undecided_wrong_data_around_one_reduced_bug_shares_an_entry(outcomes, reductions, listed):
+    assert listing(runs(*outcomes), reductions, bugs_to_report) == listed
 
 
 def test_bugs_rank_by_harm_then_by_their_trigger_and_strict_power_comes_last():
@@ -187,6 +206,12 @@ def test_a_deleted_value_that_returns_is_one_bug_under_any_name_and_gets_a_sched
     assert listing(outcomes, reductions) == "lost:1 stale+missing:2=1?"
     assert not any(bug.is_unexplored for bug in list_bugs(outcomes, reductions))
     assert next_to_reduce(list_bugs(outcomes, reductions), reductions, 2) is None
+
+
+def test_a_deleted_value_that_returns_keeps_its_entry_while_it_is_undecided():
+    mixed, deleted = runs("lost/failover a/failover b/failover", "lost/failover")
+    both = msgspec.structs.replace(mixed, findings=(*mixed.findings, finding(DELETED_VALUE, "failover", group=3)))
+    assert listing([both, deleted], [LOST], bugs_to_report) == "lost:2 b:1=1? a:1=1?"
 
 
 def test_a_run_with_a_plain_background_is_reduced_first():
