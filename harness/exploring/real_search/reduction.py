@@ -220,11 +220,14 @@ class Reducer:
         )
 
     def _harsher_crashes(self, occurrence: Occurrence, recording: Recording) -> dict[str, str]:
-        """Silent damage has more chances on all nodes. An unreadable file may have been torn by chance."""
+        """Silent damage has more chances on all nodes. An unreadable file may have been torn by chance.
+
+        Wrong data that came before every restart owes nothing to the run's crashes."""
         has_crash_point = any(fault.pinned_steps for fault in recording.faults)
+        is_wrong_data = triggers.harm_of(occurrence.failure) is triggers.Harm.WRONG_DATA
         if occurrence.failure.cannot_restart and (recording.zeroing_crash or not has_crash_point):
             variant = TORN_ON_ONE
-        elif triggers.harm_of(occurrence.failure) is triggers.Harm.WRONG_DATA and not occurrence.specific:
+        elif is_wrong_data and triggers.RESTART in occurrence.after and not occurrence.specific:
             variant = ALL  # but a deleted value returns on a node that was away from the others
         else:
             return {}

@@ -14,13 +14,14 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.exploring.bug_entries import bug_entries
+from raftstorm.harness.exploring.bugs import occurrences_in
 from raftstorm.harness.exploring.real_search.reduction import Reducer
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy, avoided_by
 from raftstorm.harness.exploring.real_search.summary import avoided_in
 from raftstorm.harness.exploring.real_shrink.episodes import split_episodes
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.search_store import SearchSettings, create_search
-from raftstorm.harness.exploring.trial import Finding
+from raftstorm.harness.exploring.trial import Finding, Outcome
 from tests.harness.exploring.real_search.fake_cluster import FakeRun
 from tests.harness.exploring.real_search.test_planner import space_of
 
@@ -140,6 +141,14 @@ def test_three_bugs_are_three_entries_worst_first_each_with_its_schedule(tmp_pat
     assert 0.9 * 1800 < search.now_s < 1830
     # The failovers leave a run usable, and stay.
     assert all("sync vote" in text for text in avoided_in(search.outcomes)) and avoided_in(search.outcomes)  # noqa: PT018
+
+
+@pytest.mark.parametrize(("after", "variants"), [(("failover", "fault"), set()), (("fault", "restart"), {"all"})])
+def test_wrong_data_is_tried_with_a_crash_of_all_nodes_only_if_it_came_after_a_restart(after, variants):
+    lost = data("register", "lost-write", after=(after,))
+    [occurrence] = occurrences_in([Outcome(seed=1, verdict=Verdict.INVALID, findings=(lost,))])
+    reducer = Reducer(space_of(), store=None, trials=None, progress=BatchProgress(), reductions=[])
+    assert {*reducer._harsher_crashes(occurrence, Recording(faults=(), length_s=30)).values()} == variants
 
 
 def test_what_spoils_runs_is_avoided_ever_more_widely_and_also_after_resuming(tmp_path):
