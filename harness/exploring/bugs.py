@@ -4,6 +4,7 @@ A bug is a symptom and what it needs. A reduction (real_search/reduction.py) est
 
 - The symptoms that a reduced schedule produces are one bug, in every run that has the schedule's circumstance.
   Crashes with the same error need only some fault. Failed restarts after the same strike may have different errors.
+  A crash belongs to a bug with wrong data only if most runs of its schedule have that crash.
 - Two reduced schedules are one bug if they have the same episodes, or each produces the other's symptom.
 - A schedule that brings back deleted values, and loses no other write, has a bug of its own.
 - An unclassified violation belongs to a bug that the same workload shows in the same run.
@@ -255,7 +256,12 @@ def _account_for(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
     specific = occurrence.specific if triggers.FAULT in occurrence.after else None
     if own := [bug for bug in reduced if specific and bug.was_reduced_for(specific)]:
         return own[0]
-    triggered = [(bug, each) for bug in reduced for each in bug.schedules if _has_trigger(occurrence, each)]
+    triggered = [
+        (bug, schedule)
+        for bug in reduced
+        for schedule in bug.schedules
+        if _has_trigger(occurrence, schedule) and not _is_incidental_crash(occurrence.failure, schedule)
+    ]
     harm = triggers.harm_of(occurrence.failure)
     # A schedule for a crash or a deleted value often sets off a more common bug too.
     triggered.sort(key=lambda each: (triggers.harm_of(each[1].failure) is not harm, bool(each[1].specific)))
@@ -266,6 +272,12 @@ def _account_for(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
         if most := max((schedule.share_of(symptom) for _, schedule in triggered), default=0.0):
             return next(bug for bug, schedule in triggered if schedule.share_of(symptom) >= ABOUT_AS_OFTEN * most)
     return None
+
+
+def _is_incidental_crash(failure: Failure, schedule: ShortSchedule) -> bool:
+    """A schedule for wrong data that restarts servers may also meet, now and then, a bug that makes them crash."""
+    is_for_wrong_data = triggers.harm_of(schedule.failure) is triggers.Harm.WRONG_DATA
+    return bool(failure.site) and is_for_wrong_data and schedule.share_of(failure) <= 1 / 2
 
 
 def _has_same_damage(occurrence: Occurrence, schedule: ShortSchedule) -> bool:

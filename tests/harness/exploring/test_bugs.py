@@ -80,6 +80,8 @@ CRASH_AND_LOW = reduced("crash", "isolate", "failover", low=0.4, stale=0.4)
             "dead:1",
         ),
         (["low/failover"], [reduced("crash", "vote", "failover", low=1), LOST], "lost+low:1 crash:0"),
+        (["lost/restart", "dead/restart"], [reduced("lost", "kill", "restart", dead=0.5)], "lost:1 dead:1=1?"),
+        (["lost/restart", "dead/restart"], [reduced("lost", "kill", "restart", dead=1)], "lost+dead:2"),
         (["lost stuck"], [], "lost:1 stuck-node:1=1?"),
         (["lost stuck", "stuck"], [], "lost:1 stuck-node:2"),
         (["lost", "low", "lost"], [], "lost:2 low:1"),
