@@ -7,7 +7,7 @@ A bug is a symptom and what it needs. A reduction (real_search/reduction.py) est
   A crash belongs to a bug with wrong data only if most runs of its schedule have that crash.
 - Two reduced schedules are one bug if they have the same episodes, or each produces the other's symptom.
 - A schedule that brings back deleted values, and loses no other write, has a bug of its own.
-- An unclassified violation belongs to a bug that the same workload shows in the same run.
+- An unclassified violation belongs to a bug of the same run that its workload shows, or whose schedule always has it.
 - All other failures are listed by symptom, and as "possibly the same" as a bug that may account for them.
   Those with wrong data that are possibly the same as one reduced bug share an entry.
 
@@ -23,6 +23,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from raftstorm.harness.exploring.real_search.avoidance import SIMILAR
 from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.expected_patterns import narrowest_pattern
@@ -185,7 +186,7 @@ def list_bugs(failed: Iterable[Outcome], reductions: Sequence[Reduction] = ()) -
         else:
             others.append(occurrence)
     for occurrence in [*others]:
-        if bug := _classified_as(occurrence, reduced):
+        if bug := _classified_as(occurrence, reduced) or _with_same_error(occurrence, reduced):
             bug.occurrences.append(occurrence)
             others.remove(occurrence)
     bugs = [*reduced, *_by_symptom(others, [each for each in reductions if each.schedule is None])]
@@ -281,13 +282,20 @@ def _is_incidental_crash(failure: Failure, schedule: ShortSchedule) -> bool:
 
 
 def _has_same_damage(occurrence: Occurrence, schedule: ShortSchedule) -> bool:
-    """Returns True if a server cannot restart after the very strike that the schedule makes. Its label comes first."""
-    is_same_strike = bool(schedule.labels) and [*occurrence.suspect][:1] == [*schedule.labels][:1]
+    """Returns True if a server cannot restart after the strike that the schedule makes.
+
+    The first label names the strike exactly. Two strikes that agree in their wider labels, which name the moment and
+    the kind of fault, differ only in a detail such as what was unsynced."""
+    own, scheduled = [*occurrence.suspect], [*schedule.labels]
+    is_same_moment = SIMILAR in schedule.labels.values() and own[1:] == scheduled[1:]
+    is_same_strike = bool(scheduled) and (own[:1] == scheduled[:1] or is_same_moment)
     return is_same_strike and occurrence.failure.cannot_restart and schedule.failure.cannot_restart
 
 
 def _classified_as(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
-    """Returns the rarest bug that the same workload shows in the same run, if the anomaly has no kind of its own."""
+    """Returns the rarest bug that the same workload shows in the same run, if the anomaly has no kind of its own.
+
+    Failing that, a bug that another workload shows in that run will do, if its schedule always produces the anomaly."""
 
     def is_companion(other: Occurrence) -> bool:
         is_related = other.outcome is occurrence.outcome and other.failure.is_related(occurrence.failure)
@@ -296,7 +304,16 @@ def _classified_as(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None
     if occurrence.failure.kind != UNCLASSIFIED:
         return None
     companions = [bug for bug in reduced if any(map(is_companion, bug.occurrences))]
-    return min(companions, key=lambda bug: len(bug.outcomes), default=None)
+    in_same_run = [bug for bug in reduced if any(outcome is occurrence.outcome for outcome in bug.outcomes)]
+    producers = [bug for bug in in_same_run if bug.share_of(occurrence.failure) == 1]
+    return min(companions or producers, key=lambda bug: len(bug.outcomes), default=None)
+
+
+def _with_same_error(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
+    """Returns the bug under which another run has listed the same crash, if this one came after a fault too."""
+    if not occurrence.failure.site or triggers.FAULT not in occurrence.after:
+        return None
+    return next((bug for bug in reduced if any(map(occurrence.failure.has_name_of, bug.main_symptoms))), None)
 
 
 def _has_trigger(occurrence: Occurrence, schedule: ShortSchedule) -> bool:

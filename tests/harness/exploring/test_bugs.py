@@ -96,6 +96,13 @@ CRASH_AND_LOW = reduced("crash", "isolate", "failover", low=0.4, stale=0.4)
         (["lost/failover vague/failover"], [LOST], "lost+not-linearizable:1"),
         (["lost/failover", "vague/failover"], [LOST], "lost:1 not-linearizable:1"),
         (["low/failover vague/failover"], [LOST], "lost+low:1 not-linearizable:1=1?"),
+        (["low/failover vague/restart"], [reduced("low", "isolate", "failover", vague=1)], "low+not-linearizable:1"),
+        (["low/failover vague/restart"], [reduced("low", "lag", "failover", vague=0.6)], "low:1 not-linearizable:1=1?"),
+        (
+            ["low/failover", "vague/restart"],
+            [reduced("low", "lag", "failover", vague=1)],
+            "low:1 not-linearizable:1=1?",
+        ),
         (["lost/failover sibling/failover"], [LOST], "lost:1 sibling:1=1?"),
         (
             ["lost/failover sibling/failover vague/failover", "lost/failover"],
@@ -141,6 +148,32 @@ def test_symptoms_are_one_bug_only_if_an_experiment_says_so(outcomes, reductions
 )  # fmt: skip
 def test_undecided_wrong_data_around_one_reduced_bug_shares_an_entry(outcomes, reductions, listed):
     assert listing(runs(*outcomes), reductions, bugs_to_report) == listed
+
+
+def strike(action, point, detail=""):
+    return {f"{action} at {point}{detail}": 1, f"any strike at {point}": 2, f"{action} faults": 3}
+
+
+def unreadable_file(number, labels):
+    failure = msgspec.structs.replace(finding("dead", "power failure"), site="bad header", episode=0)
+    reach = Reach(seconds=9, episodes=(Played("crash", "strike", 1.0, complete=True, labels=labels),))
+    return Outcome(number=number, seed=number, verdict=Verdict.INVALID, findings=(failure,), reach=reach)
+
+
+@pytest.mark.parametrize(
+    ("strikes", "listed"),
+    [
+        ([strike("power", "sync vote")], "dead+bad header:1"),
+        ([strike("power", "sync log"), strike("power", "sync vote")], "dead+bad header:2"),
+        ([strike("power", "sync log")], "bad header:1"),
+        ([strike("eio", "sync vote")], "bad header:1"),
+    ],
+)
+def test_failed_restarts_after_one_kind_of_fault_at_one_moment_are_one_bug(strikes, listed):
+    torn = reduced("dead", "tear", "power failure")
+    schedule = msgspec.structs.replace(torn.schedule, labels=strike("power", "sync vote", " (unsynced: truncation)"))
+    outcomes = [unreadable_file(number, labels) for number, labels in enumerate(strikes)]
+    assert listing(outcomes, [msgspec.structs.replace(torn, schedule=schedule)], bugs_to_report) == listed
 
 
 def test_bugs_rank_by_harm_then_by_their_trigger_and_strict_power_comes_last():
