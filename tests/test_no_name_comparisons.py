@@ -51,6 +51,7 @@ RULES = {
             # A circumstance of an anomaly, and a key in the list of a search's bugs:
             "results/analysis/triggers.py": {"restart"},
             "harness/exploring/bug": {"restart", "trigger"},
+            "harness/exploring/real_search/reduction.py": {"restart"},
             # Operations on containers, and keys in compose files, histories, evidence and message traces:
             "harness/backends/compose/service_definition.py": {"memory", "restart"},
             "harness/backends/compose/container.py": {"kill", "pause"},
