@@ -4,7 +4,7 @@ A bug is a symptom and what it needs. A reduction (real_search/reduction.py) est
 
 - The symptoms that a reduced schedule produces are one bug, in every run that has the schedule's circumstance.
   Crashes with the same error need only some fault. Failed restarts after the same strike may have different errors.
-  A crash belongs to a bug with wrong data only if most runs of its schedule have that crash.
+  A crash and wrong data are one bug only if most runs of the schedule for one of them have the other.
 - Two reduced schedules are one bug if they have the same episodes, or each produces the other's symptom.
 - A schedule that brings back deleted values, and loses no other write, has a bug of its own.
 - An unclassified violation belongs to a bug of the same run that its workload shows, or whose schedule always has it.
@@ -251,18 +251,19 @@ def _are_same(later: ShortSchedule, earlier: ShortSchedule) -> bool:
 
 
 def _account_for(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
-    """Returns the bug whose schedule produces a symptom, if the run had its circumstance.
-
-    The first one counts unless another produces it far more often, since a later schedule may contain its trigger."""
+    """Returns the bug whose schedule produces a symptom, if the run had its circumstance."""
     specific = occurrence.specific if triggers.FAULT in occurrence.after else None
     if own := [bug for bug in reduced if specific and bug.was_reduced_for(specific)]:
         return own[0]
-    triggered = [
-        (bug, schedule)
-        for bug in reduced
-        for schedule in bug.schedules
-        if _has_trigger(occurrence, schedule) and not _is_incidental_crash(occurrence.failure, schedule)
-    ]
+    triggered = [(bug, each) for bug in reduced for each in bug.schedules if _has_trigger(occurrence, each)]
+    alike = [(bug, each) for bug, each in triggered if not _is_crash_and_wrong_data(occurrence.failure, each.failure)]
+    # A schedule meets other bugs now and then, so it must produce a failure of the other sort in most of its runs.
+    reliable = [(bug, each) for bug, each in triggered if each.share_of(occurrence.failure) > 1 / 2]
+    return _producer(occurrence, alike) or _producer(occurrence, reliable)
+
+
+def _producer(occurrence: Occurrence, triggered: list[tuple[Bug, ShortSchedule]]) -> Bug | None:
+    """The first schedule counts unless another produces a symptom far more often: a later one may contain it."""
     harm = triggers.harm_of(occurrence.failure)
     # A schedule for a crash or a deleted value often sets off a more common bug too.
     triggered.sort(key=lambda each: (triggers.harm_of(each[1].failure) is not harm, bool(each[1].specific)))
@@ -275,10 +276,8 @@ def _account_for(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
     return None
 
 
-def _is_incidental_crash(failure: Failure, schedule: ShortSchedule) -> bool:
-    """A schedule for wrong data that restarts servers may also meet, now and then, a bug that makes them crash."""
-    is_for_wrong_data = triggers.harm_of(schedule.failure) is triggers.Harm.WRONG_DATA
-    return bool(failure.site) and is_for_wrong_data and schedule.share_of(failure) <= 1 / 2
+def _is_crash_and_wrong_data(one: Failure, other: Failure) -> bool:
+    return bool(one.site or other.site) and triggers.Harm.WRONG_DATA in map(triggers.harm_of, (one, other))
 
 
 def _has_same_damage(occurrence: Occurrence, schedule: ShortSchedule) -> bool:

@@ -40,6 +40,9 @@ QUEUE_CHECKER: Final = "total-queue"
 SMALL_QUORUM: Final = "committed-by-a-quorum"
 MISCOUNTS: Final = ("leaders-count-what-is-durable", "only-voters-count")
 """A quorum that is simply too small looks like one of these miscounts in some runs, but not the other way round."""
+FAILED_WRITES: Final = frozenset({"read-of-failed-write", "element-of-failed-add"})
+_SYNONYMS: Final = (FAILED_WRITES, frozenset({"counter-too-high", "counter-too-low"}))
+"""Chance decides between the kinds of each set: which request a bug has hit, or the sign of its amount."""
 _EARLIER_EXIT_SITE: Final = re.compile(r"exited with code [1-9]\d*")
 """Earlier releases gave this site to crashes whose error they did not recognize."""
 _TRAILING_VARIABLE: Final = re.compile(r" \S*#\S*$")
@@ -81,6 +84,12 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     def _details_agree(self, other: Failure) -> bool:
         sites = ("" if _EARLIER_EXIT_SITE.fullmatch(each.site) else each.site for each in (self, other))
         return _agree(*sites) and _agree(self.trigger, other.trigger)
+
+    def is_equivalent(self, other: Failure) -> bool:
+        """Like `has_name_of`, but also accepts another name for the same wrong behavior."""
+        is_comparable = self.system == other.system and not (self.rule or other.rule) and self.kind != other.kind
+        is_synonym = is_comparable and any({self.kind, other.kind} <= kinds for kinds in _SYNONYMS)
+        return is_synonym or self.has_name_of(other)
 
     def is_related(self, other: Failure) -> bool:
         """Returns True if one bug commonly has both symptoms, such as a counter that is too high and one too low."""

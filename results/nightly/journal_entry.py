@@ -104,7 +104,7 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
         return replace(self, failure=failure, symptoms=symptoms, specific=specific and replace(specific, system=system))
 
     def share_of(self, symptom: Failure) -> float:
-        return max((share for own, share in self.symptoms if own.has_name_of(symptom)), default=0.0)
+        return max((share for own, share in self.symptoms if own.is_equivalent(symptom)), default=0.0)
 
     def __str__(self) -> str:
         if not self.runs:

@@ -132,7 +132,7 @@ def test_a_fault_whose_effect_was_not_verified_still_came_before_a_loss(at_s, er
 
 
 def details_of(operations, faults):
-    """Operations are (seconds, node, f, value), and faults are (seconds, until, effect, targets)."""
+    """Operations are (seconds, node, f, value, outcome if not ok). Faults are (seconds, until, effect, targets)."""
     events = [
         {
             "time": round(at_s * NS) + offset,
@@ -143,8 +143,8 @@ def details_of(operations, faults):
             "value": value,
             "node": node,
         }
-        for at, (at_s, node, f, value) in enumerate(operations)
-        for offset, type in enumerate(("invoke", "ok"))
+        for at, (at_s, node, f, value, *outcome) in enumerate(operations)
+        for offset, type in enumerate(("invoke", *(outcome or ["ok"])))
     ]
     for number, (at_s, until_s, effect, targets) in enumerate(faults, start=1):
         common = {"process": "nemesis", "f": effect.value, "fault": f"f{number}", "effects": [effect.value]}
@@ -191,6 +191,12 @@ def test_a_deleted_value_is_blamed_on_the_readers_first_outage_after_the_delete(
         ([(10, "n1", "write", None), (30, "n2", "read", 1)], True),
         ([(10, "n1", "write", None), (20, "n1", "read", None), (30, "n2", "read", 1)], True),
         ([(10, "n1", "write", None), (30, "n1", "read", None), (30, "n2", "read", 1)], True),
+        ([(10, "n1", "write", None), (20, "n2", "read", 1), (30, "n1", "read", None)], True),
+        ([(10, "n1", "write", None, "info"), (20, "n1", "read", None), (30, "n2", "read", 1)], True),
+        ([(10, "n1", "write", None), (20, "n1", "write", 2, "fail"), (30, "n2", "read", 1)], True),
+        ([(10, "n1", "write", None), (20, "n1", "write", 2, "info"), (30, "n2", "read", 1)], True),
+        ([(10, "n1", "write", None), (20, "n1", "write", 2, "fail"), (30, "n2", "read", 2)], False),
+        ([(10, "n1", "write", None, "fail"), (20, "n2", "read", 1), (30, "n1", "read", None)], False),
         ([(10, "n1", "write", None), (20, "n1", "write", 2), (30, "n2", "read", None)], False),
         ([(10, "n1", "write", 2), (30, "n1", "read", 2), (30, "n2", "read", 1)], False),
     ],

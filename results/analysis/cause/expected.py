@@ -23,12 +23,12 @@ from raftstorm.results.analysis.cause.circumstances import DEPOSED_LEADER, TWO_L
 from raftstorm.results.analysis.cause.consequences import may_cause, restates
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, ROUNDING_NS, from_simulator
 from raftstorm.results.analysis.cause.disruptions import REPLICATION_NS, cited_faults, victims
-from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.evidence import Evidence, writes
 from raftstorm.results.analysis.cause.interrupted_requests import follow_request, is_application
 from raftstorm.results.analysis.cause.missed_writes import Miss, find_miss, shows
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_failures
 from raftstorm.results.analysis.expected_patterns import matching_pattern
-from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
+from raftstorm.results.analysis.failure_signature import FAILED_WRITES, Failure, failure_groups, signatures
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import Cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
@@ -39,7 +39,6 @@ NEAR_NS: Final = 2_000_000_000
 RECONNECTION_NS: Final = 1_000_000_000
 """A node may take this long after a fault to rejoin the others."""
 _LOSSES: Final = ("lost-write", "lost-element")
-_FAILED_WRITES: Final = ("read-of-failed-write", "element-of-failed-add")
 _TERMS: Final = {
     **dict.fromkeys(CRASHES - {Effect.IMPAIRS_DISK}, triggers.RESTART),
     **dict.fromkeys((Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES), triggers.DISK_FAULT),
@@ -83,18 +82,28 @@ def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Eviden
     terms = {_TERMS[effect] for fault in faults for effect in fault.effects & _TERMS.keys()}
     kinds = {fault.kind for fault in faults if fault.effects or not fault.details.get("steps")}
     after = {triggers.FAULT, *terms, *kinds, *([triggers.FAILOVER] if in_failover else [])}
-    miss = miss or _missed_delete(operations, evidence)
+    miss = _missed_delete(operations, evidence) or miss
     suspect = _failed_by(anomaly.kind, operations, faults, evidence) or _suspect(faults, cause, miss, evidence)
     details = {triggers.AFTER: sorted(after), triggers.SUSPECT: suspect}
     return details | ({triggers.MISSED_DELETE: True} if miss and _is_delete(miss.write) else {})
 
 
 def _missed_delete(operations: Sequence[Operation], evidence: Evidence) -> Miss | None:
-    """Finds a read that returned a value after a delete, even if the counterexample has only other reads."""
+    """Finds a read that returned a value after a delete.
+
+    The counterexample may have only other reads, and may end with one in which the value is gone again."""
     if not (reads := [each for each in operations if each.f in READS and each.value is not None]):
         return None
     reader = reads[-1]
-    updates = [each for each in evidence.on_key(reader.key) if each.f not in READS and each.invoked < reader.invoked]
+
+    def may_decide(update: Operation) -> bool:
+        """A write of another value says nothing about the read, unless it is known to have taken effect."""
+        if writes(update, reader.value):
+            return update.invoked < reader.returned
+        may_have_deleted = _is_delete(update) and update.outcome is EventType.INFO
+        return update.invoked < reader.invoked and (update.outcome is EventType.OK or may_have_deleted)
+
+    updates = [each for each in evidence.on_key(reader.key) if each.f not in READS and may_decide(each)]
     return Miss(updates[-1], reader) if updates and _is_delete(updates[-1]) else None
 
 
@@ -104,7 +113,7 @@ def _is_delete(operation: Operation) -> bool:
 
 def _failed_by(kind: str, operations: Sequence[Operation], faults: Sequence[Fault], evidence: Evidence) -> str:
     """If a read shows a write that had failed, returns the id of the last outage before that failure."""
-    if kind not in _FAILED_WRITES or not operations:
+    if kind not in FAILED_WRITES or not operations:
         return ""
     reader = operations[-1]
     earlier = [each for each in evidence.on_key(reader.key) if each.invoked < reader.returned]

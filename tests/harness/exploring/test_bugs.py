@@ -82,6 +82,13 @@ CRASH_AND_LOW = reduced("crash", "isolate", "failover", low=0.4, stale=0.4)
         (["low/failover"], [reduced("crash", "vote", "failover", low=1), LOST], "lost+low:1 crash:0"),
         (["lost/restart", "dead/restart"], [reduced("lost", "kill", "restart", dead=0.5)], "lost:1 dead:1=1?"),
         (["lost/restart", "dead/restart"], [reduced("lost", "kill", "restart", dead=1)], "lost+dead:2"),
+        (["crash/failover", "low/failover"], [CRASH_AND_LOW], "low:1=2? crash:1"),
+        (["crash/failover", "low/failover"], [reduced("crash", "vote", "failover", low=1)], "crash+low:2"),
+        (
+            ["crash/failover", "low/failover"],
+            [reduced("crash", "vote", "failover", low=1), reduced("lost", "isolate", "failover", low=0.2)],
+            "lost+low:1 crash:1",
+        ),
         (["lost stuck"], [], "lost:1 stuck-node:1=1?"),
         (["lost stuck", "stuck"], [], "lost:1 stuck-node:2"),
         (["lost", "low", "lost"], [], "lost:2 low:1"),
@@ -148,6 +155,19 @@ def test_symptoms_are_one_bug_only_if_an_experiment_says_so(outcomes, reductions
 )  # fmt: skip
 def test_undecided_wrong_data_around_one_reduced_bug_shares_an_entry(outcomes, reductions, listed):
     assert listing(runs(*outcomes), reductions, bugs_to_report) == listed
+
+
+@pytest.mark.parametrize(
+    ("produced", "seen", "entries"),
+    [
+        ("element-of-failed-add", "read-of-failed-write", 1),
+        ("counter-too-high", "counter-too-low", 1),
+        ("counter-too-high", "read-of-failed-write", 2),
+    ],
+)
+def test_a_schedule_accounts_for_another_name_of_the_same_wrong_behavior(produced, seen, entries):
+    outcomes = runs("lost/failover", f"{seen}/failover")
+    assert len(list_bugs(outcomes, [reduced("lost", "isolate", "failover", **{produced: 0.8})])) == entries
 
 
 def strike(action, point, detail=""):
