@@ -7,6 +7,7 @@ A bug is a symptom and what it needs. A reduction (real_search/reduction.py) est
   A crash and wrong data are one bug only if most runs of the schedule for one of them have the other.
 - Two reduced schedules are one bug if they have the same episodes, or each produces the other's symptom.
 - A schedule that brings back deleted values, and loses no other write, has a bug of its own.
+- A value that is missing after its delete was refused belongs to a bug whose schedule makes failed writes take effect.
 - An unclassified violation belongs to a bug of the same run that its workload shows, or whose schedule always has it.
 - All other failures are listed by symptom, and as "possibly the same" as a bug that may account for them.
   Those with wrong data that are possibly the same as one reduced bug share an entry.
@@ -27,7 +28,13 @@ from raftstorm.harness.exploring.real_search.avoidance import SIMILAR
 from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.expected_patterns import narrowest_pattern
-from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, combine_groups, merge_groups
+from raftstorm.results.analysis.failure_signature import (
+    FAILED_WRITES,
+    Failure,
+    FailureGroup,
+    combine_groups,
+    merge_groups,
+)
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 
 CARRIED_OVER: Final = -1
@@ -168,6 +175,12 @@ class Bug:
             patterns.append(narrowest_pattern(symptom, "" if needs_no_fault else self._narrowest(own)))
         return [*dict.fromkeys(patterns)]
 
+    @property
+    def applies_failed_writes(self) -> bool:
+        """A schedule for a crash or a deleted value may have met those only in passing."""
+        own = [each for each in self.schedules if not (each.specific or each.failure.site)]
+        return any(symptom.kind in FAILED_WRITES for each in own for symptom, _ in each.symptoms)
+
     def was_reduced_for(self, symptom: Failure) -> bool:
         return any(schedule.target.has_name_of(symptom) for schedule in self.schedules)
 
@@ -254,6 +267,8 @@ def _account_for(occurrence: Occurrence, reduced: Sequence[Bug]) -> Bug | None:
     """Returns the bug whose schedule produces a symptom, if the run had its circumstance."""
     specific = occurrence.specific if triggers.FAULT in occurrence.after else None
     if own := [bug for bug in reduced if specific and bug.was_reduced_for(specific)]:
+        return own[0]
+    if occurrence.finding.failed_delete and (own := [bug for bug in reduced if bug.applies_failed_writes]):
         return own[0]
     triggered = [(bug, each) for bug in reduced for each in bug.schedules if _has_trigger(occurrence, each)]
     alike = [(bug, each) for bug, each in triggered if not _is_crash_and_wrong_data(occurrence.failure, each.failure)]
@@ -423,7 +438,8 @@ def _has_own_schedule(occurrence: Occurrence, bug: Bug) -> bool:
 
 
 def _is_due(occurrence: Occurrence, bug: Bug, attempts: Sequence[Reduction]) -> bool:
-    if bug.schedule is None or (occurrence.specific and not _has_own_schedule(occurrence, bug)):
+    """A schedule that has failed only once may have been lucky. Another for a deleted value cannot add an entry."""
+    if bug.schedule is None or (occurrence.specific and not (_has_own_schedule(occurrence, bug) and bug.schedule.runs)):
         return not any(_is_source(each, occurrence) for each in attempts)
     return not occurrence.specific and not attempts and _may_be_another_bug(occurrence.failure, bug)
 

@@ -83,6 +83,8 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     """The position of the episode that is most likely to have caused it."""
     spoils: bool = False
     """True if it kept the run from showing other failures."""
+    failed_delete: bool = False
+    """True if each of its anomalies is a value that is missing after its delete was refused."""
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "id", self.failure.id)

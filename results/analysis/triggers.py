@@ -21,6 +21,8 @@ SUSPECT: Final = "suspect"
 """An anomaly's details have its circumstances and the id of its likeliest fault under these keys."""
 MISSED_DELETE: Final = "missed_delete"
 """They have this key if a read returned a value that had been deleted."""
+FAILED_DELETE: Final = "failed_delete"
+"""They have this key if a value is missing after its delete was refused: it was lost, or the refusal is wrong."""
 
 NO_FAULT: Final = "no fault"
 FAULT: Final = "fault"

@@ -205,6 +205,19 @@ def test_an_anomaly_says_whether_a_deleted_value_has_returned(operations, is_del
     assert ("missed_delete" in details_of([(1, "n1", "write", 1), *operations], [SLOW_LINKS])) is is_delete
 
 
+@pytest.mark.parametrize(
+    ("operations", "is_marked"),
+    [
+        ([(10, "n1", "write", None, "fail"), (20, "n1", "read", 1), (30, "n2", "read", None)], True),
+        ([(10, "n1", "write", None, "fail"), (20, "n1", "write", 2), (30, "n2", "read", None)], False),
+        ([(10, "n1", "write", 2, "fail"), (20, "n1", "read", 1), (30, "n2", "read", None)], False),
+        ([(10, "n1", "write", 2), (20, "n1", "write", None, "fail"), (30, "n2", "read", 1)], False),
+    ],
+)
+def test_an_anomaly_says_whether_a_value_is_missing_after_its_delete_was_refused(operations, is_marked):
+    assert ("failed_delete" in details_of([(1, "n1", "write", 1), *operations], [SLOW_LINKS])) is is_marked
+
+
 def suspect_of_failed_add(kind, faults):
     """An add fails at 11 s, and a read shows its element at 30 s. A fault is its start and its effects."""
     steps = [(10, "invoke", "add", 7), (11, "fail", "add", 7), (30, "invoke", "read", None), (31, "ok", "read", [7])]

@@ -226,13 +226,15 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
         suspects = {episode_of.get(scripted_id(str(each.details.get(triggers.SUSPECT)))) for each in anomalies}
         causes = [cause for cause in stored.causes if not {*positions}.isdisjoint(cause.anomalies)]
         lasts = any((claim.count or 0) >= LASTING for cause in causes for claim in cause.claims)
+        others = [each for each in anomalies if not each.details.get(triggers.FAILED_DELETE)]
         located = msgspec.structs.replace(
             finding,
             after=tuple(dict.fromkeys(map(triggers.circumstances_of, anomalies))),
             episode=min((each for each in suspects if each is not None), default=None),
             spoils=lasts or is_undecided or triggers.harm_of(finding.failure) is not triggers.Harm.WRONG_DATA,
+            failed_delete=bool(anomalies) and not others,
         )
         findings.append(located)
-        if anomalies and all(each.details.get(triggers.MISSED_DELETE) for each in anomalies):
+        if others and all(each.details.get(triggers.MISSED_DELETE) for each in others):
             findings.append(msgspec.structs.replace(located, kind=DELETED_VALUE))
     return tuple(findings)

@@ -84,8 +84,21 @@ def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Eviden
     after = {triggers.FAULT, *terms, *kinds, *([triggers.FAILOVER] if in_failover else [])}
     miss = _missed_delete(operations, evidence) or miss
     suspect = _failed_by(anomaly.kind, operations, faults, evidence) or _suspect(faults, cause, miss, evidence)
-    details = {triggers.AFTER: sorted(after), triggers.SUSPECT: suspect}
-    return details | ({triggers.MISSED_DELETE: True} if miss and _is_delete(miss.write) else {})
+    details: dict[str, Any] = {triggers.AFTER: sorted(after), triggers.SUSPECT: suspect}
+    if miss and _is_delete(miss.write):
+        details[triggers.MISSED_DELETE] = True
+    elif operations and _follows_failed_delete(operations[-1], evidence):
+        details[triggers.FAILED_DELETE] = True
+    return details
+
+
+def _follows_failed_delete(reader: Operation, evidence: Evidence) -> bool:
+    """Returns True if a read found no value, and a delete was refused after the last acknowledged write."""
+    if reader.f not in READS or reader.value is not None:
+        return False
+    earlier = [each for each in evidence.on_key(reader.key) if each.f not in READS and each.invoked < reader.returned]
+    updates = [each for each in earlier if each.outcome is EventType.OK or _is_delete(each)]
+    return bool(updates) and updates[-1].outcome is EventType.FAIL
 
 
 def _missed_delete(operations: Sequence[Operation], evidence: Evidence) -> Miss | None:

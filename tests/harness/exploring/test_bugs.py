@@ -170,6 +170,21 @@ def test_a_schedule_accounts_for_another_name_of_the_same_wrong_behavior(produce
     assert len(list_bugs(outcomes, [reduced("lost", "isolate", "failover", **{produced: 0.8})])) == entries
 
 
+@pytest.mark.parametrize(
+    ("produced", "failed_delete", "listed"),
+    [
+        ("element-of-failed-add", True, "element-of-failed-add+lost:2"),
+        ("element-of-failed-add", False, "element-of-failed-add:1 lost:1"),
+        ("low", True, "low:1 lost:1"),
+    ],
+)
+def test_a_value_whose_delete_was_refused_joins_a_bug_that_applies_failed_writes(produced, failed_delete, listed):
+    first, second = runs(f"{produced}/failover", "lost/restart")
+    missing = msgspec.structs.replace(second.findings[0], failed_delete=failed_delete)
+    outcomes = [first, msgspec.structs.replace(second, findings=(missing,))]
+    assert listing(outcomes, [reduced(produced, "isolate", "failover")]) == listed
+
+
 def strike(action, point, detail=""):
     return {f"{action} at {point}{detail}": 1, f"any strike at {point}": 2, f"{action} faults": 3}
 
@@ -261,6 +276,9 @@ def test_a_deleted_value_that_returns_is_one_bug_under_any_name_and_gets_a_sched
     assert listing(outcomes, reductions) == "lost:1 stale+missing:2=1?"
     assert not any(bug.is_unexplored for bug in list_bugs(outcomes, reductions))
     assert next_to_reduce(list_bugs(outcomes, reductions), reductions, 2) is None
+
+    reductions[-1] = Reduction(source=1, failure=stale, schedule=msgspec.structs.replace(own, failed=0, runs=0))
+    assert next_to_reduce(list_bugs(outcomes, reductions), reductions, 2).outcome.number == 2
 
 
 def test_a_deleted_value_that_returns_keeps_its_entry_while_it_is_undecided():

@@ -130,3 +130,16 @@ def test_wrong_data_spoils_a_run_only_if_it_lasts_or_leaves_a_checker_undecided(
 def test_a_symptom_is_a_deleted_value_only_if_all_its_anomalies_are(execute, missed, kinds):
     outcome, _ = execute(verdict_of(*(lost(missed_delete=each) for each in missed)))
     assert [[symptom.kind for symptom in group.symptoms] for group in outcome.groups] == [kinds]
+
+
+@pytest.mark.parametrize(
+    ("marks", "findings"),
+    [
+        (["failed_delete"], [("lost", True)]),
+        (["failed_delete", "other"], [("lost", False)]),
+        (["failed_delete", "missed_delete"], [("lost", False), ("deleted-value", False)]),
+    ],
+)
+def test_a_refused_delete_marks_a_symptom_only_if_it_explains_every_anomaly(execute, marks, findings):
+    outcome, _ = execute(verdict_of(*(lost(**{mark: True}) for mark in marks)))
+    assert [(each.kind, each.failed_delete) for each in outcome.findings] == findings
