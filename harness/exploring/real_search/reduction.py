@@ -11,7 +11,7 @@ import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from math import isfinite
+from math import inf, isfinite
 from typing import Final, NamedTuple
 
 import msgspec
@@ -23,12 +23,15 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.bugs import Occurrence, Reduction, list_bugs, next_to_reduce
+from raftstorm.harness.exploring.real_search.episodes import LAG, Scene, applicable_rows
 from raftstorm.harness.exploring.real_search.reduction_trials import ReductionTrials, short_schedule
+from raftstorm.harness.exploring.real_search.schedule import compile_episodes
 from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind
 from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial, plan_trial
 from raftstorm.harness.exploring.real_shrink import trials as shrinking
 from raftstorm.harness.exploring.real_shrink.episode_search import EpisodeShrinker
+from raftstorm.harness.exploring.real_shrink.episodes import Episode, split_episodes
 from raftstorm.harness.exploring.real_shrink.recording import Recording, read_recording
 from raftstorm.harness.exploring.real_shrink.search import RealShrinker, Shrunk
 from raftstorm.harness.exploring.search_store import SearchStore
@@ -118,9 +121,11 @@ class Reducer:
         return (SHARE * progress.now_s() - self._spent_s) / (1 - SHARE)
 
     def reduce(
-        self, due: Due, outcomes: Sequence[Outcome], overhead_s: float, numbers: Iterator[int]
+        self, due: Due, scene: Scene, outcomes: Sequence[Outcome], overhead_s: float, numbers: Iterator[int]
     ) -> list[tuple[RealTrial, Outcome]]:
-        """Returns the trials that have shown a new failure, as runs of the search with the next `numbers`."""
+        """Returns the trials that have shown a new failure, as runs of the search with the next `numbers`.
+
+        `scene` describes the run that failed."""
         (occurrence, seconds), progress, began_s = due, self.progress, self.progress.now_s()
         progress.echo(
             f"reducing {occurrence.group.title} of run {occurrence.outcome.number}, for up to {seconds:.0f} s"
@@ -134,7 +139,8 @@ class Reducer:
         runner = ReductionTrials(self.trials, template, folder, occurrence, known)
         phase, progress.phase = progress.phase, "reducing"
         try:
-            reduction = self._attempt(occurrence, runner, replace(progress, budget_s=began_s + seconds), overhead_s)
+            limited = replace(progress, budget_s=began_s + seconds)
+            reduction = self._attempt(occurrence, scene, runner, limited, overhead_s)
         finally:
             progress.phase = phase
             self._spent_s += progress.now_s() - began_s
@@ -163,13 +169,15 @@ class Reducer:
         return replace(trial, number=number), outcome
 
     def _attempt(
-        self, occurrence: Occurrence, runner: ReductionTrials, progress: BatchProgress, overhead_s: float
+        self, occurrence: Occurrence, scene: Scene, runner: ReductionTrials, progress: BatchProgress, overhead_s: float
     ) -> Reduction:
         attempt = Reduction(source=occurrence.outcome.number, failure=occurrence.failure)
         try:
             recording = self._read(occurrence, runner.template)
         except (BadInput, StoreError):  # its directory has been removed
             return attempt
+        if occurrence.specific:
+            recording = replace(recording, usual_triggers=_lagging_replica(scene))
         experiment, choices = runner.template.experiment, runner.template.choices
         setup = repr((sorted(choices.get("workload", ())), choices.get("param"), recording.final_restart))
         if recording.episodes:
@@ -232,6 +240,16 @@ class Reducer:
         else:
             return {}
         return {name: variant for name, kind in self.space.kinds.items() if variant in kind.variants}
+
+
+def _lagging_replica(scene: Scene) -> list[Episode]:
+    """Returns the first usable episode in which a replica misses writes, catches up, and then serves.
+
+    That is how deleted values return. In the failing run, any outage may have had this effect, and only by chance."""
+    rows = [row for row in applicable_rows(scene) if row.family == LAG]
+    script = compile_episodes([row.episode(scene) for row in rows[:1]], scene.timing.ready, inf)
+    took_s = len(script.faults) * scene.timing.outage_s
+    return [each._replace(took_s=max(each.length_s, took_s)) for each in split_episodes(script)]
 
 
 def _save_as_test(example: RunFolder, shrunk: Shrunk, occurrence: Occurrence) -> None:

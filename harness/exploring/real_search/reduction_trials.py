@@ -96,7 +96,9 @@ class ReductionTrials:
         """One bug shows as related anomalies, such as a counter too high or too low, or as one in two workloads."""
         target = self.source.failure
         is_same_kind = bool(other.failure.workload) and other.failure.kind == target.kind
-        could_be_any = target.kind == UNCLASSIFIED and triggers.harm_of(other.failure) is triggers.Harm.WRONG_DATA
+        harms = {triggers.harm_of(each) for each in (target, other.failure)}
+        # A counter, for one, has no name for a lost write.
+        could_be_any = UNCLASSIFIED in (target.kind, other.failure.kind) and harms == {triggers.Harm.WRONG_DATA}
         # What a crash leaves in a file is random, and so is the error of the server that reads it.
         could_be_any |= target.cannot_restart and other.failure.cannot_restart
         is_related = is_same_kind or could_be_any or any(map(target.is_related, other.group.symptoms))

@@ -139,11 +139,20 @@ class RealStrategy:
                 return
             if due := self._due():
                 numbers = (number for number, _ in remaining)
-                for trial, outcome in self._reducer.reduce(due, self._outcomes, self._overhead_s(), numbers):
+                scene = self._scene_of(due.occurrence.outcome)
+                for trial, outcome in self._reducer.reduce(due, scene, self._outcomes, self._overhead_s(), numbers):
                     self._outcomes.append(outcome)
                     yield trial, outcome
             elif not is_waiting:
                 return
+
+    def _scene_of(self, run: Outcome) -> Scene:
+        """Returns the scene of a finished run, with what is known about the system's timing by now."""
+        timing = estimate_timing(observed(self._outcomes), setting_names(run.choices.get("param", ())))
+        scene = Scene(self._space, timing, self._replicas(run.choices), stream(run.seed, "search"))
+        full_rate = max(each.choices.get("rate", 0.0) for each in self._outcomes)
+        is_trickle = run.choices.get("rate", inf) < MIN_RATE <= full_rate
+        return scene.with_background(Background(is_trickle=is_trickle, full_rate=full_rate))
 
     def _must_reduce(self) -> bool:
         return self._reducer is not None and not self._reducer.can_wait(self._outcomes) and bool(self._due())

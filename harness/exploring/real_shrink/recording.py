@@ -126,6 +126,8 @@ class Recording:
     """The effects of each kind of fault in the run."""
     harsher_crashes: Mapping[str, str] = field(default_factory=dict)
     """For some kinds of fault, a variant that a trial may use even if the run did not."""
+    usual_triggers: Sequence[Episode] = ()
+    """Episodes that are known to provoke this sort of failure, which a trial may use even if the run did not."""
 
     @property
     def zeroing_crash(self) -> RecordedFault | None:
@@ -141,8 +143,8 @@ class Recording:
         return [*dict.fromkeys(owners[each] for each in ids if each in owners)]
 
     def suspect_outages(self) -> list[Episode]:
-        """Returns episodes of one fault that may do the same harm more often: the likeliest fault without the rest of
-        its episode, and the likeliest crash in a harsher variant.
+        """Returns episodes that may do the same harm more often: the usual triggers, the likeliest fault without the
+        rest of its episode, and the likeliest crash in a harsher variant.
 
         Only every second torn write leaves zeros, so a crash that has left some is repeated with a lost sector."""
         owners = {fault.note: episode for episode in self.episodes for fault in episode.faults}
@@ -156,7 +158,7 @@ class Recording:
                 return [lost_sector(owners[note], note, crash.zeroed_node, self.effects), *filter(None, alone)]
         notes += [fault.note for position in self.suspect_episodes() for fault in self.episodes[position].faults]
         crashes = filter(None, (crash_as(owners[note], note, self.harsher_crashes, self.effects) for note in notes))
-        return [*filter(None, [*alone, next(crashes, None)])]
+        return [*self.usual_triggers, *filter(None, [*alone, next(crashes, None)])]
 
     def pinned_episode(self, position: int) -> Episode:
         steps = {fault.id: {STEPS: fault.pinned_steps[:1]} for fault in self.faults if fault.pinned_steps}

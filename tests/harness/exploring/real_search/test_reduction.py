@@ -14,8 +14,9 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.exploring.bug_entries import bug_entries
-from raftstorm.harness.exploring.bugs import occurrences_in
+from raftstorm.harness.exploring.bugs import DELETED_VALUE, occurrences_in
 from raftstorm.harness.exploring.real_search.reduction import Reducer
+from raftstorm.harness.exploring.real_search.reduction_trials import ReductionTrials
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy, avoided_by
 from raftstorm.harness.exploring.real_search.summary import avoided_in
 from raftstorm.harness.exploring.real_shrink.episodes import split_episodes
@@ -330,3 +331,29 @@ def test_the_trial_without_faults_is_not_repeated_for_each_bug(tmp_path):
     bugs = [FAILED_WRITE, OLD_STATE, TORN_VOTE]
     search = Counting(tmp_path / "search", bugs, minutes=30, workload=["set"], param=["threshold=2"])
     assert (len(search.reductions) >= 3, len(controls)) == (True, 1)
+
+
+def test_a_deleted_value_is_tried_with_a_lagging_replica_whatever_episode_was_suspected(tmp_path):
+    class DeletedValue(Search):
+        def with_failures(self, outcome, trial):
+            lags = all("rely on it" in each.kind for each in split_episodes(trial.script)) and trial.script.faults
+            if not (lags if trial.path else trial.number == 2):
+                return outcome
+            shared = {"after": (("failover", "fault"),), "episode": 0, "group": 1}
+            findings = tuple(data("register", kind, **shared) for kind in ("stale-read", DELETED_VALUE))
+            return msgspec.structs.replace(outcome, verdict=Verdict.INVALID, findings=findings)
+
+    search = DeletedValue(tmp_path / "search", [], minutes=15)
+    assert "rely on it" not in split_episodes(search.scripts[2])[0].kind
+    [entry] = search.entries
+    assert (entry.bug.schedule.episodes, entry.bug.schedule.failed) == (("isolate a replica and then rely on it",), 2)
+
+
+@pytest.mark.parametrize(("kind", "counts"), [("not-linearizable", True), ("counter-too-high", False)])
+def test_an_unclassified_violation_reproduces_wrong_data_of_any_workload(kind, counts):
+    source, trial = (
+        Outcome(seed=1, verdict=Verdict.INVALID, findings=(finding,))
+        for finding in (data("set", "lost-element"), data("counter", kind))
+    )
+    trials = ReductionTrials(None, None, None, next(occurrences_in([source])), known=())
+    assert bool(trials.reproductions(trial)) is counts
