@@ -10,7 +10,7 @@ A bug is a symptom and what it needs. A reduction (real_search/reduction.py) est
 - A value that is missing after its delete was refused belongs to a bug whose schedule makes failed writes take effect.
 - An unclassified violation belongs to a bug of the same run that its workload shows, or whose schedule always has it.
 - All other failures are listed by symptom, and as "possibly the same" as a bug that may account for them.
-  Those with wrong data that are possibly the same as one reduced bug share an entry.
+  Wrong data and outages that are possibly the same as one reduced bug share an entry.
 
 The list is derived from the search's two journals alone, so the terminal, the pages and a night cannot disagree.
 """
@@ -215,12 +215,12 @@ def list_bugs(failed: Iterable[Outcome], reductions: Sequence[Reduction] = ()) -
 def bugs_to_report(failed: Iterable[Outcome], reductions: Sequence[Reduction]) -> list[Bug]:
     """Returns the bugs that these runs have shown, with the undecided symptoms around each reduced bug in one entry.
 
-    One bug can corrupt data in more ways than a search has time to reduce. The search itself keeps these symptoms
-    apart, so that it can reduce each."""
+    Corrupt data shows in more ways than a search has time to reduce, and may keep a node from serving. The search
+    itself keeps these symptoms apart, so that it can reduce each."""
     bugs = [bug for bug in list_bugs(failed, reductions) if bug.occurrences]
     for reduced in [bug for bug in bugs if bug.schedule]:
         undecided = [bug for bug in bugs if bug.possibly_same_as is reduced and _is_only_a_symptom(bug)]
-        undecided.sort(key=lambda bug: (bug.group.primary.kind == UNCLASSIFIED, -len(bug.outcomes)))
+        undecided.sort(key=_naming_order)
         for other in undecided[1:]:
             undecided[0].occurrences += other.occurrences
             undecided[0].reductions += other.reductions
@@ -231,11 +231,17 @@ def bugs_to_report(failed: Iterable[Outcome], reductions: Sequence[Reduction]) -
     return bugs
 
 
+def _naming_order(bug: Bug) -> tuple[triggers.Harm, bool, int]:
+    """The worst, clearest and most common symptom names a shared entry."""
+    symptom = bug.group.primary
+    return triggers.harm_of(symptom), symptom.kind == UNCLASSIFIED, -len(bug.outcomes)
+
+
 def _is_only_a_symptom(bug: Bug) -> bool:
     """A schedule, an error message, a deleted value or the absence of faults each identify a bug."""
-    is_wrong_data = triggers.harm_of(bug.group.primary) is triggers.Harm.WRONG_DATA
+    is_crash = triggers.harm_of(bug.group.primary) in (triggers.Harm.CANNOT_RESTART, triggers.Harm.CRASH)
     is_specific = any(each.specific or triggers.NO_FAULT in each.after for each in bug.occurrences)
-    return bug.schedule is None and is_wrong_data and not is_specific
+    return bug.schedule is None and not is_crash and not is_specific
 
 
 def _reduced_bugs(reductions: Iterable[Reduction]) -> list[Bug]:

@@ -148,12 +148,14 @@ def test_symptoms_are_one_bug_only_if_an_experiment_says_so(outcomes, reductions
         (["lost/failover a/failover b/failover", "b/failover", "b/failover", "a/failover c/failover"], [LOST],
          "lost:1 b+a:4=1? c:1=2?"),
         (["lost/failover a/failover", "b/failover"], [LOST], "lost:1 a:1=1? b:1"),
-        (["lost/failover a/failover stuck/failover"], [LOST], "lost:1 a:1=1? stuck-node:1=1?"),
+        (["lost/failover a/failover stuck/failover"], [LOST], "lost:1 a+stuck-node:1=1?"),
+        (["lost/failover a/failover stuck/failover", "stuck/failover"], [LOST], "lost:1 a:1=1? stuck-node:2"),
+        (["lost/failover a/failover crash/failover"], [LOST], "lost:1 a:1=1? crash:1"),
         (["lost/failover a/failover", "lost/none"], [LOST], "lost:1=2? lost:1 a:1=2?"),
         (["lost a b"], [], "lost:1 a:1=1? b:1=1?"),
     ],
 )  # fmt: skip
-def test_undecided_wrong_data_around_one_reduced_bug_shares_an_entry(outcomes, reductions, listed):
+def test_undecided_symptoms_around_one_reduced_bug_share_an_entry(outcomes, reductions, listed):
     assert listing(runs(*outcomes), reductions, bugs_to_report) == listed
 
 
