@@ -205,6 +205,7 @@ class LiveScreen(App[None]):
             self._resume_load = self._resume_load or self._vocabulary.get("load")
             if "step" in self._vocabulary["verbs"]:
                 self._bind(SIMULATED)
+            self._show_keys()  # the user may have begun to type
 
     def _show_status(self, status: Mapping[str, Any]) -> None:
         if not self._vocabulary:

@@ -78,14 +78,6 @@ class ScreenDriver:
                 return text
         raise AssertionError(f"{expected!r} is never shown:\n{text}")
 
-    async def until_completing(self) -> None:
-        """Waits until the screen has the words for completion, which it requests after the first status."""
-        for _ in range(250):
-            if self.app._vocabulary:
-                return
-            await self.pilot.pause(0.02)
-        raise AssertionError("the screen never received the words")
-
     async def until_sent(self, *expected: str) -> None:
         for _ in range(250):
             if self.commands == list(expected):
@@ -217,7 +209,6 @@ def test_commands_are_completed_and_remembered(tmp_path):
     async def body(screen: ScreenDriver) -> None:
         screen.emit("status", status=status(faults=[fault("h7", "n3 killed")]))
         await screen.until("h7")
-        await screen.until_completing()
         await screen.pilot.press("k", "i")
         await screen.until("\n kill")
         await screen.pilot.press("tab", "l", "tab")
@@ -325,9 +316,18 @@ def test_the_prompt_stays_visible(tmp_path):
         screen.emit("contradiction", "word " * 100)
         await screen.until("ANOMALY")
         screen.picture("full")
-        await screen.until_completing()
         await screen.pilot.press("k")
         assert (await screen.until("\n kill")).split("\n")[-2:] == [" > k", " kill"]
+
+    run_screen(tmp_path, body)
+
+
+def test_completions_appear_if_typing_began_before_the_words_arrived(tmp_path):
+    async def body(screen: ScreenDriver) -> None:
+        await screen.pilot.press("k")
+        await screen.until("Enter: run")
+        screen.emit("status", status=status())  # the first status makes the screen request the words
+        await screen.until("\n kill")
 
     run_screen(tmp_path, body)
 
