@@ -209,6 +209,26 @@ def test_of_several_power_failures_the_one_whose_file_the_error_names_is_blamed(
     assert "f4" not in [event.fault for event in found.events]
 
 
+@pytest.mark.parametrize(
+    ("renames", "blamed"),
+    [({1: "n1"}, "f1"), ({1: "n2", 2: "n1"}, "f2"), ({1: "n2"}, None), ({1: "n1", 2: "n1"}, None)],
+)
+def test_a_member_that_differs_is_traced_to_the_only_power_failure_that_undid_its_rename(renames, blamed):
+    events = [op(0, 10, "read", 1), op(9000, 9010, "read", 1)]
+    for number in (1, 2, 3):
+        failure = fault("power", 2000 * number, 2000 * number + 500, f"f{number}", targets=["n1", "n2"])
+        report = {node: {"names": ["creating data/tmp"]} for node in ("n1", "n2")}
+        if number in renames:
+            report[renames[number]]["names"].append("renaming data/new to data/db")
+        events.append([failure[0], msgspec.structs.replace(failure[1], evidence=report), *failure[2:]])
+    held = {"n1": {"keys": 1}, "n2": {"keys": 2}, "n3": {"keys": 2}}
+    anomaly = {"kind": "members-differ", "text": "n1 has keys 1", "checker": "member-states", "details": {"held": held}}
+    [found] = headlines(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, story(events)))
+    assert [claim.fault for claim in found.cause if claim.fault] == ([blamed] if blamed else [])
+    assert ("on n1, renaming data/new to data/db was undone" in found.cause_text) == bool(blamed)
+    assert blamed is None or blamed in [event.fault for event in found.events]
+
+
 def test_a_crash_mentions_a_lost_name_and_reads_a_shortened_json_line():
     names = [
         "creating data/x.snap",
