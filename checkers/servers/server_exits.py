@@ -25,6 +25,8 @@ ORDERLY_CODES: Final = (None, 0, 137, 143)
 NAME: Final = "server-exits"
 FORCED: Final = "forced"
 """The evidence key that is true if a server outlasted the grace period of its stop signal, and was killed."""
+SILENT_FOR: Final = "silent_for_s"
+"""The evidence key of a server that was killed, because it did not respond for this long after its disk's repair."""
 MAKES_SERVERS_QUIT: Final = frozenset({Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES, Effect.CHANGES_MEMBERSHIP})
 """A correct server may respond to these effects by exiting, or by refusing to start."""
 QUIT_DELAY_NS: Final = 10_000_000_000
@@ -135,10 +137,10 @@ class Downtime:
         return only_impairs_disk and self.healing is not None and exited.started > self.healing
 
 
-def _stops(event: Event) -> dict[str, dict[str, Any]]:
-    """Returns the evidence of an event's graceful stops, by node."""
+def _stops(event: Event, key: str = FORCED) -> dict[str, dict[str, Any]]:
+    """Returns the evidence of an event's graceful stops, or of those with another key, by node."""
     by_node = event.evidence if isinstance(event.evidence, dict) else {}
-    return {node: seen for node, seen in by_node.items() if isinstance(seen, dict) and FORCED in seen}
+    return {node: seen for node, seen in by_node.items() if isinstance(seen, dict) and key in seen}
 
 
 def downtimes(nemesis: Iterable[Event]) -> list[Downtime]:
@@ -214,8 +216,11 @@ def _undeclared_excuse(exited: ServerExit, periods: Sequence[Downtime]) -> str |
 
 
 def _forced_stops(nemesis: Iterable[Event]) -> Iterator[tuple[str, str]]:
-    """Yields a key and a warning for each graceful stop that ended in a kill."""
+    """Yields a key and a warning for each server that had to be killed, because it did not exit by itself."""
     for event in nemesis:
+        for node, seen in _stops(event, SILENT_FOR).items():
+            text = f"{node} neither exited at a disk error nor responded within {seen[SILENT_FOR]} s of the repair"
+            yield SILENT_FOR, f"{text}, so it was killed."
         for node, seen in _stops(event).items():
             if seen[FORCED]:
                 text = (

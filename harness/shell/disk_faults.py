@@ -19,6 +19,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.crash_points import LINUX, POSIX, SEMANTICS, crash_point_of, lost_names, read_crash_point
+from raftstorm.checkers.servers.server_exits import SILENT_FOR
 from raftstorm.harness.errors import ControlError, HelperFailed, ServerEnded, StartFailed
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure, Evidence, FileKind, Torn
@@ -42,6 +43,8 @@ REQUEST_TIMEOUT_S: Final = 30.0
 """The request timeout. Responses usually take milliseconds, but up to ten seconds under heavy load."""
 OPERATION_WAIT_S: Final = 3.0
 """How long a power fault waits for the targeted disk operation before it cuts the power anyway."""
+RESUME_WAIT_S: Final = 10
+"""How long a server that has outlived a disk error has to respond again, once the disk is repaired."""
 SEEDED_MARKER: Final = "disk-seeded"
 """A file in the state directory whose timestamp separates a disk's initial content from a managed server's writes."""
 STATUS: Final = {"do": "status"}
@@ -182,20 +185,19 @@ class DiskCapability(NodeCapability):
         """Tries to start the server, and records its last log line if it exits."""
         try:
             pid = await start_node(self._system, node)
-            if not await self._serves(node):
+            responds = await self._responds_within(node, REQUEST_TIMEOUT_S)
+            if not responds and await node_pid(self._system, node) is None:  # it may exit after `start` has returned
                 raise ServerEnded(node.name, await log_tail(node))
             return {"starts": True, "pid": pid}
         except ServerEnded as error:
             return {"starts": False, "refuses": error.last_line}
 
-    async def _serves(self, node: Node) -> bool:
-        """Waits for the server to respond. Returns False if it exits first, which may happen after `start` returns."""
-        deadline_ns = self._world.now() + int(REQUEST_TIMEOUT_S * 1e9)
+    async def _responds_within(self, node: Node, within_s: float) -> bool:
+        """Waits for the server to respond. Returns False as soon as it has exited."""
+        deadline_ns = self._world.now() + int(within_s * 1e9)
         while await node_status(self._world, self._system, node, timeout_s=STATUS_TIMEOUT_S) is None:
-            if await node_pid(self._system, node) is None:
+            if await node_pid(self._system, node) is None or self._world.now() > deadline_ns:
                 return False
-            if self._world.now() > deadline_ns:
-                break
             await self._world.sleep(POLL_INTERVAL_S)
         return True
 
@@ -300,6 +302,11 @@ class CorruptibleDisks(DiskCapability, ABC):
 
 
 class ShellDisks(CorruptibleDisks):
+    def __init__(self, world: World, nodes: Sequence[Node], system: System, in_use: set[str] | None = None) -> None:
+        super().__init__(world, nodes, system, in_use)
+        self._failed: set[str] = set()
+        """The nodes whose disks have returned errors since their last repair."""
+
     async def slow(self, names: Collection[str], sync_s: float) -> Evidence:
         return await self._each(names, lambda node: self._slow(node, sync_s), "slow")
 
@@ -316,6 +323,8 @@ class ShellDisks(CorruptibleDisks):
         [call] = await request_disk(node, {"do": "disturb", "outcome": outcome, "within_s": OPERATION_WAIT_S})
         if not call:
             raise FaultError(f"{node.name}: the server did not change or sync a file within {OPERATION_WAIT_S:g} s")
+        if outcome != "stall":
+            self._failed.add(node.name)
         effect = "was stalled" if outcome == "stall" else f"failed with {outcome.upper()}"
         return {**call, "summary": f"one {call['call']} call on {call['path']} {effect}"}
 
@@ -331,6 +340,7 @@ class ShellDisks(CorruptibleDisks):
         reads = failure is DiskFailure.READS
         process = await self._kill(node) if reads else {"pid": await node_pid(self._system, node)}
         _, probe = await request_disk(node, {"do": "set", **_SETTINGS[failure]}, PROBE)
+        self._failed.add(node.name)
         step, error = _EXPECTED_ERRORS[failure]
         if probe[step] != error:
             raise FaultError(f"{node.name}: the probe's {step} returned {probe[step]} instead of {error}")
@@ -348,7 +358,16 @@ class ShellDisks(CorruptibleDisks):
         repaired, before, probe = await request_disk(node, REPAIR, _CLEAR_FAULTS, PROBE)
         self._check_healthy(node, probe)
         response = {name: before[name] for name in ("syncs", "syncs_failed", "slowest_sync_s")}
-        return {**repaired, **response, "probe": probe}
+        return {**repaired, **response, "probe": probe, **await self._kill_if_disabled(node)}
+
+    async def _kill_if_disabled(self, node: Node) -> Details:
+        """Kills a server that stopped serving at a disk error but did not exit, so that it is restarted too."""
+        if node.name not in self._failed:
+            return {}
+        self._failed.remove(node.name)
+        if await self._responds_within(node, RESUME_WAIT_S) or await node_pid(self._system, node) is None:
+            return {}
+        return {**await self._kill(node), SILENT_FOR: RESUME_WAIT_S}
 
     async def _verify(self, node: Node) -> Details:
         status, probe = await request_disk(node, STATUS, PROBE)

@@ -42,6 +42,7 @@ FLIPPED = {"file": "snapshot", "byte": 7}
         ("sync-fails", {"pid": 1}, {"pid": 1, "syncs_failed": 0}, None),
         ("sync-fails", {}, {"pid": 1, "syncs_failed": 4}, None),
         ("sync-fails", {"pid": 1}, {"pid": 1, "syncs_failed": 1}, "1 of its syncs failed"),
+        ("sync-fails", {"pid": 1}, {"killed": 1, "pid": 2, "syncs_failed": 1}, "1 of its syncs failed"),
     ],
 )
 def test_evidence(shape: str, begin: dict[str, Any], end: dict[str, Any], expected: str | None) -> None:

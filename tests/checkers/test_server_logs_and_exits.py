@@ -183,6 +183,17 @@ def test_exits(nemesis, code, started, time, expected):
     assert ("warning" if result.details["warnings"] else result.verdict) == expected
 
 
+def test_a_server_that_had_to_be_killed_after_a_disk_fault_is_a_warning():
+    *events, repaired = fault("disk", 10, 20, 31)
+    repaired = msgspec.structs.replace(repaired, evidence={"n1": {"killed": 7, "silent_for_s": 10}})
+    exited = ServerExit(node="n1", code=137, started=0, earliest=30 * S - 1, time=30 * S)
+    result = check_exits([exited], [*events, repaired])
+    assert result.verdict == "valid"
+    assert result.details["warnings"] == [
+        "n1 neither exited at a disk error nor responded within 10 s of the repair, so it was killed."
+    ]
+
+
 def test_a_crash_is_described_and_a_full_disk_is_not_blamed_on_the_server():
     def check(*log):
         return check_exits([ServerExit(node="n2", code=134, started=0, earliest=S, time=S, log=list(log))], [])

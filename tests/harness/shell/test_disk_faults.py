@@ -224,6 +224,31 @@ def test_disk_failure_is_verified_and_repaired(failure: DiskFailure, met: dict[s
     assert site["n2"].pid is not None
 
 
+@pytest.mark.parametrize(("silent_s", "killed", "pid"), [(0, None, 100), (8, None, 100), (15, 100, 200)])
+def test_a_server_that_stays_silent_after_a_disk_error_is_restarted(silent_s, killed, pid) -> None:
+    site = FaultyDiskSite()
+
+    async def work(capability_set: Capabilities) -> dict[str, Any]:
+        verified(await disks(capability_set).fail(["n2"], DiskFailure.FULL))
+        site["n2"].recovers_until_s = silent_s
+        return verified(await disks(capability_set).repair(["n2"]))["n2"]
+
+    repaired = do(site, work)
+    assert (repaired.get("killed"), repaired["pid"]) == (killed, pid)
+    assert ("silent_for_s" in repaired) == bool(killed)
+
+
+def test_a_server_that_stays_silent_after_a_slow_disk_is_not_restarted() -> None:
+    site = FaultyDiskSite()
+
+    async def work(capability_set: Capabilities) -> Evidence:
+        verified(await disks(capability_set).slow(["n2"], 0.4))
+        site["n2"].recovers_until_s = 1000
+        return await disks(capability_set).repair(["n2"])
+
+    assert do(site, work).reason == "n2: process 100 has not responded for 10 s"
+
+
 @pytest.mark.parametrize("failure", DiskFailure)
 def test_disk_that_keeps_working_is_reported(failure: DiskFailure) -> None:
     site = FaultyDiskSite()
