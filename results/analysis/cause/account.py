@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from raftstorm.checkers.cluster.node_timelines import Leadership
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
+from raftstorm.checkers.crash_points import RENAMING
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.results.analysis.cause.circumstances import LOST_IN_POWER_LOSS
 from raftstorm.results.analysis.cause.damaged_files import caveats_of, damage_of, display_path
@@ -114,7 +115,10 @@ def relevant_events(suspects: Suspects, evidence: Evidence, cited: Sequence[str]
     """Returns the events that are tied to an anomaly, the most relevant first. `cited` has ids of faults."""
     states = [each for node in suspects.periods for each in _states(node, suspects, evidence)]
     changes = [each for each in states if each.tie in (Tie.DATA, Tie.IN_EFFECT)]
-    found = [*states, *_faults(suspects, changes, cited, evidence)]
+    renames = [each for node in suspects.periods for each in _undone_rename(node, suspects, cited, evidence)]
+    described = {each.event.fault for each in renames}
+    faults = [each for each in _faults(suspects, changes, cited, evidence) if each.event.fault not in described]
+    found = [*states, *renames, *faults]
     if suspects.events and (warning := warning_about(suspects.events, evidence)):
         # If the key was still right after the warning, a later loss of data explains more.
         found.append(Relevant(Tie.CITED if warning.moment_ns >= suspects.right_ns else Tie.IN_EFFECT, warning))
@@ -147,6 +151,19 @@ def _states(node: str, suspects: Suspects, evidence: Evidence) -> Iterator[Relev
         yield Relevant(Tie.DATA if is_between else Tie.IN_EFFECT, replaced)
     if not election and (role := last_line(logs_of(node, evidence), ROLE_CHANGE, end - NEAR_NS, end, evidence)):
         yield Relevant(Tie.NODE, role)
+
+
+def _undone_rename(node: str, suspects: Suspects, cited: Sequence[str], evidence: Evidence) -> Iterator[Relevant]:
+    """Yields the power failure that undid a rename on a node since it was last right, unless several did.
+
+    A rename is how a server replaces a whole file, so it may have gone on with the old one."""
+    begin, end = suspects.periods[node]
+    faults = evidence.during(min(begin, suspects.right_ns or begin), end)
+    renames = [each for fault in faults for each in damage_of(fault, node) if each.undone == RENAMING]
+    if len({each.fault.id for each in renames}) == 1:
+        fault, text = renames[0].fault, f"lost power, and {renames[0].text}"
+        event = replace(fault_claim(text, fault, evidence), node=node)
+        yield Relevant(Tie.CITED if fault.id in cited else Tie.DATA, event)
 
 
 def _rival(own: Leadership, time: int, evidence: Evidence) -> Leadership | None:

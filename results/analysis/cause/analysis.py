@@ -10,7 +10,6 @@ import msgspec
 
 from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.crash_points import RENAMING
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import OBSERVING
@@ -26,7 +25,6 @@ from raftstorm.results.analysis.cause.circumstances import (
     last_seen,
     repeated_requests,
 )
-from raftstorm.results.analysis.cause.damaged_files import damage_of
 from raftstorm.results.analysis.cause.direct_violations import (
     CRASH,
     PROPERTIES,
@@ -204,22 +202,8 @@ def _with_suspects(found: Cause, records: Sequence[StoredAnomaly], evidence: Evi
     named = anomaly.details.get("node") or _odd_member(mapping(anomaly.details.get("held")))
     if named not in evidence.nodes or anomaly.kind == "assertion-failed":  # it has no time, so any fault may be later
         return found
-    if "held" in anomaly.details:
-        found = cause(found.rule, [*found.claims, *_undone_rename(str(named), evidence)], found.anomalies)
     end_ns = crash_time(anomaly, evidence) or evidence.end_ns
     return with_account(found, Suspects({str(named): (0, end_ns)}), evidence)
-
-
-def _undone_rename(node: str, evidence: Evidence) -> list[Claim]:
-    """Names the power failure that undid a rename on a member whose state differs, unless several did.
-
-    Nothing dates such a difference, so the latest events are no better than any others. A rename is how a server
-    replaces a whole file, and it may have gone on with the old one."""
-    renames = [each for fault in evidence.faults for each in damage_of(fault, node) if each.undone == RENAMING]
-    if len({each.fault.id for each in renames}) != 1:
-        return []
-    fault, text = renames[0].fault, join_and([each.text for each in renames])
-    return [fault_claim(f". In {fault.phrase} on {node}, {text}", fault, evidence)]
 
 
 def _odd_member(held: Mapping[str, object]) -> str | None:

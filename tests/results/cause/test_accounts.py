@@ -209,24 +209,46 @@ def test_of_several_power_failures_the_one_whose_file_the_error_names_is_blamed(
     assert "f4" not in [event.fault for event in found.events]
 
 
-@pytest.mark.parametrize(
-    ("renames", "blamed"),
-    [({1: "n1"}, "f1"), ({1: "n2", 2: "n1"}, "f2"), ({1: "n2"}, None), ({1: "n1", 2: "n1"}, None)],
-)
-def test_a_member_that_differs_is_traced_to_the_only_power_failure_that_undid_its_rename(renames, blamed):
-    events = [op(0, 10, "read", 1), op(9000, 9010, "read", 1)]
-    for number in (1, 2, 3):
-        failure = fault("power", 2000 * number, 2000 * number + 500, f"f{number}", targets=["n1", "n2"])
-        report = {node: {"names": ["creating data/tmp"]} for node in ("n1", "n2")}
-        if number in renames:
-            report[renames[number]]["names"].append("renaming data/new to data/db")
+def power_failures(renames):
+    """Returns four power failures. `renames` has those that undid a rename, with their nodes. The others hit n1."""
+    events = []
+    for number in (1, 2, 3, 4):
+        node = renames.get(number, "n1")
+        failure = fault("power", 4000 * number, 4000 * number + 500, f"f{number}", targets=[node])
+        report = {node: {"names": ["renaming data/new to data/db" if number in renames else "creating data/tmp"]}}
         events.append([failure[0], msgspec.structs.replace(failure[1], evidence=report), *failure[2:]])
+    return events
+
+
+@pytest.mark.parametrize(
+    ("renames", "named"),
+    [({1: "n1"}, ["f1"]), ({1: "n2", 2: "n1"}, ["f2"]), ({1: "n2"}, []), ({1: "n1", 2: "n1"}, [])],
+)
+def test_the_only_power_failure_that_undid_a_rename_on_a_wrong_node_is_named(renames, named):
+    events = [op(0, 10, "add", 5), *power_failures(renames), op(20000, 20010, "read", [])]
     held = {"n1": {"keys": 1}, "n2": {"keys": 2}, "n3": {"keys": 2}}
-    anomaly = {"kind": "members-differ", "text": "n1 has keys 1", "checker": "member-states", "details": {"held": held}}
-    [found] = headlines(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, story(events)))
-    assert [claim.fault for claim in found.cause if claim.fault] == ([blamed] if blamed else [])
-    assert ("on n1, renaming data/new to data/db was undone" in found.cause_text) == bool(blamed)
-    assert blamed is None or blamed in [event.fault for event in found.events]
+    differs = {"kind": "members-differ", "text": "n1 has keys 1", "checker": "member-states", "details": {"held": held}}
+    for verdict in (
+        explained("set", events),
+        with_causes({"verdict": "invalid", "anomalies": [differs]}, story(events)),
+    ):
+        [found] = headlines(verdict)
+        undone = [event for event in found.events if "undone" in event.text]
+        assert [event.fault for event in undone] == named
+        assert all(event.text == "lost power, and renaming data/new to data/db was undone" for event in undone)
+        faults = [event.fault for event in found.events if event.fault]
+        assert len(faults) == len({*faults})
+
+
+def test_a_rename_that_was_undone_before_the_node_was_last_right_is_not_named():
+    right = [
+        op(0, 10, "add", 5),
+        *power_failures({1: "n1"})[:1],
+        op(9000, 9010, "add", 6),
+        op(9100, 9110, "read", [5, 6]),
+    ]
+    [found] = headlines(explained("set", [*right, op(20000, 20010, "read", [5])]))
+    assert not [event for event in found.events if "undone" in event.text]
 
 
 def test_a_crash_mentions_a_lost_name_and_reads_a_shortened_json_line():
