@@ -342,8 +342,8 @@ class RealSession(Session):
             if parts:
                 yield f"expected {count.pattern!r}: {', '.join(parts)}"
             yield from filter(None, [no_fault_warning(count.pattern, runs)])
-        if unmatched := sum(not count.outcomes for count in counts):
-            yield f"expected: {plural(unmatched, 'pattern')} matched nothing"
+        if unmatched := [repr(count.pattern) for count in counts if not count.outcomes]:
+            yield f"expected {', '.join(unmatched)}: matched nothing"
 
     def _warnings(self) -> list[str]:
         return [] if self.verdict is Verdict.INVALID else [*warnings(self.explorer.totals.real, self.space)]

@@ -167,6 +167,7 @@ def test_a_bug_is_reduced_within_the_search_and_its_pattern_covers_it(capsys, mo
     assert all(pattern.startswith("set: ") and pattern.endswith(" after compact") for pattern in bug["patterns"])
     assert bug["command"] in Path(bug["schedule"]).read_text()
     assert invoke(capsys, *shlex.split(bug["command"])[1:])[0] == 1
-    code, out, err = invoke(capsys, "explore", *options, "--expected=set after compact")
+    code, out, err = invoke(capsys, "explore", *options, "--expected=set after compact", "--expected=stale read")
     assert code == 0, out + err
     assert "expected 'set after compact': after compact in 1 run (results/" in out
+    assert "expected 'stale read': matched nothing" in out
