@@ -161,9 +161,9 @@ def _undone_rename(node: str, suspects: Suspects, cited: Sequence[str], evidence
     faults = evidence.during(min(begin, suspects.right_ns or begin), end)
     renames = [each for fault in faults for each in damage_of(fault, node) if each.undone == RENAMING]
     if len({each.fault.id for each in renames}) == 1:
-        fault, text = renames[0].fault, f"lost power, and {renames[0].text}"
-        event = replace(fault_claim(text, fault, evidence), node=node)
-        yield Relevant(Tie.CITED if fault.id in cited else Tie.DATA, event)
+        failure = fault_event(renames[0].fault, node, evidence)
+        event = replace(failure, text=f"{failure.text}, and {renames[0].text}")
+        yield Relevant(Tie.CITED if event.fault in cited else Tie.DATA, event)
 
 
 def _rival(own: Leadership, time: int, evidence: Evidence) -> Leadership | None:
