@@ -119,7 +119,10 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
             _report_kept(cluster, deployment.display)
         else:
             with deployment.phase("cluster down"):
-                await cluster.down()
+                try:
+                    await cluster.down()
+                except CannotRun as error:  # what the run has recorded can still be checked
+                    deployment.display.echo(f"warning: {error}")
 
 
 async def _install_and_start(plan: Plan, system: System, nodes: Sequence[Node]) -> None:

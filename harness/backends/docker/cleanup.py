@@ -26,12 +26,14 @@ from raftstorm.harness.backends.docker.engine import (
     connect,
     engine_errors,
 )
+from raftstorm.harness.backends.docker.podman_workarounds import name_and_version
 from raftstorm.harness.backends.docker.shared_fuse_mounts import unmount
 from raftstorm.harness.backends.owner_process import alive
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins.backend import Cleanup
 
 _THREADS: Final = 8
+_FIRST_WITHOUT_DEADLOCK: Final = 23
 _TIMEOUT_S: Final = 20.0
 _RETRY_INTERVAL_S: Final = 0.1
 
@@ -113,13 +115,30 @@ def _sweep(client: docker.DockerClient, matches: LabelFilter, filters: dict[str,
     """Removes containers, then networks and volumes. Returns True if any were found."""
     api = client.api
     containers = _select(api.containers(all=True, filters=filters), matches)
-    cleaned.containers += _remove_all(containers, "Names", partial(_remove_container, client))
+    remove_container = partial(_remove_container, client)
+    in_turn = [each for each in containers if _is_connected(each)] if containers and _may_deadlock(client) else []
+    for container in in_turn:
+        cleaned.containers += _remove_all([container], "Names", remove_container)
+    cleaned.containers += _remove_all([each for each in containers if each not in in_turn], "Names", remove_container)
     networks = _select(api.networks(filters=filters), matches)
     cleaned.networks += _remove_all(networks, "Id", api.remove_network)
     volumes = _select(api.volumes(filters=filters)["Volumes"] or [], matches)
     unmount(client, volumes)
     cleaned.volumes += _remove_all(volumes, "Name", partial(api.remove_volume, force=True))
     return bool(containers or networks or volumes)
+
+
+def _may_deadlock(client: docker.DockerClient) -> bool:
+    """Returns True if the engine can hang for good when two containers leave a network at the same time.
+
+    https://github.com/moby/moby/pull/42545 fixes that in Engine 23. Debian 12 has Engine 20.10 without the fix."""
+    name, _, version = name_and_version(client).partition(" ")
+    major = version.partition(".")[0]
+    return name == "Docker" and major.isdecimal() and int(major) < _FIRST_WITHOUT_DEADLOCK
+
+
+def _is_connected(container: Mapping[str, Any]) -> bool:
+    return bool((container.get("NetworkSettings") or {}).get("Networks"))
 
 
 def _select(resources: Iterable[Mapping[str, Any]], matches: LabelFilter) -> list[Mapping[str, Any]]:

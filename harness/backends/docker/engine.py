@@ -120,6 +120,11 @@ def engine_errors(action: str) -> Iterator[None]:
         yield
     except docker.errors.DockerException as error:
         raise CannotRun(f"Docker could not {action}: {reason(error)}.") from error
+    except requests.ReadTimeout as error:
+        raise CannotRun(
+            f"Docker did not {action} within {_TIMEOUT_S} s, so the engine probably hangs and needs a restart: "
+            "restart it, and run `raftstorm clean`."
+        ) from error
     except (requests.RequestException, SSHException) as error:
         raise CannotRun(f"Docker stopped responding when asked to {action}: {error}.") from error
 

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import threading
 from types import SimpleNamespace
 from typing import Any
 
 import docker.errors
 import pytest
+import requests
 
 from raftstorm.harness.backends.docker import cleanup
 from raftstorm.harness.backends.docker.cleanup import CleanupResult, clean
 from raftstorm.harness.backends.docker.engine import KEEP_LABEL, OWNER_LABEL, RUN_LABEL
 from raftstorm.harness.backends.docker.image import default_tag
+from raftstorm.harness.errors import CannotRun
 
 ALIVE, DEAD = "alive", "dead"
 
@@ -43,6 +46,9 @@ class FakeEngine:
 
     def volumes(self, **_: Any) -> dict[str, Any]:
         return {"Volumes": [{"Name": f"v-{name}", "Labels": labels} for name, labels in self.left("v").items()]}
+
+    def version(self) -> dict[str, Any]:
+        return {"Version": "28.5.2"}
 
     def remove_container(self, name: str, **_: Any) -> None:
         self.removed.append(name)
@@ -104,6 +110,46 @@ def test_resources_created_during_cleanup_are_removed() -> None:
     engine = FakeEngine({"crashed": labels("crashed", DEAD)}, late="crashed")
     cleaned = cleanup.remove_run(engine, "crashed")  # type: ignore[arg-type]
     assert (cleaned.containers, cleaned.networks, cleaned.volumes) == (["c-crashed"], ["n-crashed"], ["v-crashed"])
+
+
+class NetworkedEngine(FakeEngine):
+    """Its containers are on a network."""
+
+    def __init__(self, version: str) -> None:
+        super().__init__({name: labels("run", DEAD) for name in "abc"})
+        self.version = lambda: {"Version": version}
+
+    def containers(self, **_: Any) -> list[dict[str, Any]]:
+        return [each | {"NetworkSettings": {"Networks": {"net": {}}}} for each in super().containers()]
+
+
+@pytest.mark.parametrize(("version", "together"), [("20.10.24+dfsg1", False), ("23.0.0", True)])
+def test_containers_leave_a_network_together_only_on_engines_that_allow_it(version: str, together: bool) -> None:
+    engine, all_arrived = NetworkedEngine(version), threading.Barrier(3)
+
+    def remove_container(name: str, **_: Any) -> None:
+        try:
+            all_arrived.wait(60 if together else 0.05)
+        except threading.BrokenBarrierError:
+            assert not together
+        engine.removed.append(name)
+
+    engine.remove_container = remove_container
+    assert cleanup.remove_run(engine, "run").containers == ["c-a", "c-b", "c-c"]
+    assert all_arrived.broken != together
+
+
+def test_an_engine_that_hangs_is_asked_once_and_needs_a_restart() -> None:
+    engine, asked = NetworkedEngine("20.10.24"), []
+
+    def remove_container(name: str, **_: Any) -> None:
+        asked.append(name)
+        raise requests.ReadTimeout
+
+    engine.remove_container = remove_container
+    with pytest.raises(CannotRun, match="needs a restart"):
+        cleanup.remove_run(engine, "run")
+    assert asked == ["c-a"]
 
 
 def test_leftovers_match_what_clean_removes(engine: FakeEngine) -> None:
