@@ -68,6 +68,8 @@ class Recording:
     """The kinds of fault that the experiment requested."""
     statuses: Sequence[Mapping[str, Any]] = ()
     """The status polls from status.jsonl. They show an anomaly only if the cluster does not recover."""
+    exits: Sequence[Mapping[str, Any]] = ()
+    """The ends of server processes, as in run.json."""
 
 
 class Checker(Protocol):

@@ -1,18 +1,29 @@
 """Reconstructs when each fault was active, by pairing the nemesis's events by fault id.
 
-A fault counts as active from the request to inject it until its healing is confirmed, or else until the run ends. A
-fault that had no effect was never active.
+A fault takes effect at some time between its request and its confirmation, which may be seconds apart. Its evidence,
+the servers' exits and the requests that they still served narrow that down for each node. It counts as active from then
+until its healing is confirmed, or else until the run ends. A fault that had no effect was never active.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from bisect import bisect_left
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.fault_effects import Effect, Effects, declared_effects, effects_of
+from raftstorm.checkers.operations.operation import Operation
 
+TOOK_EFFECT: Final = "took_effect_ns"
+"""The evidence key of the two times between which an injection or a healing acted, on one node or on all."""
+FORCED: Final = "forced"
+"""The evidence key that is true if a server outlasted the grace period of its stop signal, and was killed."""
+PRECISE_NS: Final = 200_000_000
+"""A time that is known to within this is printed as one number."""
+KILLED: Final = 137
+_HALTING: Final = frozenset({Effect.STOPS_PROCESS, Effect.PAUSES_PROCESS})
 HEAL: Final = "heal"
 """The nemesis event that heals all faults at the end of the main phase."""
 NEVER_NS: Final = 1 << 62
@@ -29,6 +40,29 @@ _NOUNS: Final = {
 """The first of these effects that a fault declares names it."""
 
 
+class Moment(NamedTuple):
+    """Something happened at some time from `earliest` to `latest`."""
+
+    earliest: int
+    latest: int
+
+    @property
+    def is_precise(self) -> bool:
+        return self.latest - self.earliest <= PRECISE_NS
+
+    def within(self, earliest: Any, latest: Any) -> Moment:
+        """Narrows the moment by further evidence, unless that is malformed or contradicts it."""
+        if not (isinstance(earliest, int) and isinstance(latest, int)):
+            return self
+        narrowed = Moment(max(self.earliest, earliest), min(self.latest, latest))
+        return narrowed if narrowed.earliest <= narrowed.latest else self
+
+    def __str__(self) -> str:
+        if self.is_precise:
+            return f"at {self.latest / 1e9:.1f} s"
+        return f"sometime between {self.earliest / 1e9:.1f} s and {self.latest / 1e9:.1f} s"
+
+
 @dataclass
 class FaultInterval:
     """`begin` and `end` are the requests to inject and to heal a fault; `begun` and `ended` are their results."""
@@ -43,6 +77,8 @@ class FaultInterval:
     """The event that confirmed the healing: `ended`, or else the final heal."""
     recorded: list[Event] = field(default_factory=list)
     """All events of the fault, including those of earlier attempts to heal it."""
+    onsets: dict[str, Moment] = field(default_factory=dict)
+    """When it took effect on each target, or on "" if it has none. `locate` fills it in."""
 
     @property
     def events(self) -> list[Event]:
@@ -80,14 +116,38 @@ class FaultInterval:
     def in_force(self) -> bool:
         return self.effective or self.uncertain
 
+    def evidence_on(self, node: str) -> Mapping[str, Any]:
+        """Returns what the injection observed on a node."""
+        return _member(self.begun and self.begun.evidence, node)
+
+    @property
+    def requested_ns(self) -> int:
+        return self.events[0].time if self.events else 0
+
+    def onset(self, node: str | None = None) -> Moment:
+        """Returns when the fault took effect on a node, or else on all. For an unconfirmed one, that is its request."""
+        if node in self.onsets:
+            return self.onsets[node]
+        if not self.onsets:
+            return Moment(self.requested_ns, self.begun.time if self.begun and self.effective else self.requested_ns)
+        return Moment(min(self.onsets.values()).earliest, max(each.latest for each in self.onsets.values()))
+
+    def release(self, end_ns: int, node: str = "") -> Moment:
+        """Returns when the fault stopped acting on a node, or else on all. That is `end_ns` if it never did."""
+        healed_ns = self.to_ns(end_ns)
+        if self.end is None:
+            return Moment(healed_ns, healed_ns)
+        return _recorded(Moment(self.end.time, max(self.end.time, healed_ns)), self.ended, node)
+
     @property
     def from_ns(self) -> int:
-        return self.events[0].time if self.events else 0
+        """The earliest time at which the fault may have been active."""
+        return min(self.onsets.values()).earliest if self.onsets else self.requested_ns
 
     @property
     def confirmed_ns(self) -> int | None:
-        """When the fault was confirmed to be in effect, or None if that remained uncertain."""
-        return self.begun.time if self.begun is not None and self.effective else None
+        """When the fault was certainly in effect on all its targets, or None if that remained uncertain."""
+        return self.onset().latest if self.effective else None
 
     @property
     def until_ns(self) -> int:
@@ -95,32 +155,81 @@ class FaultInterval:
         return self.to_ns(NEVER_NS)
 
     @property
+    def noun(self) -> str:
+        declared = declared_effects(self.events[0]) or ()
+        return next((noun for effect, noun in _NOUNS.items() if effect in declared), f"{self.kind} fault")
+
+    @property
     def phrase(self) -> str:
         """Names the fault in a sentence, as in "the power failure at 18.1 s"."""
-        if not self.id:
-            return "the final restart"
-        declared = declared_effects(self.events[0]) or ()
-        noun = next((noun for effect, noun in _NOUNS.items() if effect in declared), f"{self.kind} fault")
-        return f"the {noun} at {self.from_ns / 1e9:.1f} s"
+        return f"the {self.noun} {self.onset()}" if self.id else "the final restart"
 
     def to_ns(self, end_ns: int) -> int:
         """Returns when healing was confirmed, or `end_ns` if it never was."""
         return max(end_ns, self.from_ns) if self.healed is None else self.healed.time
 
     def surely_ns(self, end_ns: int) -> tuple[int, int]:
-        """Returns when the fault was certainly active: from its confirmation to the request to heal it."""
-        begun = self.begun.time if self.begun is not None and self.effective else self.from_ns
-        return begun, self.to_ns(end_ns) if self.end is None else max(begun, self.end.time)
+        """Returns when the fault was certainly active on all its targets."""
+        begun = self.onset().latest
+        return begun, max(begun, self.release(end_ns).earliest)
 
     def overlaps(self, begin_ns: int, end_ns: int) -> bool:
         """Returns True if the fault may have been active at any time in a period."""
         return self.in_force and self.from_ns <= end_ns and self.to_ns(begin_ns) >= begin_ns
 
+    def locate(self, operations: Sequence[Operation] = (), exits: Sequence[Mapping[str, Any]] = ()) -> None:
+        """Works out `onsets`. `operations` are in the order of their invocations, and `exits` are those of run.json."""
+        if self.begun is None or not self.effective:
+            return
+        for node in self.names("targets") or [""]:
+            onset = _recorded(Moment(self.requested_ns, self.begun.time), self.begun, node)
+            seen = self.evidence_on(node)
+            if FORCED in seen:  # a server may go on serving while it shuts down
+                if isinstance(waited_s := seen.get("waited_s"), float):
+                    onset = onset.within(0, self.begun.time - round(waited_s * 1e9))
+            elif self.effects - {Effect.LOSES_UNSYNCED_DATA} <= _HALTING and self.effects & _HALTING:
+                onset = self._after_last_request(node, _at_exit(node, onset, exits), operations)
+            self.onsets[node] = onset
+
+    def _after_last_request(self, node: str, onset: Moment, operations: Sequence[Operation]) -> Moment:
+        """A node that served a request was running when that was sent, unless its client goes elsewhere unnoticed."""
+        if onset.earliest == onset.latest:
+            return onset
+        healing_ns = NEVER_NS if self.end is None else self.end.time
+        first, last = (
+            bisect_left(operations, time, key=lambda op: op.invoke.time) for time in (onset.earliest, healing_ns)
+        )
+        served = (op for op in operations[first:last] if op.outcome is EventType.OK and op.node == node)
+        return onset.within(max((op.invoke.time for op in served if op.done_ns < healing_ns), default=0), NEVER_NS)
+
+
+def _member(evidence: Any, name: str) -> Mapping[str, Any]:
+    found = evidence.get(name) if isinstance(evidence, dict) else None
+    return found if isinstance(found, dict) else {}
+
+
+def _recorded(moment: Moment, result: Event | None, node: str) -> Moment:
+    evidence = result.evidence if result is not None and isinstance(result.evidence, dict) else {}
+    times = _member(evidence, node).get(TOOK_EFFECT) or evidence.get(TOOK_EFFECT)
+    return moment.within(*times) if isinstance(times, list) and len(times) == 2 else moment
+
+
+def _at_exit(node: str, onset: Moment, exits: Sequence[Mapping[str, Any]]) -> Moment:
+    for exited in exits:
+        if (exited.get("node"), exited.get("code")) == (node, KILLED):
+            onset = onset.within(exited.get("earliest"), exited.get("time"))
+    return onset
+
 
 F = TypeVar("F", bound=FaultInterval)
 
 
-def fault_intervals(nemesis: Iterable[Event], interval: type[F]) -> list[F]:
+def fault_intervals(
+    nemesis: Iterable[Event],
+    interval: type[F],
+    operations: Sequence[Operation] = (),
+    exits: Sequence[Mapping[str, Any]] = (),
+) -> list[F]:
     """Returns the faults in the order of their requests, as instances of `interval`."""
     faults: dict[str, F] = {}
     for event in nemesis:
@@ -129,13 +238,18 @@ def fault_intervals(nemesis: Iterable[Event], interval: type[F]) -> list[F]:
         elif event.f == HEAL and event.type is EventType.OK:
             for fault in faults.values():
                 fault.healed = fault.healed or (event if fault.in_force else None)
+    for fault in faults.values():
+        fault.locate(operations, exits)
     return list(faults.values())
 
 
-def injected_faults(nemesis: Iterable[Event]) -> list[FaultInterval]:
+def injected_faults(
+    nemesis: Iterable[Event], operations: Sequence[Operation] = (), exits: Sequence[Mapping[str, Any]] = ()
+) -> list[FaultInterval]:
     """Returns the faults that took effect, or may have, in the order in which their injections completed."""
-    faults = [fault for fault in fault_intervals(nemesis, FaultInterval) if fault.begun and fault.in_force]
-    return sorted(faults, key=lambda fault: fault.begun.index if fault.begun else 0)
+    faults = fault_intervals(nemesis, FaultInterval, operations, exits)
+    injected = [fault for fault in faults if fault.begun and fault.in_force]
+    return sorted(injected, key=lambda fault: fault.begun.index if fault.begun else 0)
 
 
 def _attach(fault: FaultInterval, event: Event) -> None:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.cluster.fault_intervals import injected_faults
 from raftstorm.checkers.cluster.replication_groups import operations_by_group, was_in_demand
 from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.formatting.operation_text import fault_label
@@ -53,7 +54,8 @@ class Availability:
         end_ns = max((op.done_ns for op in operations), default=0)
         width = width_s(end_ns)
         groups = {name: list(filter(owns, operations)) for name, owns in self.workloads.items()}
-        recovery = Recovery(operations, recording.history.nemesis)
+        faults = injected_faults(recording.history.nemesis, operations, recording.exits)
+        recovery = Recovery(operations, recording.history.nemesis, faults)
         pauses = [Gap(*pause) for pause in recovery.pauses]
         rows = [
             served_row(name, own, width, end_ns, pauses) for name, own in (groups or {ALL: list(operations)}).items()
@@ -64,7 +66,7 @@ class Availability:
         group_rows = [served_row(name, own, width, end_ns, pauses) for name, own in by_group.items()]
         recovered = recovery.rows()
         for own in by_group.values():
-            _keep_slower(recovered, Recovery(own, recording.history.nemesis).rows(), own)
+            _keep_slower(recovered, Recovery(own, recording.history.nemesis, faults).rows(), own)
         failovers = measure_failovers(operations, recovery.faults, recording.statuses, recovery.pauses)
         findings = Findings()
         self._check_limits(findings, [*rows, *(row | {"name": f"group {row['name']}"} for row in group_rows)])

@@ -7,8 +7,8 @@ Nodes of a supporting tier, such as a lock service, never lead, and each such ti
 needs all of them. The replicas may need no majority of their own, which shows if a new leader appears during the fault.
 The same holds for a replication group, whose leader other groups may elect. Only writes to its own keys count for it.
 
-A real fault takes effect somewhere between its request and its confirmation. The time counts from the request, but only
-writes invoked after the confirmation end it. An isolated leader may acknowledge even those, so a write must also go
+The time at which a real fault took effect is known only as an interval. A failover counts from its start, but only
+writes that were invoked after its end count. An isolated leader may acknowledge even those, so a write must also go
 through another node, and complete after the new leader was last seen to follow the old one. The result is thus an upper
 bound, whose resolution depends on the write rate. A failover during which the user paused the load cannot be measured.
 """

@@ -47,8 +47,10 @@ def any_overlaps(periods: Sequence[Period], begin_ns: int, end_ns: float) -> boo
 class Recovery:
     """Computes recovery times from all operations of a run."""
 
-    def __init__(self, operations: Sequence[Operation], nemesis: Sequence[Event]) -> None:
-        self.faults = injected_faults(nemesis)
+    def __init__(
+        self, operations: Sequence[Operation], nemesis: Sequence[Event], faults: Sequence[FaultInterval] = ()
+    ) -> None:
+        self.faults = faults or injected_faults(nemesis)
         self.pauses = load_pauses(nemesis)
         self._unmeasured = [*self.pauses, *idle_periods(operations)]
         served = sorted(

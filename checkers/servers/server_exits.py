@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, fault_intervals
+from raftstorm.checkers.cluster.fault_intervals import FORCED, HEAL, KILLED, FaultInterval, fault_intervals
 from raftstorm.checkers.cluster.version_changes import version_changes
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects, declaration_advice, declared_effects, effects_of
@@ -23,8 +23,6 @@ from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 ORDERLY_CODES: Final = (None, 0, 137, 143)
 """A server that was killed or that shut down has not panicked."""
 NAME: Final = "server-exits"
-FORCED: Final = "forced"
-"""The evidence key that is true if a server outlasted the grace period of its stop signal, and was killed."""
 SILENT_FOR: Final = "silent_for_s"
 """The evidence key of a server that was killed, because it did not respond for this long after its disk's repair."""
 MAKES_SERVERS_QUIT: Final = frozenset({Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES, Effect.CHANGES_MEMBERSHIP})
@@ -39,7 +37,6 @@ RECENT_NS: Final = 10_000_000_000
 MAX_REPORTED: Final = 10
 _SIGNALLED: Final = 128
 """Shells and container engines add this to the number of the signal that ended a process."""
-_KILLED: Final = _SIGNALLED + 9
 _SIGNALS: Final = dict(enumerate(("HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL"), 1)) | {
     11: "SEGV", 13: "PIPE", 14: "ALRM", 15: "TERM", 24: "XCPU", 25: "XFSZ", 31: "SYS",
 }  # fmt: skip
@@ -122,7 +119,7 @@ class Downtime:
 
     def caused(self, exited: ServerExit) -> bool:
         """Returns whether this fault accounts for an exit that it covers."""
-        if exited.code in (None, _KILLED):
+        if exited.code in (None, KILLED):
             return True
         if self.effects & MAKES_SERVERS_QUIT:
             # A server may exit at a disk error, but must be able to start again if its files were not damaged.
@@ -239,7 +236,7 @@ def _circumstance(exited: ServerExit, nemesis: Sequence[Event]) -> str:
     if upgrade := _after_upgrade(exited, nemesis):
         return upgrade
     faults = (each for each in fault_intervals(nemesis, FaultInterval) if exited.node in each.names("targets"))
-    recent = [each for each in faults if each.overlaps(exited.time - RECENT_NS, exited.earliest)]
+    recent = [each for each in faults if each.effective and each.overlaps(exited.time - RECENT_NS, exited.earliest)]
     if not recent:
         return ""
     last = max(recent, key=lambda each: (min(each.to_ns(exited.time), exited.time), each.from_ns))

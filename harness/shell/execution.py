@@ -7,6 +7,7 @@ import shlex
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final
 
+from raftstorm.checkers.cluster.fault_intervals import TOOK_EFFECT
 from raftstorm.harness.on_nodes.archive import archive
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
@@ -49,6 +50,11 @@ def evidence(details: Mapping[str, Any], errors: Iterable[str]) -> Evidence:
     """Builds evidence that is effective only if there are no errors."""
     messages = list(errors)
     return Evidence(effective=not messages, details=dict(details), reason="; ".join(messages) or None)
+
+
+def took_effect(world: World, start_ns: int) -> Details:
+    """Returns the evidence that dates a step which began at `start_ns` and has just ended."""
+    return {TOOK_EFFECT: [start_ns, world.now()]}
 
 
 async def on_each(world: World, actions: Mapping[str, Awaitable[Details]], *, name: str) -> Evidence:

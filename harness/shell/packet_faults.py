@@ -18,7 +18,16 @@ from raftstorm.checkers.coverage.fault_coverage import AFFECTED
 from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT, Impairment, combine
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import IN_FORCE, Evidence, Link
-from raftstorm.harness.shell.execution import Details, FaultError, by_name, evidence, on_each, run, run_program
+from raftstorm.harness.shell.execution import (
+    Details,
+    FaultError,
+    by_name,
+    evidence,
+    on_each,
+    run,
+    run_program,
+    took_effect,
+)
 from raftstorm.harness.shell.nfqueue_rules import PROGRAM, Queueing, held_count
 from raftstorm.harness.shell.partitions import affected_evidence, by_link
 from raftstorm.harness.shell.reachability_probe import SILENT, peer_host_and_port, probe
@@ -127,7 +136,7 @@ class ShellPackets:
         applied = await self._on_targets(fault, lambda name: self._add(name, fault), "impair")
         if not applied.effective:
             return applied
-        after = {IN_FORCE: round((self._world.now() - start_ns) / 1e9, 3)}
+        after = {IN_FORCE: round((self._world.now() - start_ns) / 1e9, 3), **took_effect(self._world, start_ns)}
         if self._holds_connection(fault):
             return evidence(applied.details | after | {AFFECTED: by_link(dict.fromkeys(links, 0))}, [])
         deadline_ns = self._world.now() + int(VERIFY_TIMEOUT_S * 1e9)

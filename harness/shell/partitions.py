@@ -19,7 +19,7 @@ from raftstorm.checkers.coverage.fault_coverage import AFFECTED, BYPASS
 from raftstorm.harness.on_nodes.sockets import ESTABLISHED, LISTEN, Socket
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, Link
-from raftstorm.harness.shell.execution import Details, FaultError, by_name, evidence
+from raftstorm.harness.shell.execution import Details, FaultError, by_name, evidence, took_effect
 from raftstorm.harness.shell.firewall import Traffic
 from raftstorm.harness.shell.link_blocking import Barrier, PacketFilter
 from raftstorm.harness.shell.reachability_probe import REACHED, SILENT
@@ -61,7 +61,9 @@ class ShellNetwork:
     async def _cut(self, fault: str, links: frozenset[Link]) -> Evidence:
         sources = self._sources(links)
         blocks = {name: self._blocker.block(self._nodes[name], fault, sources[name]) for name in sources}
+        start_ns = self._world.now()
         await gather(self._world, blocks, name="cut")
+        blocked = took_effect(self._world, start_ns)
         result = await self._verify_cut(fault, links, sources)
         for _ in range(MAX_VERIFY_ATTEMPTS - 1):
             if result.effective:
@@ -69,7 +71,7 @@ class ShellNetwork:
             result = await self._verify_cut(fault, links, sources)
         if bypasses := await self._bypasses(fault, links):
             return evidence(result.details | {BYPASS: bypasses}, [f"traffic bypasses the partition: {bypasses[0]}"])
-        return result
+        return Evidence(effective=result.effective, details={**result.details, **blocked}, reason=result.reason)
 
     async def _bypasses(self, fault: str, links: frozenset[Link]) -> list[str]:
         return sorted(set(await self._detector.find(fault, links))) if self._detector and links else []
@@ -109,7 +111,10 @@ class ShellNetwork:
         with suppress(FaultError):  # the rules are gone if the cut failed, or if this is not the first attempt
             self._affected[fault] = affected_evidence(await self._count(fault, targets))
         unblocks = {name: self._blocker.unblock(self._nodes[name], fault) for name in targets}
+        start_ns = self._world.now()
         await gather(self._world, unblocks, name="heal")
+        # A repeated attempt finds the rules already gone.
+        self._affected[fault] = took_effect(self._world, start_ns) | self._affected.get(fault, {})
         leftovers = await self._leftovers(targets)
         outcomes = await self._probe(self._uncut(links, fault), HEALED_PROBE_S)
         kept = [

@@ -6,12 +6,12 @@ import shlex
 from collections.abc import Collection
 from typing import Final
 
-from raftstorm.checkers.servers.server_exits import FORCED
+from raftstorm.checkers.cluster.fault_intervals import FORCED
 from raftstorm.harness.errors import ServerEnded
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import System, traits
-from raftstorm.harness.shell.execution import Details, FaultError, NodeCapability, run
+from raftstorm.harness.shell.execution import Details, FaultError, NodeCapability, run, took_effect
 from raftstorm.harness.shell.node_status import node_status
 from raftstorm.harness.shell.process_state import GONE, STOPPED, cpu_wait_s, process_state, signal
 from raftstorm.harness.shell.server import node_pid, start_node
@@ -43,8 +43,9 @@ class ShellProcesses(NodeCapability):
 
     async def _kill(self, node: Node) -> Details:
         pid = await running_pid(self._system, node)
+        start_ns = self._world.now()
         await _kill_process(node, pid)
-        return {"pid": pid, "state": GONE}
+        return {"pid": pid, "state": GONE, **took_effect(self._world, start_ns)}
 
     async def _stop(self, node: Node) -> Details:
         """Like `docker stop`, signals only the main process, which is responsible for its children."""
@@ -52,14 +53,15 @@ class ShellProcesses(NodeCapability):
         name, grace_s = (None, None) if node.server is None else node.server.stop_settings
         name = name or declared.stop_signal
         grace_s = declared.stop_grace_period_s if grace_s is None else grace_s
+        start_ns = self._world.now()
         await run(node, f"kill -{shlex.quote(name.upper().removeprefix('SIG'))} {pid}")
-        sent_ns = self._world.now()
+        sent_ns, signalled = self._world.now(), took_effect(self._world, start_ns)
         while (alive := await process_state(node, pid) != GONE) and self._world.now() < sent_ns + grace_s * 1e9:
             await self._world.sleep(POLL_INTERVAL_S)
         waited_s = round((self._world.now() - sent_ns) / 1e9, 3)
         if alive:
             await _kill_process(node, pid)
-        return {"pid": pid, "signal": name, "waited_s": waited_s, FORCED: alive}
+        return {"pid": pid, "signal": name, "waited_s": waited_s, FORCED: alive, **signalled}
 
     async def _start(self, node: Node) -> Details:
         """Starts the server, unless an earlier attempt already did."""
@@ -87,17 +89,19 @@ class ShellProcesses(NodeCapability):
 
     async def _pause(self, node: Node) -> Details:
         pid = await running_pid(self._system, node)
+        start_ns = self._world.now()
         state = await signal(node, pid, "STOP", STOPPED)
         if state != STOPPED:
             raise FaultError(f"{node.name}: process {pid} is in state {state} after SIGSTOP")
-        return {"pid": pid, "state": state}
+        return {"pid": pid, "state": state, **took_effect(self._world, start_ns)}
 
     async def _resume(self, node: Node) -> Details:
         pid = await running_pid(self._system, node)
+        start_ns = self._world.now()
         state = await signal(node, pid, "CONT", "[!T]")
         if state in (STOPPED, GONE):
             raise FaultError(f"{node.name}: process {pid} is in state {state} after SIGCONT")
-        return {"pid": pid, "state": state}
+        return {"pid": pid, "state": state, **took_effect(self._world, start_ns)}
 
     async def _verify(self, node: Node) -> Details:
         pid = await running_pid(self._system, node)

@@ -56,6 +56,7 @@ class Fault(FaultInterval):
 
 
 def pair(nemesis: Iterable[Event]) -> list[Fault]:
+    """Returns the faults as the nemesis's events alone date them. `RunModel.faults` knows more."""
     return fault_intervals(nemesis, Fault)
 
 

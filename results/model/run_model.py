@@ -10,6 +10,7 @@ from typing import Any, Final, Self
 
 import msgspec
 
+from raftstorm.checkers.cluster.fault_intervals import fault_intervals
 from raftstorm.checkers.cluster.leadership import ReplicationGroup, polled_groups
 from raftstorm.checkers.cluster.node_timelines import (
     LEADER,
@@ -22,7 +23,7 @@ from raftstorm.checkers.cluster.node_timelines import (
 from raftstorm.checkers.cluster.replication_groups import groups_of_operation, key_groups
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.history import History, Operation
-from raftstorm.results.model.fault_intervals import Fault, pair
+from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.isolation import Isolation, find_isolation
 from raftstorm.results.model.logs.clocks import Clock, node_clock
 from raftstorm.results.model.logs.lines import Line, place
@@ -48,6 +49,8 @@ class RunModel:
     """The logs of nodes and supporting services, named as in logs/files.py."""
     group_name: str = ""
     """The replication group that `timelines` and `leaderships` describe. `about` selects it."""
+    whole: RunModel | None = None
+    """The model of all groups, whose operations date the faults."""
 
     @classmethod
     def of(
@@ -106,8 +109,12 @@ class RunModel:
         return {operation.key for operation in self.operations if operation.f == "add"}
 
     @cached_property
+    def exits(self) -> Sequence[Mapping[str, Any]]:
+        return mappings(self.run.get("exits"))
+
+    @cached_property
     def faults(self) -> Sequence[Fault]:
-        return pair(self.nemesis)
+        return self.whole.faults if self.whole else fault_intervals(self.nemesis, Fault, self.operations, self.exits)
 
     @cached_property
     def disruptions(self) -> Sequence[Fault]:
@@ -118,7 +125,9 @@ class RunModel:
         done = restart[-1]
         if done.type is EventType.FAIL:  # the nodes did crash, but one of them could not start again
             done = msgspec.structs.replace(done, type=EventType.OK)
-        return [*self.faults, Fault("", FINAL_RESTART, begin=restart[0], begun=done, end=done, ended=done, healed=done)]
+        final = Fault("", FINAL_RESTART, begin=restart[0], begun=done, end=done, ended=done, healed=done)
+        final.locate(exits=self.exits)
+        return [*self.faults, final]
 
     def during(self, begin: int, end: int, faults: Iterable[Fault] | None = None) -> list[Fault]:
         """Returns the disruptions, or those of `faults`, that may have been active at any time in a period."""
@@ -189,7 +198,7 @@ class RunModel:
             return self
         if name not in self._by_group:
             own = [operation for operation in self.operations if name in self.groups_of([operation])]
-            self._by_group[name] = replace(self, operations=own, group_name=name)
+            self._by_group[name] = replace(self, operations=own, group_name=name, whole=self)
         return self._by_group[name]
 
     def clock(self, node: str | None) -> Clock:

@@ -227,7 +227,7 @@ def _common(one: Gap, other: Gap) -> Gap:
 
 
 def _played(script: Script, planned: Sequence[Episode], faults: Sequence[Fault], main: Gap) -> Iterator[Played]:
-    requested_ns = {fault.id: fault.from_ns for fault in faults}
+    requested_ns = {fault.id: fault.requested_ns for fault in faults}
     effective = {fault.id.partition(".")[0] for fault in faults if fault.effective and not fault.is_idle}
     episodes: list[tuple[str, list[str]]] = []
     for number, scripted in enumerate(script.faults, start=1):

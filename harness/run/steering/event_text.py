@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
+from raftstorm.checkers.cluster.fault_intervals import FORCED
 from raftstorm.checkers.cluster.leadership import of_highest_term
 from raftstorm.checkers.cluster.version_changes import VERSIONS
 from raftstorm.checkers.events import FINAL_RESTART, LOAD, NOTE, Event, EventType
 from raftstorm.checkers.fault_effects import Effect, Effects, effects_of
-from raftstorm.checkers.servers.server_exits import FORCED
 from raftstorm.harness.plugins.system import READY
 from raftstorm.results.model.fault_intervals import load_text
 from raftstorm.results.storage.sanitize import printable

@@ -18,6 +18,9 @@ T = TypeVar("T")
 SPLIT = partition_shapes.components(["n1", "n2"], ["n3", "n4", "n5"])
 ISOLATED = partition_shapes.components(["n1"], ["n2", "n3", "n4", "n5"])
 
+AT_ONCE = {"took_effect_ns": [0, 2_000_000]}
+"""The first command of a test takes 2 ms."""
+
 
 def do(site: Site, work: Callable[[Capabilities], Coroutine[Any, Any, T]]) -> T:
     return site.world.run(work(capabilities(site.world, site.nodes, site)))
@@ -166,7 +169,7 @@ def test_kill_and_restart() -> None:
     async def work(capabilities: Capabilities) -> None:
         killed = await processes(capabilities).kill(["n1", "n4"])
         assert killed.effective
-        assert killed.details == {"n1": {"pid": 100, "state": "gone"}, "n4": {"pid": 100, "state": "gone"}}
+        assert killed.details == {key: {"pid": 100, "state": "gone", **AT_ONCE} for key in ["n1", "n4"]}
         assert failed_with(await processes(capabilities).verify_healed(), "n4: no server process is running")
         restarted = await processes(capabilities).restart(["n1", "n4"])
         assert restarted.effective
@@ -182,9 +185,10 @@ def test_pause_and_resume() -> None:
 
     async def work(capabilities: Capabilities) -> None:
         paused = await processes(capabilities).pause(["n2"])
-        assert paused.details == {"n2": {"pid": 100, "state": "T"}}
+        assert paused.details == {"n2": {"pid": 100, "state": "T", **AT_ONCE}}
         assert failed_with(await processes(capabilities).verify_healed(), "n2: process 100 is in state T")
-        assert (await processes(capabilities).resume(["n2"])).details == {"n2": {"pid": 100, "state": "S"}}
+        resumed = await processes(capabilities).resume(["n2"])
+        assert resumed.details == {"n2": {"pid": 100, "state": "S", "took_effect_ns": [4_000_000, 6_000_000]}}
         assert (await processes(capabilities).verify_healed()).effective
 
     do(site, work)
@@ -195,7 +199,7 @@ def test_surviving_process_makes_the_kill_ineffective() -> None:
     site["n2"].unkillable = True
     killed = do(site, lambda capabilities: processes(capabilities).kill(["n1", "n2"]))
     assert failed_with(killed, "n2: process 100 survived SIGKILL in state S")
-    assert killed.details["n1"] == {"pid": 100, "state": "gone"}
+    assert killed.details["n1"] == {"pid": 100, "state": "gone", **AT_ONCE}
 
 
 def test_a_server_that_ends_at_once_is_not_restarted() -> None:

@@ -292,7 +292,7 @@ def power(at, *paths, names=(), number=1):
         ([power(300, "d/snapshots/b", "d/7-1/a")], [(8500, "WARN bad id=7-1")], "n1 last responded", ""),
         ([power(3000), fault("pause", 8500, 8600, "f2", targets=["n1"])], [], "At 3.0 s, n1 lost power", ""),
         ([fault("pause", 8500, 8600, targets=["n1"])], [], "At 8.5 s, n1 was paused", ""),
-        ([power(2990)], [], "n1 lost power. n1 responded until then, and failed at 9.0 s", ""),
+        ([power(2990)], [], "n1 lost power. n1 last responded at 3.0 s, and failed at 9.0 s", ""),
     ],
 )
 def test_what_a_crash_is_traced_to(events, lines, words, caveat):
