@@ -8,6 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from raftstorm.harness.exploring.search_page import render_search_page
+from raftstorm.harness.exploring.search_store import open_search
+from raftstorm.results.nightly.comparison import compare_results
 from raftstorm.results.nightly.reader import read_result
 from tests.command import command
 from tests.released.conftest import releases_with
@@ -78,3 +81,20 @@ def test_a_night_still_shows_its_bisection(stored: Path) -> None:
     night = max((stored / "bisected").glob("2*/night.json"))
     [failure] = json.loads(night.read_text())["found"]
     assert read_result(night.parent).bisections[-1].bad == failure["bisection"]["bad"]
+
+
+@releases_with("reduced-search")
+def test_a_search_still_lists_its_reduced_bugs(stored: Path) -> None:
+    page = render_search_page(open_search(Path("reduced-search")))
+    for text in ("inject reload, 18 times", "inject compact, 18 times", "the configuration is nil", "raftstorm run "):
+        assert text in page
+
+
+@releases_with("search-nights")
+def test_a_night_still_lists_the_bugs_of_its_search(stored: Path) -> None:
+    [night] = Path("search-nights").glob("2*/night.json")
+    released = [
+        (each["failure"]["id"], each["trigger"], each["patterns"]) for each in json.loads(night.read_text())["found"]
+    ]
+    failures = compare_results(read_result(night.parent), [], ()).failures
+    assert [(each.failure.id, each.trigger, [*each.patterns]) for each in failures] == released

@@ -1,0 +1,37 @@
+<?xml version='1.0' encoding='utf-8'?>
+<testsuites>
+  <testsuite name="raftstorm dictionary" tests="8" failures="4" errors="1" skipped="0" time="2.672">
+    <properties>
+      <property name="verdict" value="invalid" />
+      <property name="seed" value="2" />
+      <property name="run" value="results/explore/reduced-search/reduced/1/run-1-trial-4" />
+      <property name="replay" value="raftstorm replay results/explore/reduced-search/reduced/1/run-1-trial-4 --system two_bugs.py" />
+      <property name="cause" value="At 1.2 s, n1 was under the fault reload until 1.7 s. n1 last responded at 1.2 s, and failed at 1.3 s" />
+      <property name="tested" value="Every written key was read at the end. Clients reached every node." />
+      <property name="gap.undisturbed-leader" value="n1 stayed leader throughout, so no failover was tested. Faults must hit the leader for longer than its election timeout: lengthen your faults." />
+    </properties>
+    <testcase classname="raftstorm.dictionary" name="server-exits" time="0">
+      <failure type="node-failed" message="at 1.250 s: n1 exited with code 2 during the reload fault at 1.2 s. It logged: panic: the configuration is nil">Cause: At 1.2 s, n1 was under the fault reload until 1.7 s. n1 last responded at 1.2 s, and failed at 1.3 s
+node-failed: at 1.250 s: n1 exited with code 2 during the reload fault at 1.2 s. It logged: panic: the configuration is nil</failure>
+    </testcase>
+    <testcase classname="raftstorm.dictionary" name="set: linearizable" time="0.0005">
+      <failure type="lost-element" message="process 4 read [] at 2.601 s without 0, after process 0's add of 0 had been acknowledged at 0.595 s">lost-element: process 4 read [] at 2.601 s without 0, after process 0's add of 0 had been acknowledged at 0.595 s (events 0, 23)</failure>
+    </testcase>
+    <testcase classname="raftstorm.dictionary" name="set: set-full" time="0.0011">
+      <failure type="lost" message="process 0's add of 0 was acknowledged at 0.595 s, and process 4's read, which began at 2.593 s, did not see it, nor did any later read">lost: process 0's add of 0 was acknowledged at 0.595 s, and process 4's read, which began at 2.593 s, did not see it, nor did any later read (events 0, 23)
+lost: process 0's add of 1 was acknowledged at 1.186 s, and process 4's read, which began at 2.593 s, did not see it, nor did any later read (events 4, 23)</failure>
+    </testcase>
+    <testcase classname="raftstorm.dictionary" name="set: statistics" time="0.0001">
+      <error type="unknown" message="too few successful add operations (2 of the 10 needed); too few successful read operations (3 of the 10 needed)">too few successful add operations (2 of the 10 needed); too few successful read operations (3 of the 10 needed)</error>
+    </testcase>
+    <testcase classname="raftstorm.dictionary" name="faults" time="0.0001" />
+    <testcase classname="raftstorm.dictionary" name="node-logs" time="0.0002">
+      <failure type="node-failed" message="n1, line 1 of its log: panic: the configuration is nil">Cause: At 1.2 s, n1 was under the fault reload until 1.7 s. n1 last responded at 1.2 s, and failed at 1.3 s
+node-failed: n1, line 1 of its log: panic: the configuration is nil</failure>
+    </testcase>
+    <testcase classname="raftstorm.dictionary" name="unhandled-exceptions" time="0" />
+    <testcase classname="raftstorm.dictionary" name="availability" time="0.0015" />
+    <system-out>Every written key was read at the end.
+Clients reached every node.</system-out>
+  </testsuite>
+</testsuites>
