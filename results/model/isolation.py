@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from raftstorm.checkers.cluster.fault_intervals import Moment
 from raftstorm.checkers.cluster.quorum import reaches_majority
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.results.model.fault_intervals import Fault
@@ -13,9 +14,13 @@ from raftstorm.results.model.fault_intervals import Fault
 class Isolation(NamedTuple):
     fault: str
     """The id of the partition that completed the isolation."""
-    since: int
+    onset: Moment
     majority: str = "the majority"
     """Names the nodes that it could not reach."""
+
+    @property
+    def since(self) -> int:
+        return self.onset.earliest
 
 
 def find_isolation(
@@ -40,18 +45,19 @@ def _isolation_from(nodes: Sequence[str], node: str, time: int, faults: Sequence
     partitions = [fault for fault in faults if Effect.CUTS_LINKS in fault.effects and fault.effective]
     if not _is_isolated(node, time, partitions, nodes):
         return None
-    begins = {fault.from_ns: fault.id for fault in partitions}
+    begins = {fault.from_ns: fault for fault in partitions}
     ends = {fault.end.time for fault in partitions if fault.end is not None}
     since = time
     for change in sorted((moment for moment in {*begins, *ends} if moment <= time), reverse=True):
         if not _is_isolated(node, change, partitions, nodes):
             break
         since = change
-    return Isolation(begins.get(since, ""), since)
+    last = begins.get(since)
+    return Isolation(last.id, last.onset()) if last else Isolation("", Moment(since, since))
 
 
 def in_force(fault: Fault, time: int) -> bool:
-    """Returns True if the time lies between a fault's injection request and the start of its removal."""
+    """Returns True if the time lies between a fault's earliest effect and the start of its removal."""
     return fault.effective and fault.from_ns <= time and (fault.end is None or time < fault.end.time)
 
 

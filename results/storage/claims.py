@@ -7,8 +7,14 @@ from itertools import pairwise
 
 import msgspec
 
+from raftstorm.checkers.cluster.fault_intervals import Moment
+
 UNKNOWN = ""
 """The rule id of an unexplained anomaly."""
+NOT_KNOWN = "not-known"
+"""The fact of a cause which says that nothing explains its anomaly."""
+REDUCED = "reduced"
+"""The fact of a cause that gives the schedule to which its run was reduced."""
 FAILURE = "failure"
 CAVEAT = "caveat"
 LIMITATION = "limitation"
@@ -28,6 +34,8 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     time: int | None = None
     """Nanoseconds since the run began."""
     until: int | None = None
+    by: int | None = None
+    """A fault took effect at some time from `time` to this."""
     operation: int | None = None
     """The event index of its invocation."""
     key: str | None = None
@@ -47,8 +55,18 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def moment_ns(self) -> int:
-        """When the event happened. For an operation, that is its response."""
-        return self.span_ns[0 if self.operation is None else 1]
+        """By when the event had happened. For an operation, that is its response."""
+        return self.by or self.span_ns[0 if self.operation is None else 1]
+
+    @property
+    def moment(self) -> Moment:
+        return Moment(self.span_ns[0] if self.by else self.moment_ns, self.moment_ns)
+
+    @property
+    def when(self) -> str:
+        """The time of an event, such as "4.20 s" or "4.20-5.13 s"."""
+        earliest = "" if self.moment.is_precise else f"{self.moment.earliest / 1e9:.2f}-"
+        return f"{earliest}{self.moment_ns / 1e9:.2f} s"
 
     @property
     def predicate(self) -> str:
@@ -57,10 +75,10 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def as_event(self) -> str:
         """Formats a claim of an account, such as "4.20 s n1 was paused until 6.0 s"."""
-        return f"{self.moment_ns / 1e9:.2f} s {self.node} {self.predicate}"
+        return f"{self.when} {self.node} {self.predicate}"
 
     def as_sentence(self) -> str:
-        return f"At {self.moment_ns / 1e9:.1f} s, {self.node} {self.predicate}"
+        return f"{str(self.moment).capitalize()}, {self.node} {self.predicate}"
 
 
 class Cause(msgspec.Struct, frozen=True, kw_only=True):
@@ -85,6 +103,11 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
         return bool(self.rule or self.circumstance)
 
     @property
+    def is_missing(self) -> bool:
+        """True if not even an event is tied to the anomaly."""
+        return any(claim.fact == NOT_KNOWN for claim in self.claims)
+
+    @property
     def sentences(self) -> list[tuple[Claim, ...]]:
         """In the stored format, a claim that begins a further sentence also holds the full stop of the last."""
         begins = [position for position, claim in enumerate(self.claims) if claim.text.startswith(". ")]
@@ -101,7 +124,7 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
         return tuple(
             sorted(
                 (self.account or self.log_lines)[:MAX_EVENTS],
-                key=lambda event: (event.moment_ns, event.fact == FAILURE),
+                key=lambda event: (event.fact == FAILURE, event.moment_ns),
             )
         )
 

@@ -42,8 +42,8 @@ def documented_options(options: Mapping[str, Any]) -> dict[str, Any]:
     return {_DOCUMENTED_NAMES.get(key, key): value for key, value in options.items()}
 
 
-def replay_command(directory: Path, run: Mapping[str, Any] | None = None) -> str:
-    """Returns the shell command that replays a run. `run` is its run.json, read from `directory` by default.
+def replay_command(directory: Path, run: Mapping[str, Any] | None = None, *, command: str = "replay") -> str:
+    """Returns the command that replays or shrinks a run. `run` is its run.json, read from `directory` by default.
 
     Paths are relative to the working directory if possible, so that they also fit another checkout.
     """
@@ -56,7 +56,7 @@ def replay_command(directory: Path, run: Mapping[str, Any] | None = None) -> str
         if Path(explicit[name]).is_absolute():
             explicit[name] = _portable(Path(explicit[name]))
     flags = [word for name, value in explicit.items() for word in (f"--{name}", value)]
-    return shlex.join(["raftstorm", "replay", _portable(directory), *flags])
+    return shlex.join(["raftstorm", command, _portable(directory), *flags])
 
 
 def command_for(verb: str, directory: Path) -> str:

@@ -15,7 +15,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
 )
 from raftstorm.results.analysis.cause.log_messages import log_message
 from raftstorm.results.analysis.failure_signature import amount_of, brief_text, failure, failure_groups, failure_title
-from raftstorm.results.storage.claims import CAVEAT, FRAME, LIMITATION, Cause, Claim
+from raftstorm.results.storage.claims import CAVEAT, FRAME, LIMITATION, REDUCED, Cause, Claim
 from raftstorm.results.storage.stored_verdict import (
     AnyVerdict,
     StoredAnomaly,
@@ -85,10 +85,10 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
     bare = Headline(title + key + expected, text, amount=amount_of(anomaly, verdict, cause))
     if cause is None or cause.text == anomaly.text:
         return replace(bare, events=cause.events if cause else ())
-    # An unknown cause gives its reason first, and then the circumstances of its clearest anomaly.
+    # The events of an unknown cause concern only its clearest anomaly.
     if not cause.is_known and position != cause.anomalies[0]:
-        has_reason = not cause.account and not is_declared_failure(anomaly)
-        return replace(bare, cause=cause.claims[:1] if has_reason else ())
+        is_shared = cause.is_missing or cause.claims[0].fact == REDUCED or not cause.account
+        return replace(bare, cause=cause.claims[:1] if is_shared and not is_declared_failure(anomaly) else ())
     return replace(
         bare,
         cause=cause.brief,

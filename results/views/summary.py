@@ -215,8 +215,12 @@ def _served(workloads: Sequence[Served], groups: Sequence[Served], phases: Seque
 def _footer(verdict: StoredVerdict, report: Path | None) -> list[str]:
     if report is None or verdict.not_kept:
         return []
-    replay = [f"Replay: {plain(replay_command(Path(verdict.run)), 4000)}"] if verdict.run else []
-    return [f"Report: {report}", *replay]
+    lines = [f"Report: {report}"]
+    if verdict.run:
+        lines.append(f"Replay: {plain(replay_command(Path(verdict.run)), 4000)}")
+        if any(cause.is_missing for cause in verdict.causes[:1]):
+            lines.append(f"Shrink: {plain(replay_command(Path(verdict.run), command='shrink'), 4000)}")
+    return lines
 
 
 def _wrap(fields: Sequence[Field], columns: int) -> list[list[str]]:

@@ -231,7 +231,7 @@ def checked_facts(scenario, seed, *, indexes):
     for cause in run.verdict.causes:
         assert "the analysis failed" not in cause.text
         for claim in cause.claims:
-            assert claim.fact in ("", *HYPOTHESES) or is_true(claim, run), (scenario, seed, indexes, claim, cause.text)
+            assert claim.fact in ("", "not-known", *HYPOTHESES) or is_true(claim, run), (scenario, seed, indexes, claim, cause.text)
             facts[claim.fact] += 1
         if alternatives := [claim for claim in cause.claims if claim.fact in HYPOTHESES]:
             assert any(is_hypothesis_true(each.fact, run.operations[each.operation], run) for each in alternatives)
@@ -251,12 +251,12 @@ def test_claims_agree_with_the_simulator():
 
 @pytest.mark.parametrize(
     ("scenario", "seed", "hypothesis"),
-    [("refused write", 2, "refused-but-applied"), ("retries", 8, "applied-twice"), ("no sync", 2, "never-applied")],
+    [("refused write", 2, "refused-but-applied"), ("retries", 8, "applied-twice"), ("no sync", 2, None)],
 )
 def test_a_hypothesis_names_what_the_deliberate_bug_did(scenario, seed, hypothesis):
     facts = checked_facts(scenario, seed, indexes=False)
-    assert {*facts} & {*HYPOTHESES} == {hypothesis}
-    assert bool(facts["lost element"]) == (hypothesis == "never-applied")
+    assert {*facts} & {*HYPOTHESES} == {hypothesis} - {None}, "that a lost write was never applied says nothing"
+    assert bool(facts["lost element"]) == (hypothesis is None)
 
 
 def test_an_element_that_a_stale_read_misses_is_not_called_lost():

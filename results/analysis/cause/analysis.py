@@ -2,29 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from enum import IntEnum
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
 from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
-from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import OBSERVING
-from raftstorm.results.analysis.cause.account import relevant_events, with_account
 from raftstorm.results.analysis.cause.circumstances import (
     DEPOSED_LEADER,
     DUPLICATES,
     LAGGING_NODE,
+    LOST_IN_POWER_LOSS,
     TWO_LEADERS,
     Circumstance,
     disagreement,
     find_circumstance,
-    last_seen,
-    repeated_requests,
 )
+from raftstorm.results.analysis.cause.damaged_files import caveats_of, damage_of
 from raftstorm.results.analysis.cause.direct_violations import (
     CRASH,
     PROPERTIES,
@@ -33,11 +31,12 @@ from raftstorm.results.analysis.cause.direct_violations import (
     is_about_indexes,
     is_final_check,
 )
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS, cited_faults, fault_claim, servers_of, victims
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, cited_faults, servers_of
 from raftstorm.results.analysis.cause.elections import Elections
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.formatting import format_duration, format_time
+from raftstorm.results.analysis.cause.formatting import format_time, is_delete, operation_claim
 from raftstorm.results.analysis.cause.hypotheses import (
+    NEVER_APPLIED,
     REFUSED_BUT_APPLIED,
     VERBS,
     Explanation,
@@ -61,14 +60,13 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
     executed_twice,
     response_of_another_command,
 )
-from raftstorm.results.analysis.cause.missed_writes import disappearance, find_miss, lost_additions
+from raftstorm.results.analysis.cause.missed_writes import find_miss, lost_additions
 from raftstorm.results.analysis.cause.node_failures import crash_cause, crash_time, outage_cause
 from raftstorm.results.analysis.cause.stale_reads import HOLDS_ALL, deposed_leader, new_leader
-from raftstorm.results.analysis.cause.suspects import wrong_result
-from raftstorm.results.analysis.cause.ties import Suspects, Tie
+from raftstorm.results.analysis.cause.suspects import Suspects, find_suspects
+from raftstorm.results.analysis.cause.ties import explanation, with_account
 from raftstorm.results.analysis.failure_signature import crash_sites
-from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
+from raftstorm.results.storage.claims import CAVEAT, MAX_SENTENCES, NOT_KNOWN, REDUCED, UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import (
     StoredAnomaly,
 )
@@ -92,8 +90,6 @@ RULES: Final[Sequence[Rule]] = (
 
 SPREADING: Final = frozenset({ANSWERED, APPLIED, HOLDS_ALL, *PROPERTIES.values()}) - {CRASH}
 """Violations that corrupt state, and can therefore explain any other anomaly. A correct cluster survives a crash."""
-_ASIDES: Final = ("last-seen", "returned", "missed")
-"""These facts come from reads that no counterexample needs."""
 Found = dict[str, list[tuple[int, Cause]]]
 """Maps each invariant id to the positions and causes of the anomalies that it explains."""
 
@@ -163,47 +159,53 @@ def _by_circumstance(
         if circumstance is None or (kind not in DUPLICATES and find_miss(kind, operations, own) is None):
             doubtful.append(position)
     hypotheses = explain_keys((records[position] for position in doubtful), evidence)
-    explained, unexplained = [], []
-    for position, operations in involved.items():
-        own, circumstance = evidence.about(operations), found[position]
-        hypothesis = hypotheses.get(operations[-1].key) if operations and position in doubtful else None
-        if hypothesis is not None and _may_be_chance(hypothesis, records[position].kind, operations, own):
-            hypothesis = None
-        if hypothesis is not None and hypothesis.is_preferred:
-            circumstance = _from_hypothesis(hypothesis, own)
-        if circumstance is not None:
-            explained.append((position, circumstance))
-        else:
-            unexplained.append((position, unknown(operations, own, records[position].kind, hypothesis)))
+    for position in doubtful:
+        kind, operations = records[position].kind, involved[position]
+        hypothesis, own = hypotheses.get(operations[-1].key) if operations else None, evidence.about(operations)
+        if hypothesis is not None and _is_telling(hypothesis, kind, operations, own):
+            write, claims = hypothesis.best.write, [*hypothesis_claims(hypothesis)]
+            found[position] = Circumstance(hypothesis.best.kind, write, claims, servers_of(write, own))
+    explained = [(position, each) for position, each in found.items() if each is not None]
+    unexplained = [(position, _by_events(records[position], evidence)) for position in found if not found[position]]
     rest = [_with_suspects(_merge(unexplained, records), records, evidence)] if unexplained else []
     return [*summarize(explained, records, evidence, stale), *rest]
 
 
-def _may_be_chance(explanation: Explanation, kind: str, operations: Sequence[Operation], evidence: Evidence) -> bool:
-    """Returns True if the server may have been wrong before the suspected write, because it had replaced its data."""
-    if explanation.best.kind == REFUSED_BUT_APPLIED:
+def _is_telling(hypothesis: Explanation, kind: str, operations: Sequence[Operation], evidence: Evidence) -> bool:
+    """A hypothesis may only restate a loss, or fit by chance because the server had replaced its data earlier."""
+    best = hypothesis.best
+    if best.kind == REFUSED_BUT_APPLIED:
+        return True
+    if best.kind == NEVER_APPLIED and find_miss(kind, operations, evidence):
         return False
-    periods, written_ns = wrong_result(kind, operations, evidence)[1].periods, explanation.best.write.invoke.time
-    return any(last_line([node], REPLACED_DATA, since, written_ns, evidence) for node, (since, _) in periods.items())
+    periods, sent_ns = find_suspects(kind, operations, evidence).periods, best.write.invoke.time
+    return not any(last_line([node], REPLACED_DATA, since, sent_ns, evidence) for node, (since, _) in periods.items())
 
 
-def _from_hypothesis(explanation: Explanation, evidence: Evidence) -> Circumstance:
-    kind, write = explanation.best.kind, explanation.best.write
-    return Circumstance(kind, write, [*hypothesis_claims(explanation)], servers_of(write, evidence))
+def _suspects_of(anomaly: StoredAnomaly, evidence: Evidence) -> tuple[Suspects, Evidence]:
+    """Returns the nodes that served an anomaly or that it names, and the model of their replication group."""
+    if operations := evidence.operations_at(anomaly.operations):
+        own = evidence.about(operations)
+        return find_suspects(anomaly.kind, operations, own), own
+    named = anomaly.details.get("node") or _odd_member(mapping(anomaly.details.get("held")))
+    if named not in evidence.nodes or anomaly.kind == "assertion-failed":  # it has no time, so any fault may be later
+        return Suspects({}), evidence
+    return Suspects({str(named): (0, crash_time(anomaly, evidence) or evidence.end_ns)}), evidence
 
 
 def _with_suspects(found: Cause, records: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
-    """Adds the account of the nodes that served the clearest anomaly, or of the node that it names."""
-    anomaly = records[found.anomalies[0]]
-    if operations := evidence.operations_at(anomaly.operations):
-        own = evidence.about(operations)
-        assumed = own.operations_at(claim.operation or 0 for claim in found.claims if claim.fact in VERBS)
-        return with_account(found, wrong_result(anomaly.kind, operations, own, *assumed[:1])[1], own)
-    named = anomaly.details.get("node") or _odd_member(mapping(anomaly.details.get("held")))
-    if named not in evidence.nodes or anomaly.kind == "assertion-failed":  # it has no time, so any fault may be later
-        return found
-    end_ns = crash_time(anomaly, evidence) or evidence.end_ns
-    return with_account(found, Suspects({str(named): (0, end_ns)}), evidence)
+    return _with_context(found, *_suspects_of(records[found.anomalies[0]], evidence))
+
+
+def _with_context(found: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
+    """Adds the account of the suspects, and the caveats on which the cause depends."""
+    cited = cited_faults(found.claims, evidence) if found.circumstance == LOST_IN_POWER_LOSS else []
+    caveats = caveats_of([each for fault in cited for node in suspects.periods for each in damage_of(fault, node)])
+    key = suspects.events[-1].key if suspects.events else None
+    if key is not None and "" not in evidence.groups and not evidence.timelines:
+        text = f"The replication group of {plain(key, 200)} is unknown, and so is its leader"
+        caveats.append(Claim(text=text, fact=CAVEAT))
+    return with_account(msgspec.structs.replace(found, notes=(*found.notes, *caveats)), suspects, evidence)
 
 
 def _odd_member(held: Mapping[str, object]) -> str | None:
@@ -263,75 +265,50 @@ class _Search:
         return next(filter(None, candidates), None) or aborted_but_applied(anomaly.kind, involved)
 
 
+class _Obscurity(NamedTuple):
+    """Orders the anomalies of one cause, the clearest first."""
+
+    is_unexplained: bool
+    uncited: int
+    """The number of operations that the cause mentions, and the anomaly lacks."""
+    lacks_values: bool
+    size: int
+
+
+def _obscurity(claims: Sequence[Claim], anomaly: StoredAnomaly) -> _Obscurity:
+    cited = {claim.operation for claim in claims if claim.fact not in ("returned", "missed")} - {None}
+    return _Obscurity(
+        is_unexplained=any(claim.fact == NOT_KNOWN for claim in claims),
+        uncited=len(cited - {*anomaly.operations}) if cited else 1,
+        lacks_values=is_about_indexes(anomaly) or not anomaly.operations,
+        size=len(anomaly.operations),
+    )
+
+
 def _merge(found: Sequence[tuple[int, Cause]], anomalies: Sequence[StoredAnomaly]) -> Cause:
     """Merges the causes of several anomalies, keeping the clearest sentence."""
-    ordered = sorted(found, key=lambda each: _clearness(each[0], each[1], anomalies[each[0]]))
+    ordered = sorted(found, key=lambda each: (_obscurity(each[1].claims, anomalies[each[0]]), each[0]))
     return msgspec.structs.replace(ordered[0][1], anomalies=tuple(position for position, _ in ordered))
 
 
-def _clearness(position: int, cause: Cause, anomaly: StoredAnomaly) -> tuple[int, bool, int, int]:
-    """Returns a sort key that ranks anomalies by clarity: those with all cited operations first, then those about
-    values rather than log indexes, then smaller ones.
-    """
-    operations = anomaly.operations
-    cited = {claim.operation for claim in cause.claims if claim.fact not in _ASIDES} - {None}
-    missing = len(cited - {*operations}) if cited else 1
-    return missing, is_about_indexes(anomaly) or not operations, len(operations), position
-
-
-def unknown(
-    operations: Sequence[Operation], evidence: Evidence, kind: str = "", hypothesis: Explanation | None = None
-) -> Cause:
-    """Describes an anomaly that no rule explains: who served it, and the faults during its operations."""
+def _by_events(anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
+    """Explains an anomaly by a reduced schedule or by the events that are tied to it, or says that nothing does."""
+    if isinstance(schedule := evidence.run.get("shrunk"), str) and schedule:
+        return cause(UNKNOWN, [Claim(text=f"This run is reduced to: {plain(schedule, 2000)}", fact=REDUCED)])
     if not evidence.nodes:
-        return cause(UNKNOWN, [Claim(text="not known: the history alone does not show what the nodes did")])
-    claims, suspects = wrong_result(kind, operations, evidence) if operations else ([], Suspects({}))
+        return cause(UNKNOWN, [Claim(text="not known: the history does not show what the nodes did", fact=NOT_KNOWN)])
+    suspects, own = _suspects_of(anomaly, evidence)
+    miss, deleted = find_miss(anomaly.kind, own.operations_at(anomaly.operations), own), []
+    if miss and is_delete(miss.write) and miss.write.outcome is EventType.OK:
+        deleted = [operation_claim(f". The key had been deleted at {format_time(miss.written)}", miss.write)]
+    claims = explanation(suspects, own, MAX_SENTENCES - len(deleted))
     if not claims:
-        sources = "the nodes' traces" if evidence.traces else "the history, faults and leader changes"
-        claims = [Claim(text=f"not known: {sources} do not explain it")]
-    if hypothesis is not None:
-        return cause(UNKNOWN, [*claims, Claim(text=". The "), *hypothesis_claims(hypothesis)])
-    if not operations:
-        return cause(UNKNOWN, claims)
-    strongest = next(
-        (event for tie, event in relevant_events(suspects, evidence) if tie <= Tie.DATA and tie is not Tie.CLOCK), None
-    )
-    if strongest and strongest.log_line and not evidence.traces:
-        claims.append(msgspec.structs.replace(strongest, text=f". {strongest.as_sentence()}"))
-    # An anomaly may consist of reads alone, though what went wrong is the write that they disagree about.
-    miss = find_miss(kind, operations, evidence)
-    if miss is None:
-        claims += _fault_claims([*operations, *repeated_requests(operations, evidence)], suspects, evidence)
-    else:  # the write survived the faults before its last sighting
-        period = disappearance(miss, evidence)
-        claims += _fault_claims(period, suspects, evidence)
-        claims += [] if period[0] is miss.write else [last_seen(period[0])]
-        claims += disagreement(miss, evidence)
-    return cause(UNKNOWN, claims)
-
-
-def _fault_claims(operations: Sequence[Operation], suspects: Suspects, evidence: Evidence) -> Iterator[Claim]:
-    """Names the most relevant fault from the first of the operations to the last, or says that there was none."""
-    begin, end = min(each.invoke.time for each in operations), max(each.done_ns for each in operations)
-    if not (active := [*filter(victims, evidence.during(begin, end))]):
-        if not evidence.during(begin, end):
-            yield Claim(text=". No fault was active", fact="no-fault", time=begin, until=end)
-            yield _last_fault(evidence.during(0, begin), begin, evidence)
-        return
-    for tie, event in relevant_events(suspects, evidence):
-        if event.fact == "fault" and event.span_ns[1] >= begin and (not tie.is_weak or len(active) == 1):
-            among = f", one of {len(active)} faults meanwhile" if len(active) > 1 else ""
-            yield msgspec.structs.replace(event, text=f". {event.as_sentence()}{among}")
-            return
-
-
-def _last_fault(earlier: Sequence[Fault], time: int, evidence: Evidence) -> Claim:
-    if not earlier:
-        return Claim(text=", and none had been injected")
-    last = max(earlier, key=lambda fault: fault.to_ns(time))
-    where = f" on {plain(join_and(victims(last)), 200)}" if victims(last) else ""
-    text = f"; the last, {last.phrase}{where}, ended {format_duration(time - last.to_ns(time))} earlier"
-    return fault_claim(text, last, evidence)
+        end_ns = suspects.end_ns or evidence.end_ns
+        is_calm = all(fault.requested_ns > end_ns for fault in evidence.disruptions)
+        reason = "no fault had been injected" if is_calm else "shrink the run to see which faults it needs"
+        claims = [Claim(text=f"not known: {reason}", fact=NOT_KNOWN, until=end_ns if is_calm else None)]
+    claims[0] = msgspec.structs.replace(claims[0], text=claims[0].text.removeprefix(". "))
+    return cause(UNKNOWN, [*claims, *deleted, *(disagreement(miss, own) if miss else [])])
 
 
 def summarize(
@@ -359,7 +336,7 @@ def _describe(
     name: str, group: Explained, records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
 ) -> Cause:
     """Describes the clearest of the anomalies at the given positions, followed by what the others share with it."""
-    ordered = sorted(group, key=lambda each: _group_clearness(each[1], records[each[0]]))
+    ordered = sorted(group, key=lambda each: (each[1].doubt, _obscurity(each[1].claims[:1], records[each[0]])))
     clearest = ordered[0][1]
     example = clearest.subject
     # Checkers report only a few counterexamples, so the counts come from the whole history.
@@ -368,53 +345,18 @@ def _describe(
     else:
         own = [read for read in evidence.operations_at(stale) if read.node == example.node]
         shared = _shared(example, own, "stale-reads", f"stale reads on {example.node}", "completed")
-        shared += _outlasted(clearest, own, evidence) if example in own else []
     found = cause(UNKNOWN, [*clearest.claims, *shared], [position for position, _ in ordered])
     operations = evidence.operations_at(records[ordered[0][0]].operations)
     model = evidence.about(operations)
     write = None if example.f in OBSERVING else example
-    suspects = wrong_result(records[ordered[0][0]].kind, operations, model, write)[1]
-    if name not in VERBS or _is_explained_by_response(clearest):
-        begin, end = _period(clearest, evidence)
+    suspects = find_suspects(records[ordered[0][0]].kind, operations, model, write)
+    if name not in VERBS or name == REFUSED_BUT_APPLIED or example.outcome is EventType.INFO:
+        # The operation went wrong while it was served. A server notices a fault, or its end, a little later.
+        faults = cited_faults(found.claims, model)
+        begin = min([example.invoke.time, *(fault.from_ns for fault in faults)]) - BEFORE_NS
+        end = max([example.done_ns, *(fault.to_ns(model.end_ns) + NEAR_NS for fault in faults)])
         suspects = suspects._replace(periods=dict.fromkeys(clearest.nodes, (begin, min(end, suspects.end_ns))))
-    return with_account(msgspec.structs.replace(found, circumstance=name), suspects, model)
-
-
-def _is_explained_by_response(found: Circumstance) -> bool:
-    """Returns True if a write went wrong while it was served. Otherwise a replica may have done so much later."""
-    return found.id == REFUSED_BUT_APPLIED or found.subject.outcome is EventType.INFO
-
-
-def _period(found: Circumstance, evidence: Evidence) -> tuple[int, int]:
-    """Returns the period of the operation and its faults. A server notices a fault, or its end, a little later."""
-    moments = [*found.subject.span_ns]
-    for fault in cited_faults(found.claims, evidence):
-        moments += fault.from_ns, fault.to_ns(evidence.end_ns)
-    return min(moments) - BEFORE_NS, max(moments) + (0 if found.id in VERBS else NEAR_NS)
-
-
-def _outlasted(found: Circumstance, stale: Sequence[Operation], evidence: Evidence) -> list[Claim]:
-    """Says so if a node went on serving stale reads when no fault could explain them any more."""
-    late = [op for op in stale if not evidence.during(op.invoke.time - NEAR_NS, op.done_ns, evidence.faults)]
-    for fault in cited_faults(found.claims, evidence):
-        healed = fault.to_ns(evidence.end_ns)
-        if fault.id and late and (last := late[-1]).invoke.time > healed:
-            delay = format_duration(last.done_ns - healed)
-            text = f". The last came {delay} after {fault.phrase} had ended, when no fault was active"
-            return [Claim(text=text, fact="no-fault", time=last.invoke.time, until=last.done_ns, node=last.node)]
-    return []
-
-
-def _group_clearness(found: Circumstance, anomaly: StoredAnomaly) -> tuple[bool | int, ...]:
-    """Prefers proven losses, values to log indexes, and small anomalies that contain the operation described."""
-    return (
-        not found.is_loss,
-        found.explanations,
-        is_about_indexes(anomaly),
-        found.subject.outcome is not EventType.OK or found.subject.invoked not in anomaly.operations,
-        found.subject.node not in found.nodes[:1],
-        len(anomaly.operations),
-    )
+    return _with_context(msgspec.structs.replace(found, circumstance=name), suspects, model)
 
 
 def _shared(example: Operation, operations: Sequence[Operation], fact: str, noun: str, verb: str) -> list[Claim]:
@@ -428,7 +370,9 @@ def _shared(example: Operation, operations: Sequence[Operation], fact: str, noun
     if len(burst) < 2:
         return []
     begin, end = burst[0].done_ns, burst[-1].done_ns
-    count = f"All {len(burst):,}" if len(bursts) == 1 else f"{len(burst):,} of {len(operations):,}"
+    count = f"{len(burst):,} of {len(operations):,}"
+    if len(bursts) == 1:
+        count = "Both" if len(burst) == 2 else f"All {len(burst):,}"
     node = example.node if len({op.node for op in burst}) == 1 else None
     where = f" on {node}" if node and fact == "lost-writes" else ""
     first, last = format_time(begin), format_time(end)

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from raftstorm.checkers.cluster.fault_intervals import Moment
 from raftstorm.checkers.cluster.node_timelines import Leadership
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import EventType
@@ -23,7 +24,6 @@ from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING, REMOVALS
 from raftstorm.results.analysis.cause.disruptions import (
-    CRASH_VERBS,
     LOCAL_READS,
     NEAR_NS,
     POLL_NS,
@@ -32,10 +32,12 @@ from raftstorm.results.analysis.cause.disruptions import (
     cited_faults,
     confirmed_leaders,
     crash_effect,
+    crash_verb,
     crashes,
     fault_claim,
     first_isolation,
     last_leaders,
+    no_fault,
     pauses,
     served_elsewhere,
     servers_of,
@@ -45,6 +47,7 @@ from raftstorm.results.analysis.cause.disruptions import (
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import (
     describe_operation,
+    format_delay,
     format_duration,
     format_time,
     leader_claim,
@@ -83,6 +86,12 @@ class Circumstance(NamedTuple):
     is_loss: bool = False
     explanations: int = 1
     """How many events may each explain it. The anomaly with the fewest is the clearest."""
+
+    @property
+    def doubt(self) -> tuple[bool, int, bool]:
+        """Puts first a proven loss, then what has few explanations, and then what the suspect itself acknowledged."""
+        is_indirect = self.subject.outcome is not EventType.OK or self.subject.node not in self.nodes[:1]
+        return not self.is_loss, self.explanations, is_indirect
 
 
 def find_circumstance(kind: str, operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
@@ -159,7 +168,7 @@ def _lost_while_isolated(miss: Miss, evidence: Evidence) -> Circumstance | None:
     cut = evidence.isolation_at(node, write.done_ns)
     if cut is None or evidence.leaderships or not miss.is_lost or any(read.node != node for read in miss.sightings):
         return None
-    claims = [_written(write, "through"), _isolation_claim(node, cut, write.done_ns, evidence), _gone(miss)]
+    claims = [_written(write, "through"), _isolation_claim(node, cut, write.done_ns), _gone(miss)]
     return Circumstance(ISOLATED_NODE, write, claims, [node], is_loss=True)
 
 
@@ -169,25 +178,25 @@ def _state_of_leader(old: Leadership, new: Leadership, miss: Miss, evidence: Evi
     replaced = [trace_claim(f", when {new.node} was already leader", new.elected)] if new.begin <= written else []
     soon = min(written + NEAR_NS, max(written, new.begin), miss.reader.done_ns)
     if (cut := first_isolation(old.node, sent, soon, evidence)) is not None:
-        return [_isolation_claim(old.node, cut, written, evidence), *replaced]
+        return [_isolation_claim(old.node, cut, written), *replaced]
     for pause in evidence.during(sent, soon, pauses(old.node, evidence))[:1]:
-        when = f"{format_duration(pause.from_ns - written)} before" if pause.from_ns > written else "around the time"
-        return [fault_claim(f", {when} it was paused", pause, evidence), *replaced]
+        when = _before(pause.onset(old.node), written)
+        return [fault_claim(f", {when} it was paused", pause, evidence, old.node), *replaced]
     crashed = any(old.node in fault.names("targets") for fault in evidence.during(sent, soon, crashes(evidence)))
     return None if crashed or new.begin > written + NEAR_NS else replaced
 
 
-def _isolation_claim(node: str, cut: Isolation, time: int, evidence: Evidence) -> Claim:
-    fault = next((fault for fault in evidence.faults if fault.id == cut.fault), None)
-    if time < cut.since:
-        text = f", {format_duration(cut.since - time)} before it was cut off from {cut.majority}"
-    elif fault is not None and time < fault.surely_ns(evidence.end_ns)[0]:
-        text = f", as it was being cut off from {cut.majority}"
-    else:
-        text = f", while it was cut off from {cut.majority} (since {format_time(cut.since)})"
-    return Claim(
-        text=text, fact="cut-off", node=node, time=cut.since, until=max(time, cut.since), fault=cut.fault or None
-    )
+def _before(onset: Moment, time: int) -> str:
+    return f"{format_delay(onset, time)} before" if time < onset.earliest else "around the time"
+
+
+def _isolation_claim(node: str, cut: Isolation, time: int) -> Claim:
+    text = f", while it was cut off from {cut.majority} (since {format_time(cut.onset.latest)})"
+    if time < cut.onset.latest:
+        text = f", {_before(cut.onset, time)} it was cut off from {cut.majority}"
+    earliest, latest = cut.onset
+    until = max(time, earliest)
+    return Claim(text=text, fact="cut-off", node=node, time=earliest, by=latest, until=until, fault=cut.fault or None)
 
 
 def _gone(miss: Miss) -> Claim:
@@ -226,14 +235,7 @@ def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
     if _may_have_diverged(crash, miss, first, evidence):
         return None
     via = "by" if leader is not None and leader.node == write.node else "through"
-    when = f"{format_duration(crash.from_ns - written)} before" if crash.from_ns > written else "as"
-    claims = [
-        _written(write, via),
-        fault_claim(f", {when} {_describe_crash(crash)}", crash, evidence),
-        _gone(miss),
-    ]
-    if last is not write:
-        claims.append(last_seen(last))
+    claims = [_written(write, via), _crash_claim(crash, written, evidence), _gone(miss)]
     if others:
         claims.append(fault_claim(f" ({plural(len(others), 'other fault')} meanwhile)", others[0], evidence))
     name = _LOSSES.get(crash_effect(crash) or Effect.STOPS_PROCESS, "lost-in-crash")
@@ -252,10 +254,11 @@ def _may_have_diverged(crash: Fault, miss: Miss, read: Operation, evidence: Evid
     return all(servers_of(each, evidence)[-1:] != servers for each in miss.seen_after(replaced.moment_ns))
 
 
-def _describe_crash(fault: Fault) -> str:
+def _crash_claim(fault: Fault, time: int, evidence: Evidence) -> Claim:
     nodes = fault.names("targets")
-    verb = CRASH_VERBS[crash_effect(fault) or Effect.STOPS_PROCESS][len(nodes) > 1]
-    return f"{join_and(nodes)} {verb}{'' if fault.id else ' in the final restart'}"
+    return fault_claim(
+        f", {_before(fault.onset(), time)} {join_and(nodes)} {crash_verb(fault, nodes)}", fault, evidence
+    )
 
 
 def _isolated_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
@@ -268,7 +271,7 @@ def _isolated_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
         return None
     cut = evidence.isolation_at(node, end)
     if cut is not None and cut.since <= miss.written + REPLICATION_NS:
-        return _behind(ISOLATED_NODE, _isolation_claim(node, cut, end, evidence), miss, evidence)
+        return _behind(ISOLATED_NODE, _isolation_claim(node, cut, end), miss, evidence)
     cut = evidence.isolation_at(node, miss.written)
     healed = [fault for fault in evidence.faults if cut is not None and fault.id == cut.fault]
     return _after_fault(ISOLATED_NODE, "was reconnected", healed, miss, evidence)
@@ -293,9 +296,9 @@ def _after_fault(name: str, verb: str, faults: Sequence[Fault], miss: Miss, evid
     """Detects a read just after one of the faults ended, which missed a write from before its end."""
     begin, end = miss.reader.span_ns
     for fault in reversed(faults):
-        healing, healed = fault.surely_ns(evidence.end_ns)[1], fault.to_ns(evidence.end_ns)
-        if healing <= end and begin <= healed + NEAR_NS and miss.write.invoke.time <= healed + REPLICATION_NS:
-            when = "around the time" if end < healed else f"{format_duration(end - healing)} after"
+        release, healed = fault.release(evidence.end_ns, miss.reader.node or ""), fault.to_ns(evidence.end_ns)
+        if release.earliest <= end and begin <= healed + NEAR_NS and miss.write.invoke.time <= healed + REPLICATION_NS:
+            when = "around the time" if end < release.latest else f"{format_delay(release, end)} after"
             text = f", {when} it {verb}"
             return _behind(name, fault_claim(text, fault, evidence), miss, evidence)
     return None
@@ -330,18 +333,8 @@ def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
         return None
     confirmed = [each for each in confirmed_leaders(end, evidence) if each == leader]
     role = [leader_claim(f", lagging behind the leader {each.node}", each, miss.reader) for each in confirmed]
-    quiet = not evidence.during(miss.write.invoke.time - NEAR_NS, end)
-    calm = (
-        [Claim(text=". No fault was active", fact="no-fault", time=miss.write.invoke.time, until=end)] if quiet else []
-    )
+    calm = no_fault(miss.write.invoke.time - NEAR_NS, end, evidence)
     return Circumstance(LAGGING_NODE, miss.reader, [_served(miss.reader), *role, _missed(miss), lag, *calm], [node])
-
-
-def last_seen(read: Operation) -> Claim:
-    what = "showed the key as unset" if read.value is None else "returned the missing value"
-    return operation_claim(
-        f". A read through {read.node} last {what} at {format_time(read.done_ns)}", read, "last-seen"
-    )
 
 
 def disagreement(miss: Miss, evidence: Evidence) -> list[Claim]:
@@ -378,7 +371,7 @@ def _served_in_split(operations: Sequence[Operation], evidence: Evidence) -> Cir
             cut = evidence.isolation_at(node, end)
             fault = next((fault for fault in evidence.faults if cut is not None and fault.id == cut.fault), None)
             if cut is not None and fault is not None and fault.surely_ns(end)[0] <= begin:
-                claims, nodes = [_served(operation), _isolation_claim(node, cut, end, evidence)], [node]
+                claims, nodes = [_served(operation), _isolation_claim(node, cut, end)], [node]
                 old = serving_leader(node, begin, evidence)
                 last = max(other.done_ns for other in served)
                 if old is not None and old.node == node and (new := successor(old, begin, last, evidence)) is not None:
@@ -429,13 +422,9 @@ def _applied_twice(operations: Sequence[Operation], evidence: Evidence) -> Circu
     done = attempt.done_ns
     for crash in crashes(evidence):
         if done < crash.from_ns <= min(done + NEAR_NS, read.invoke.time) and read.node in crash.names("targets"):
-            claims = [
-                operation_claim(f"{describe_operation(attempt)} was sent once", attempt),
-                fault_claim(
-                    f", {format_duration(crash.from_ns - done)} before {_describe_crash(crash)}", crash, evidence
-                ),
-            ]
-            return Circumstance(REPEATED, attempt, [*claims, repeated], crash.names("targets"))
+            sent = operation_claim(f"{describe_operation(attempt)} {describe_response(attempt, False)}", attempt)
+            claims = [sent, _crash_claim(crash, done, evidence), repeated]
+            return Circumstance(REPEATED, attempt, claims, crash.names("targets"))
     acknowledged = operation_claim(f"{describe_operation(attempt)} {describe_response(attempt)}", attempt)
     twice = operation_claim(", and was applied twice although the client called it once", attempt, APPLIED_TWICE)
     return Circumstance(APPLIED_TWICE, attempt, [acknowledged, twice], [attempt.node] if attempt.node else [])

@@ -1,4 +1,4 @@
-"""Reads what faults did to a node's files."""
+"""Reads what faults did to a node's files, and whether an error refers to one of them."""
 
 from __future__ import annotations
 
@@ -13,6 +13,17 @@ from raftstorm.results.storage.untrusted_values import mapping, mappings, plain,
 
 DIRECTORY_CAVEAT: Final = "POSIX lets a name be lost until its directory is synced, but ext4 would have kept this one"
 _VOLUME_NUMBER: Final = re.compile(r"^\d+-(?=[a-z_.][^\s/]*(?:/|$))", re.I)
+
+_CAMEL_CASE: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
+"""Splitting words here lets an error about "the current epoch" name the file currentEpoch."""
+_WORD: Final = re.compile(r"[a-z]{2,}")
+_ABBREVIATIONS: Final = {
+    "config": "conf",
+    "configuration": "conf",
+    "snapshot": "snap",
+    "metadata": "meta",
+    "database": "db",
+}
 
 
 class Damage(NamedTuple):
@@ -67,3 +78,25 @@ def _describe_loss(file: Mapping[str, Any]) -> str:
 def display_path(path: Any) -> str:
     """Removes the number that the faulty disk gives each volume."""
     return _VOLUME_NUMBER.sub("", plain(path, 400))
+
+
+def names_file(error: str, path: str) -> bool:
+    """Returns True if an error has a file's name or directory. One common word, such as "log", is not enough."""
+    text = _CAMEL_CASE.sub(" ", error).lower()
+    names = (part for part in _telling_parts(path) if not part.isalpha())
+    return any(re.search(rf"(?<![\w.-]){re.escape(name)}(?![\w-])", text) for name in names)
+
+
+def shared_words(path: str, error: str) -> set[str]:
+    return _words(" ".join(_telling_parts(path))) & _words(error)
+
+
+def _telling_parts(path: str) -> list[str]:
+    """Returns a file's name and its directory, unless that is the top one, which holds every file."""
+    *directories, name = _CAMEL_CASE.sub(" ", path).lower().split("/")
+    return [*directories[1:][-1:], name]
+
+
+def _words(text: str) -> set[str]:
+    singular = (word.removesuffix("s") for word in _WORD.findall(_CAMEL_CASE.sub(" ", text).lower()))
+    return {_ABBREVIATIONS.get(word, word) for word in singular}

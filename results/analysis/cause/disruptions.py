@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from raftstorm.checkers.cluster.fault_intervals import FORCED
 from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
@@ -24,18 +25,34 @@ POLL_NS: Final = 600_000_000
 LOCAL_READS: Final = ("sequential", "stale", "eventual")
 
 CRASH_VERBS: Final = {
-    Effect.CHANGES_VERSION: ("changed its version", "changed their version"),
-    Effect.REPLACES_NODE: ("was replaced by an empty node", "were replaced by empty nodes"),
-    Effect.DAMAGES_FILES: ("had its files damaged", "had their files damaged"),
-    Effect.LOSES_UNSYNCED_DATA: ("lost power", "lost power"),
-    Effect.STOPS_PROCESS: ("was stopped", "were stopped"),
-    Effect.RESTARTS_PROCESS: ("was restarted", "were restarted"),
+    Effect.CHANGES_VERSION: "changed {its} version",
+    Effect.REPLACES_NODE: "{was} replaced, with {its} data erased",
+    Effect.DAMAGES_FILES: "had {its} files damaged",
+    Effect.LOSES_UNSYNCED_DATA: "lost power",
+    Effect.STOPS_PROCESS: "{was} stopped",
+    Effect.RESTARTS_PROCESS: "{was} restarted",
 }
-"""What to say of one node and of several. The first effect that a fault has describes it."""
+"""The first effect that a fault has describes it."""
+OUTAGES: Final = frozenset({*CRASH_VERBS, Effect.PAUSES_PROCESS, Effect.CUTS_LINKS})
 
 
 def crash_effect(fault: Fault) -> Effect | None:
     return next((effect for effect in CRASH_VERBS if effect in fault.effects), None)
+
+
+def crash_verb(fault: Fault, nodes: Sequence[str]) -> str:
+    """Says what a crash did to these nodes. A server that was shut down gracefully had time to finish its work."""
+    effect = crash_effect(fault) or Effect.STOPS_PROCESS
+    verb, seen = CRASH_VERBS[effect], [*map(fault.evidence_on, nodes)]
+    if effect is Effect.STOPS_PROCESS:
+        if all(each.get(FORCED) is False for each in seen):
+            verb = "{was} shut down gracefully"
+        elif all(each.get(FORCED) for each in seen):
+            verb = "{was} told to shut down, and killed after the grace period"
+        elif all(each.get("state") == "gone" for each in seen):
+            verb = "{was} killed"
+    words = {"was": "was", "its": "its"} if len(nodes) == 1 else {"was": "were", "its": "their"}
+    return verb.format(**words) + ("" if fault.id else " in the final restart")
 
 
 def victims(fault: Fault) -> list[str]:
@@ -75,10 +92,16 @@ def cited_faults(claims: Sequence[Claim], evidence: Evidence) -> list[Fault]:
     return [fault for fault in evidence.disruptions if fault.id in cited]  # the final restart has an empty id
 
 
-def fault_claim(text: str, fault: Fault, evidence: Evidence) -> Claim:
-    return Claim(
-        text=text, fact="fault", time=fault.from_ns, until=fault.to_ns(evidence.end_ns), fault=fault.id or None
-    )
+def fault_claim(text: str, fault: Fault, evidence: Evidence, node: str | None = None) -> Claim:
+    """Returns a claim about a fault on one node, or else on all its targets."""
+    earliest, latest = fault.onset(node)
+    fact, until = "fault" if fault.effective else "unconfirmed-fault", fault.to_ns(evidence.end_ns)
+    return Claim(text=text, fact=fact, time=earliest, by=latest, until=until, fault=fault.id or None, node=node)
+
+
+def no_fault(begin: int, end: int, evidence: Evidence) -> list[Claim]:
+    claim = Claim(text=". No fault was active", fact="no-fault", time=max(begin, 0), until=end)
+    return [] if evidence.during(begin, end) else [claim]
 
 
 def last_leaders(time: int, evidence: Evidence) -> list[Leadership]:

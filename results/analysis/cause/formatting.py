@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftstorm.checkers.cluster.fault_intervals import Moment
 from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership, NodeState
 from raftstorm.checkers.history import Operation
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -14,6 +15,13 @@ def format_duration(nanoseconds: int) -> str:
     if nanoseconds < 1_000_000_000:
         return f"{max(1, round(nanoseconds / 1e6))} ms"
     return f"{nanoseconds / 1e9:.1f} s"
+
+
+def format_delay(moment: Moment, time: int) -> str:
+    """Formats how long before or after a time something happened, as "60 ms" or "at most 1.2 s"."""
+    if moment.is_precise:
+        return format_duration(abs(moment.latest - time))
+    return f"at most {format_duration(max(moment.latest - time, time - moment.earliest))}"
 
 
 def format_time(nanoseconds: int, decimals: int = 1) -> str:
@@ -64,5 +72,5 @@ def isolation_claims(node: str, time: int, evidence: Evidence) -> list[Claim]:
     cut = evidence.isolation_at(node, time)
     if cut is None:
         return []
-    text = f", cut off since {format_time(cut.since)},"
+    text = f", cut off since {format_time(cut.onset.latest)},"
     return [Claim(text=text, fact="cut-off", node=node, time=cut.since, until=time, fault=cut.fault or None)]

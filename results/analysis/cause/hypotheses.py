@@ -2,7 +2,7 @@
 
 A hypothesis changes the history of one key, and counts only if the workload's own checkers then find that history
 valid. That shows that it is sufficient, not that it happened: adding 3 twice looks like losing a subtraction of 3. So
-the sentence names the rivals, and a hypothesis becomes a circumstance only if the evidence prefers it to them.
+the sentence names the rivals, and a hypothesis is stated only if the evidence prefers it to them.
 """
 
 from __future__ import annotations
@@ -71,12 +71,10 @@ class Explanation(NamedTuple):
     best: Hypothesis
     rivals: Sequence[Hypothesis]
     """The best hypothesis of each other kind that fits."""
-    is_preferred: bool
-    """True if the evidence is stronger for `best` than for any rival."""
 
 
 def explain_keys(anomalies: Iterable[StoredAnomaly], evidence: Evidence) -> dict[str | None, Explanation]:
-    """Returns the best hypothesis for each key of the anomalies that one makes valid.
+    """Returns the best hypothesis for each key of the anomalies that one makes valid, unless a rival is as good.
 
     One bug tends to do the same to several keys, so a kind that fits more of them is preferred."""
     by_key: dict[str | None, StoredAnomaly] = {}
@@ -95,7 +93,8 @@ def explain_keys(anomalies: Iterable[StoredAnomaly], evidence: Evidence) -> dict
     for key, found in fits.items():
         if found:
             best, *rivals = sorted(found, key=support, reverse=True)
-            explanations[key] = Explanation(best, rivals, all(support(best) > support(each) for each in rivals))
+            if all(support(best) > support(each) for each in rivals):
+                explanations[key] = Explanation(best, rivals)
     return explanations
 
 

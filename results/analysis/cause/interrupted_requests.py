@@ -18,9 +18,17 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import ADDITIONS, READS, is_read_only
-from raftstorm.results.analysis.cause.account import OUTAGES, fault_event
+from raftstorm.results.analysis.cause.account import fault_event
 from raftstorm.results.analysis.cause.circumstances import DUPLICATES, Circumstance, repeated_requests
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS, REPLICATION_NS, crash_effect, links_of, victims
+from raftstorm.results.analysis.cause.disruptions import (
+    NEAR_NS,
+    OUTAGES,
+    REPLICATION_NS,
+    crash_effect,
+    links_of,
+    no_fault,
+    victims,
+)
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, operation_claim
 from raftstorm.results.analysis.cause.missed_writes import find_miss
@@ -68,10 +76,7 @@ def _follow(updates: Sequence[Operation], outcome: str, evidence: Evidence) -> C
     bystanders = siblings.difference(found.nodes) if rivals else set()
     if (interrupted := _with_faults(found, begin, end, evidence, bystanders)) or not rivals:
         return interrupted
-    if evidence.during(begin, end):
-        return found
-    calm = Claim(text=". No fault was active", fact="no-fault", time=begin, until=end)
-    return found._replace(claims=[*claims, calm])
+    return found._replace(claims=[*claims, *no_fault(begin, end, evidence)])
 
 
 def _follow_key(read: Operation, evidence: Evidence) -> Circumstance | None:
@@ -175,9 +180,7 @@ def _describe_response(update: Operation, what: str) -> str:
 def _describe_faults(events: Sequence[Claim]) -> list[Claim]:
     first, *others = events[:MAX_FAULTS]
     claims = [replace(first, text=f". {first.as_sentence()}")]
-    claims += [
-        replace(each, text=f", and at {format_time(each.moment_ns)}, {each.node} {each.text}") for each in others
-    ]
+    claims += [replace(each, text=f", and {each.moment}, {each.node} {each.text}") for each in others]
     if (rest := len(events) - MAX_FAULTS) > 0:
         claims.append(Claim(text=f" ({plural(rest, 'other fault')} meanwhile)"))
     return claims

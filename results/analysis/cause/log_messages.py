@@ -17,7 +17,6 @@ import msgspec
 from raftstorm.checkers.cluster.node_timelines import Leadership
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS, POLL_NS
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.ties import mention_of
 from raftstorm.results.model.logs.lines import WARNING, find_timestamp
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.untrusted_values import mapping, plain
@@ -73,6 +72,10 @@ class LogLine(NamedTuple):
         return Claim(text=log_message(self.text), time=self.time, node=self.log, log_line=self.number)
 
 
+def mention_of(name: str) -> re.Pattern[str]:
+    return re.compile(rf"(?<![^\W_]){re.escape(name)}(?![^\W_])")
+
+
 def warning_about(events: Sequence[Claim], evidence: Evidence) -> Claim | None:
     """Returns a warning or an error that names the key of an anomaly's events, and precedes the last of them.
 
@@ -81,7 +84,7 @@ def warning_about(events: Sequence[Claim], evidence: Evidence) -> Claim | None:
     key, node, (begin, end) = events[-1].key, events[-1].node, events[-1].span_ns
     if not key:
         return None
-    mention = mention_of([key])
+    mention = mention_of(key)
     lines = (line for log, text in evidence.logs.items() if key in text for line in _timed_lines(log, evidence))
     found = sorted(
         line for line in lines if line.time <= end and mention.search(line.text) and WARNING.search(line.text)
@@ -125,15 +128,15 @@ def last_line(logs: Sequence[str], topic: re.Pattern[str], begin: int, end: int,
     ):
         # A node of several groups must say which one it means.
         is_shared = sum(line.log in group.timelines for group in evidence.groups.values()) > 1
-        is_own = not is_shared or (evidence.group_name and mention_of([evidence.group_name]).search(line.text))
+        is_own = not is_shared or (evidence.group_name and mention_of(evidence.group_name).search(line.text))
         if is_own and affirms(log_message(line.text), topic):
             return line.claim()
     return None
 
 
 def affirms(message: str, topic: re.Pattern[str]) -> bool:
-    """Returns True if a message says that something happened, unlike "no repair needed" or "not becoming leader"."""
-    return any(
+    """Returns True if a message says that something happened, unlike "no repair needed" or "was it truncated?"."""
+    return not message.endswith("?") and any(
         not _DENIAL_BEFORE.search(message, 0, found.start()) and not _DENIAL_AFTER.match(message, found.end())
         for found in topic.finditer(message)
     )
@@ -149,16 +152,24 @@ def election_of(leadership: Leadership, evidence: Evidence) -> Claim:
     """Returns when a leadership began. Polls lag, so the time comes from the node's log if that has it."""
     node, polled = leadership.node, leadership.begin
     before = evidence.timelines[node].at(polled - 1)
-    if line := last_line([node], _ELECTED, (before.time if before else 0) - POLL_NS, polled, evidence):
-        return msgspec.structs.replace(line, text="became leader", fact="leader")
-    return Claim(text="was first seen as leader", fact="leader", node=node, time=polled)
+    logged = _logged_election(node, (before.time if before else 0) - POLL_NS, polled, evidence)
+    return logged or Claim(text="was first seen as leader", fact="leader", node=node, time=polled)
+
+
+def _logged_election(node: str, begin: int, end: int, evidence: Evidence) -> Claim | None:
+    line = last_line([node], _ELECTED, begin, end, evidence)
+    return line and msgspec.structs.replace(line, text="became leader", fact="leader")
 
 
 def recent_election(time: int, evidence: Evidence) -> Claim | None:
-    """Returns the last election before a time, unless it was long ago."""
-    near = (each for each in evidence.group.elections if time - NEAR_NS <= each.begin <= time + 2 * NEAR_NS)
-    elections = [election_of(each, evidence) for each in near]
-    return next((each for each in reversed(elections) if time - NEAR_NS <= each.span_ns[0] <= time), None)
+    """Returns the last election shortly before a time. Without terms, only a log shows a re-election."""
+    for each in reversed(evidence.leaderships):
+        if each.begin <= time + 2 * NEAR_NS and each.end >= time - NEAR_NS:
+            if logged := _logged_election(each.node, time - NEAR_NS, time, evidence):
+                return logged
+            if each in evidence.group.elections and time - NEAR_NS <= each.begin <= time:
+                return election_of(each, evidence)
+    return None
 
 
 def _timed_lines(log: str, evidence: Evidence) -> Iterator[LogLine]:

@@ -1,10 +1,14 @@
-"""Explains a crash or a failure to recover by what happened to the node since it last responded."""
+"""Explains a crash, or a failure to recover, by the last fault that hit the node.
+
+A crash is explained in three steps. `_Life` says when the server failed, and whether it ever started again. `_origin`
+finds the fault, or the damaged file to which the error refers. `crash_cause` puts the two into sentences.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -12,21 +16,16 @@ from raftstorm.checkers.cluster.node_timelines import UNAVAILABLE
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.crash_points import REMOVING
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.servers.server_exits import ORDERLY_CODES
-from raftstorm.checkers.servers.stack_traces import last_crash
-from raftstorm.results.analysis.cause.account import DISK_ERRORS, fault_event, with_account
-from raftstorm.results.analysis.cause.damaged_files import Damage, caveats_of, damage_of
+from raftstorm.checkers.servers.server_exits import ORDERLY_CODES, ServerExit
+from raftstorm.results.analysis.cause.account import DISK_ERRORS, fault_event
+from raftstorm.results.analysis.cause.damaged_files import Damage, caveats_of, damage_of, names_file, shared_words
 from raftstorm.results.analysis.cause.direct_violations import CANNOT_RESTART, crash_error
-from raftstorm.results.analysis.cause.disruptions import (
-    NEAR_NS,
-    REPLICATION_NS,
-    crash_effect,
-    victims,
-)
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, REPLICATION_NS, crash_effect, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time
 from raftstorm.results.analysis.cause.log_messages import lasting_error, lines_between
-from raftstorm.results.analysis.cause.ties import Suspects, Tie, shared_words, tie_of_file
+from raftstorm.results.analysis.cause.suspects import Suspects
+from raftstorm.results.analysis.cause.ties import with_account
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.logs.lines import WARNING
 from raftstorm.results.storage.claims import FAILURE, FRAME, UNKNOWN, Cause, Claim, cause
@@ -36,62 +35,29 @@ from raftstorm.results.storage.untrusted_values import listing, mappings, plain,
 LAST_RESPONSE: Final = "last-response"
 
 
-class Exit(NamedTuple):
-    time: int
-    started: int
-    code: int
-    log: Sequence[str]
-
-
-class Origin(NamedTuple):
-    """What preceded a failure: the first sentences of its cause, and the period whose faults matter."""
-
-    claims: list[Claim]
-    period: tuple[int, int]
-    fault: Fault | None = None
-    events: Sequence[Claim] = ()
-    caveats: Sequence[Claim] = ()
-
-
 def crash_cause(found: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
     """Explains the anomalies of one crash of a real server. The first exit becomes the clearest of them."""
-    times = [crash_time(each, evidence) for each in anomalies]
-    timed = [("exit_code" not in anomalies[i].details, time, i) for i, time in enumerate(times) if time is not None]
+    timed = [
+        (time, number) for number, each in enumerate(anomalies) if (time := crash_time(each, evidence)) is not None
+    ]
     if not timed:
         return found
-    is_only_logged, time, first = min(timed)
+    time, first = min([each for each in timed if "exit_code" in anomalies[each[1]].details] or timed)
     anomaly = anomalies[first]
-    node = plain(anomaly.details.get("node"), 200)
-    responses = _responses(node, evidence)
-    responded = max((each for each in responses if each < time), default=None)
-    loop = _crash_loop(node, time, responded, evidence)
-    time = min([time, *(each.time for each in loop)])
-    since = time if responded is None else responded
-    cannot_restart = len(loop) > 1 and max(responses, default=0) < loop[-1].started
+    life = _Life(anomaly, time, evidence)
+    origin = _origin(life, crash_error(anomaly) or anomaly.text, evidence)
 
-    verb, outcome = "logged the failure" if is_only_logged and not loop else "crashed", "failed at"
-    if cannot_restart and (responded or 0) < loop[0].started:
-        verb, outcome = "failed to start", "has failed at every start since"
-    if len(loop) > 1:
-        verb += f", the first of at least {len(loop) + _recurs_after(loop[-1], anomaly, evidence)} times"
-    origin = _origin(node, crash_error(anomaly) or anomaly.text, since, time, cannot_restart, evidence)
-    before = "" if responded is None else f"last responded at {format_time(responded)}, and "
-    if origin.fault and origin.fault.from_ns < since <= (origin.fault.confirmed_ns or 0):  # the injection took a while
-        before = "responded until then, and "
-    text = f"{'. ' if origin.claims else ''}{node} {before}{outcome} {format_time(time)}"
-    last = Claim(text=text, fact=LAST_RESPONSE if before else "", node=node, time=since, until=time)
-
-    others = sorted({plain(each.details.get("node"), 200) for each in anomalies} - {node})
-    too = [Claim(text=f". {join_and(others)} failed with the same error")] if others and crash_error(anomaly) else []
-
+    claims = [*origin.claims, life.sentence(". " if origin.claims else "")]
+    others = sorted({plain(each.details.get("node"), 200) for each in anomalies} - {life.node})
+    if others and crash_error(anomaly):
+        claims.append(Claim(text=f". {join_and(others)} failed with the same error"))
     frames = [Claim(text=plain(frame, 400), fact=FRAME) for frame in listing(anomaly.details.get("frames"))]
-    positions = [*dict.fromkeys([found.anomalies[first], *found.anomalies])]
-    explained = cause(found.rule, [*origin.claims, last, *too], positions)
     explained = replace(
-        explained, circumstance=CANNOT_RESTART if cannot_restart else "", notes=(*frames, *origin.caveats)
+        cause(found.rule, claims, [*dict.fromkeys([found.anomalies[first], *found.anomalies])]),
+        circumstance=CANNOT_RESTART if life.cannot_restart else "",
+        notes=(*frames, *origin.caveats),
     )
-    events = [*origin.events, Claim(text=verb, fact=FAILURE, node=node, time=time)]
-    return with_account(explained, Suspects({node: origin.period}, events), evidence)
+    return with_account(explained, Suspects({life.node: origin.period}, [*origin.events, life.event()]), evidence)
 
 
 def outage_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
@@ -101,11 +67,9 @@ def outage_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> C
     served = [op.done_ns for op in evidence.operations if op.outcome is EventType.OK and op.node in nodes]
     since = max((each for each in served if each <= time), default=0)
     who = plain(node or "The cluster", 200)
-    claims = [Claim(text=f"{who} last served a request at {format_time(since)}", fact=LAST_RESPONSE, time=since)]
-    faults = [fault for fault in evidence.during(since - NEAR_NS, time) if {*nodes} & {*victims(fault)}]
-    if faults:
-        fault = ([*filter(crash_effect, faults)] or faults)[-1]
-        event = fault_event(fault, next(each for each in victims(fault) if each in nodes), evidence)
+    text = f"{who} last served a request at {format_time(since)}" if since else f"{who} had served no request"
+    claims = [Claim(text=text, fact=LAST_RESPONSE, time=since, until=time, node=who if node else None)]
+    if event := _last_fault(nodes, since - NEAR_NS, time, evidence):
         claims.append(replace(event, text=f". {event.as_sentence()}"))
     until = whole(anomaly.details.get("until")) or evidence.end_ns
     if isinstance(node, str) and (error := lasting_error(node, claims[-1].span_ns[0], until, evidence)):
@@ -122,103 +86,182 @@ def crash_time(anomaly: StoredAnomaly, evidence: Evidence) -> int | None:
     return next((line.time for line in evidence.log_lines(node)[number - 1 : number]), None)
 
 
-def _exits(node: str, evidence: Evidence) -> list[Exit]:
-    own = (each for each in mappings(evidence.run.get("exits")) if each.get("node") == node)
-    exits = []
-    for each in own:
-        time, started, code = (whole(each.get(name)) or 0 for name in ("time", "started", "code"))
-        exits.append(Exit(time, started, code, [*map(str, listing(each.get("log")))]))
-    return exits
+class _Life:
+    """How a server fared around the crash that an anomaly reports at `time`."""
+
+    def __init__(self, anomaly: StoredAnomaly, time: int, evidence: Evidence) -> None:
+        self._anomaly, self._evidence = anomaly, evidence
+        self.node = plain(anomaly.details.get("node"), 200)
+        self.exits = [_read_exit(each) for each in evidence.exits if each.get("node") == self.node]
+        responses = self._responses()
+        self.responded = max((each for each in responses if each < time), default=None)
+        self.loop = self._crash_loop(time)
+        self.failed_ns = min([time, *(each.time for each in self.loop)])
+        self.well_ns = self.failed_ns if self.responded is None else self.responded
+        """Until when the server is taken to have been well."""
+        self.cannot_restart = len(self.loop) > 1 and max(responses, default=0) < self.loop[-1].started
+        self._failed_to_start = self.cannot_restart and (self.responded or 0) < self.loop[0].started
+
+    def _responses(self) -> list[int]:
+        """Returns when the node answered status polls and served requests.
+
+        A client may follow a redirect unnoticed. If the node seems to have responded while it was down, all responses
+        of that kind are disregarded. So is a poll that a starting server answered just before it failed."""
+        timeline = self._evidence.node_timelines.get(self.node)
+        polls = [
+            each.time for each in (timeline.states if timeline else ()) if each.role != UNAVAILABLE and not each.line
+        ]
+        for process in self.exits[1:]:
+            answered = {time for time in polls if process.started <= time <= process.time}
+            if process.code not in ORDERLY_CODES and answered and process.time - min(answered) < NEAR_NS:
+                polls = [time for time in polls if time not in answered]
+        served = [op.done_ns for op in self._evidence.operations if op.outcome is EventType.OK and op.node == self.node]
+        return [time for times in (polls, served) if not any(map(self._was_down, times)) for time in times]
+
+    def _was_down(self, time: int) -> bool:
+        return any(old.time + REPLICATION_NS < time < new.started for old, new in pairwise(self.exits))
+
+    def _crash_loop(self, time: int) -> list[ServerExit]:
+        """Returns the exits with the code of this crash since the node last responded.
+
+        A fault that is restarting a server excuses its first exits, so the anomaly may be one of the last."""
+        own = next((each for each in self.exits if time - REPLICATION_NS <= each.time <= time + NEAR_NS), None)
+        if own is None or own.code in ORDERLY_CODES:
+            return []
+        return [each for each in self.exits if each.code == own.code and each.time >= (self.responded or 0)]
+
+    def sentence(self, prefix: str) -> Claim:
+        before = "" if self.responded is None else f"last responded at {format_time(self.responded)}, and "
+        outcome = "has failed at every start since" if self._failed_to_start else "failed at"
+        text = f"{prefix}{self.node} {before}{outcome} {format_time(self.failed_ns)}"
+        return Claim(
+            text=text, fact=LAST_RESPONSE if before else "", node=self.node, time=self.well_ns, until=self.failed_ns
+        )
+
+    def event(self) -> Claim:
+        verb = "crashed" if self.loop or "exit_code" in self._anomaly.details else "logged the failure"
+        if self._failed_to_start:
+            verb = "failed to start"
+        if len(self.loop) > 1:
+            # The log may have the error once more, from a start that the end of the run cut short.
+            error, lines = str(self._anomaly.details.get("error") or ""), self._evidence.log_lines(self.node)
+            recurs = bool(error) and any(line.earliest > self.loop[-1].time and error in line.text for line in lines)
+            verb += f", the first of at least {len(self.loop) + recurs} times"
+        return Claim(text=verb, fact=FAILURE, node=self.node, time=self.failed_ns)
 
 
-def _responses(node: str, evidence: Evidence) -> list[int]:
-    """Returns when a node answered status polls and served requests.
-
-    A client may follow a redirect unnoticed. If the node seems to have responded while it was down, all responses of
-    that kind are disregarded. So is a poll that a starting server answered just before it failed."""
-    down = [(old.time + REPLICATION_NS, new.started) for old, new in pairwise(_exits(node, evidence))]
-    states = evidence.node_timelines[node].states if node in evidence.node_timelines else ()
-    polls = [state.time for state in states if state.role != UNAVAILABLE and state.line is None]
-    for life in _exits(node, evidence)[1:]:
-        answered = {time for time in polls if life.started <= time <= life.time}
-        if life.code not in ORDERLY_CODES and answered and life.time - min(answered) < NEAR_NS:
-            polls = [time for time in polls if time not in answered]
-    served = [op.done_ns for op in evidence.operations if op.outcome is EventType.OK and op.node == node]
-    genuine = (times for times in (polls, served) if not any(a < time < b for a, b in down for time in times))
-    return [time for times in genuine for time in times]
+def _read_exit(stored: Mapping[str, Any]) -> ServerExit:
+    time, started, code = (whole(stored.get(name)) or 0 for name in ("time", "started", "code"))
+    log = [*map(str, listing(stored.get("log")))]
+    return ServerExit(node="", code=code, started=started, earliest=time, time=time, log=log)
 
 
-def _crash_loop(node: str, time: int, responded: int | None, evidence: Evidence) -> list[Exit]:
-    """Returns the exits with the code of the crash at `time`, since the node last responded before that.
+class _Origin(NamedTuple):
+    """What preceded a crash: the first sentence of its cause, and the period whose faults matter."""
 
-    A fault that is restarting a server excuses its first exits, so the anomaly may be one of the last."""
-    exits = _exits(node, evidence)
-    own = next((each for each in exits if time - REPLICATION_NS <= each.time <= time + NEAR_NS), None)
-    if own is None or own.code in ORDERLY_CODES:
-        return []
-    return [each for each in exits if each.code == own.code and each.time >= (responded or 0)]
+    claims: list[Claim]
+    period: tuple[int, int]
+    events: Sequence[Claim] = ()
+    caveats: Sequence[Claim] = ()
 
 
-def _recurs_after(last: Exit, anomaly: StoredAnomaly, evidence: Evidence) -> bool:
-    """Returns True if the log has the error once more, from a start that the end of the run cut short."""
-    error, lines = anomaly.details.get("error"), evidence.log_lines(str(anomaly.details.get("node")))
-    return bool(error) and any(line.earliest > last.time and str(error) in line.text for line in lines)
-
-
-def _origin(node: str, error: str, since: int, time: int, cannot_restart: bool, evidence: Evidence) -> Origin:
-    """Names the damage that a crash's errors refer to, or else the last fault, and any disk error before that."""
-    faults = [fault for fault in evidence.during(0, time) if node in victims(fault)]
-    recent = evidence.during(since - NEAR_NS, time, faults)
-    restarted = max((each.from_ns for each in evidence.during(since, time, faults)), default=since)
-    logged = [line.claim() for line in lines_between(node, WARNING, restarted, time, evidence)]
+def _origin(life: _Life, error: str, evidence: Evidence) -> _Origin:
+    """Names the damage that a crash's errors refer to, or else the last fault on the node or a service that it uses."""
+    node, recent = life.node, (life.well_ns - NEAR_NS, life.failed_ns)
+    faults = [fault for fault in evidence.during(0, life.failed_ns) if node in victims(fault)]
+    restarted = max(
+        (each.from_ns for each in evidence.during(life.well_ns, life.failed_ns, faults)), default=life.well_ns
+    )
+    logged = [line.claim() for line in lines_between(node, WARNING, restarted, life.failed_ns, evidence)]
     damages = [each for fault in reversed(faults) for each in damage_of(fault, node)]
-    damage = _blamed_damage(damages, error, " ".join(line.text for line in logged), since)
-    if damage is None and not recent:
-        return Origin([], (since - NEAR_NS, time))
-    fault = damage.fault if damage else ([*filter(crash_effect, recent)] or recent)[-1]
-    event = fault_event(fault, node, evidence)
-    text = f"In {fault.phrase} on {node}, {damage.text}" if damage else event.as_sentence()
-    claims, events = [replace(event, text=text)], []
-    # A restart often only reveals what the server made of a disk error.
-    disk_errors = [
-        each for each in (faults if cannot_restart else recent) if str(each.details.get("shape")) in DISK_ERRORS
-    ]
-    if earlier := [each for each in disk_errors if each.from_ns < fault.from_ns]:
-        disk_error = fault_event(earlier[-1], node, evidence)
-        text = f"; earlier, at {format_time(disk_error.moment_ns)}, {node} {disk_error.text}"
-        claims.append(replace(disk_error, text=text))
-        events += _exit_during(earlier[-1], node, evidence)
-    # Errors seldom name a file that is missing, so a lost name is mentioned unless they name another.
-    lost_names = [each for each in damages if each.fault is fault and each.only_under_posix]
+    damage = _blamed_damage(damages, error, " ".join(line.text for line in logged), life.well_ns)
     if damage is None:
-        return Origin(claims, (since - NEAR_NS, time), fault, events, caveats_of(lost_names))
-    naming = [line for line in logged if tie_of_file(damage.path, line.text) is Tie.CITED and line.text not in error]
-    claims += [replace(line, text=f". It then logged: {line.text}") for line in naming[:1]]
-    is_named = naming or tie_of_file(damage.path, error) is Tie.CITED
-    caveats = caveats_of([damage] if is_named else [damage, *lost_names])
+        hit = [node, *_dependencies(node, evidence)]
+        event = _last_fault(hit, *recent, evidence) or _last_fault(
+            hit, 0, life.failed_ns, evidence, crashes_first=False
+        )
+        if event is None:
+            return _Origin([], recent)
+        text = event.as_sentence()
+    else:
+        event = fault_event(damage.fault, node, evidence)
+        text = f"{event.as_sentence()}, and {damage.text}"
+    earlier, exits = _disk_error_before(event, life, faults, evidence)
+    claims = [replace(event, text=text), *earlier]
+    # Errors seldom name a file that is missing, so a lost name is mentioned unless they name another.
+    lost_names = [each for each in damages if each.fault.id == (event.fault or "") and each.only_under_posix]
+    if damage is None:
+        return _Origin(claims, recent, exits, caveats_of(lost_names))
+    naming = [line for line in logged if names_file(line.text, damage.path) and line.text not in error][:1]
+    claims += [replace(line, text=f". It then logged: {line.text}") for line in naming]
+    caveats = caveats_of([damage] if naming or names_file(error, damage.path) else [damage, *lost_names])
     # The faults after the one that damaged the file only delayed the crash.
-    return Origin(claims, (fault.from_ns, fault.from_ns), fault, [*events, *naming[:1]], caveats)
+    return _Origin(claims, (event.span_ns[0], event.span_ns[0]), [*exits, *naming], caveats)
 
 
-def _blamed_damage(damages: Sequence[Damage], error: str, logged: str, since: int) -> Damage | None:
-    """Returns the damage to which the error of a crash, or one that was logged before it, refers most clearly.
+def _dependencies(node: str, evidence: Evidence) -> list[str]:
+    called = [
+        role
+        for each in mappings(evidence.run.get("topology"))
+        if each.get("name") == node
+        for role in listing(each.get("calls"))
+    ]
+    return [name for name, role in evidence.roles.items() if role in called]
 
-    A power failure tears many files, and a correct server survives nearly all of that. So a word is enough only in
+
+def _last_fault(
+    nodes: Sequence[str], begin: int, end: int, evidence: Evidence, *, crashes_first: bool = True
+) -> Claim | None:
+    """Returns the last fault on any of the nodes in a period. An unconfirmed one counts only if it is alone."""
+    faults = [fault for fault in evidence.during(begin, end) if {*nodes} & {*victims(fault)}]
+    faults = [fault for fault in faults if fault.effective] or faults
+    if crashes_first:
+        faults = [*filter(crash_effect, faults)] or faults
+    if not faults:
+        return None
+    return fault_event(faults[-1], next(node for node in nodes if node in victims(faults[-1])), evidence)
+
+
+class _Match(NamedTuple):
+    """How clearly the errors of a crash refer to a damaged file. The greatest is blamed."""
+
+    is_recent: bool
+    """The node has not responded since the damage."""
+    is_missed: bool
+    """Something is lost, whereas a removed file that returns is mostly harmless."""
+    is_named: bool
+    words: int
+    is_content: bool
+
+
+def _blamed_damage(damages: Sequence[Damage], error: str, logged: str, well_ns: int) -> Damage | None:
+    """A power failure tears many files, and a correct server survives nearly all of that. So a word is enough only in
     the crash's own error, and only if the node has not responded since the damage."""
-    ranked = []
-    for position, damage in enumerate(damages):
-        is_old = damage.fault.until_ns < since
-        tie = tie_of_file(damage.path, error)
-        if not is_old and tie_of_file(damage.path, logged) is Tie.CITED:
-            tie = Tie.CITED
-        if tie is Tie.CITED or (tie is Tie.WORD and not is_old):
-            words = len(shared_words(damage.path, error))
-            ranked.append((is_old, damage.undone == REMOVING, tie, -words, bool(damage.undone), position))
-    return damages[min(ranked)[-1]] if ranked else None
+    matches: dict[_Match, Damage] = {}
+    for damage in damages:
+        is_recent, words = damage.fault.until_ns >= well_ns, len(shared_words(damage.path, error))
+        is_named = names_file(error, damage.path) or (is_recent and names_file(logged, damage.path))
+        if is_named or (words and is_recent):
+            matches.setdefault(_Match(is_recent, damage.undone != REMOVING, is_named, words, not damage.undone), damage)
+    return matches[max(matches)] if matches else None
 
 
-def _exit_during(fault: Fault, node: str, evidence: Evidence) -> list[Claim]:
-    """Returns the event of the first exit during a fault, if the server logged why."""
-    exits = (each for each in _exits(node, evidence) if fault.overlaps(each.time, each.time))
-    crashes = ((each.time, last_crash(each.log, gave_up=True)) for each in exits if each.code not in ORDERLY_CODES)
-    return [Claim(text=f"exited: {plain(each.error, 200)}", node=node, time=time) for time, each in crashes if each][:1]
+def _disk_error_before(
+    event: Claim, life: _Life, faults: Sequence[Fault], evidence: Evidence
+) -> tuple[list[Claim], list[Claim]]:
+    """Returns a clause about an earlier disk error, which a restart often only reveals, and the exit that it caused."""
+    begin = 0 if life.cannot_restart else life.well_ns - NEAR_NS
+    earlier = evidence.during(begin, event.span_ns[0] - 1, faults)
+    errors = [each for each in earlier if str(each.details.get("shape")) in DISK_ERRORS]
+    if not errors:
+        return [], []
+    error = fault_event(errors[-1], life.node, evidence)
+    clause = replace(error, text=f"; earlier, {error.moment}, {life.node} {error.text}")
+    for exited in life.exits:
+        if (
+            errors[-1].overlaps(exited.time, exited.time)
+            and exited.code not in ORDERLY_CODES
+            and (crash := exited.crash())
+        ):
+            return [clause], [Claim(text=f"exited: {plain(crash.error, 200)}", node=life.node, time=exited.time)]
+    return [clause], []

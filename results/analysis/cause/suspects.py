@@ -1,8 +1,9 @@
-"""Finds the nodes that misbehaved in an anomaly, and the period in which they went wrong (see account.py)."""
+"""Finds the nodes that may have misbehaved in an anomaly, and the period in which they went wrong."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -16,65 +17,81 @@ from raftstorm.results.analysis.cause.disruptions import (
     REPLICATION_NS,
     served_elsewhere,
     servers_of,
+    victims,
 )
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.formatting import (
-    describe_operation,
-    format_duration,
-    format_time,
-    is_delete,
-    operation_claim,
-)
+from raftstorm.results.analysis.cause.formatting import describe_operation, is_delete, operation_claim
 from raftstorm.results.analysis.cause.log_messages import recent_election
 from raftstorm.results.analysis.cause.missed_writes import disappearance, find_miss
-from raftstorm.results.analysis.cause.ties import Suspects
+from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import FAILURE, Claim
 from raftstorm.results.storage.untrusted_values import plain, show
 
 
-def wrong_result(
-    kind: str, operations: Sequence[Operation], evidence: Evidence, write: Operation | None = None
-) -> tuple[list[Claim], Suspects]:
-    """Describes the first wrong result of an anomaly, and returns when each of its servers may have gone wrong.
+class Suspects(NamedTuple):
+    periods: Mapping[str, tuple[int, int]]
+    """For each node, the time from when it was last known to be right until it was wrong."""
+    events: Sequence[Claim] = ()
+    """What the anomaly consists of, such as a write and the read that missed it. The failure is the last."""
 
-    A replica can be wrong for long before it serves a read, so its period begins when it last served the key. A read
-    that it may only have forwarded does not count. `write` is the operation that was mishandled, if known."""
-    miss = find_miss(kind, operations, evidence)
-    wrong = disappearance(miss, evidence)[1] if miss else max(operations, key=lambda operation: operation.done_ns)
-    if not (servers := servers_of(wrong, evidence)):
-        return [], Suspects({})
-    what = plain(wrong.f, 40) + ("" if wrong.key is None else f" of {plain(wrong.key, 200)}")
-    if served_elsewhere(wrong, evidence):
-        text = f"An unknown node served the {what} at {format_time(wrong.done_ns)}, while {wrong.node} was stopped"
-        return [replace(operation_claim(text, wrong), node=None)], Suspects({})
-    election = recent_election(wrong.done_ns, evidence)
-    is_forwarded = wrong.invoke.read not in LOCAL_READS and not evidence.isolation_at(servers[0], wrong.done_ns)
-    if election and election.node and election.log_line and is_forwarded:  # polls may still show its predecessor
-        servers = [*dict.fromkeys([servers[0], election.node])]
-    on_key = evidence.on_key(wrong.key)
-    observed = [op for op in on_key if op.outcome is EventType.OK and op.f not in BLIND_WRITES]
-    earlier = [op for op in reversed(observed) if op.returned < wrong.invoked and op not in operations[-1:]]
-    previous = {node: next((op for op in earlier if servers_of(op, evidence)[-1:] == [node]), None) for node in servers}
+    @property
+    def end_ns(self) -> int:
+        return max((end for _, end in self.periods.values()), default=0)
+
+    @property
+    def right_ns(self) -> int:
+        """When the first of several operations began. What happened to the data before that did no harm to it."""
+        return self.events[0].span_ns[0] if len(self.events) > 1 and self.events[0].operation is not None else 0
+
+    def distance_ns(self, begin: int, end: int) -> int:
+        """Returns the time between a period and the closest event of the anomaly."""
+        spans = [event.span_ns for event in self.events] or [(self.end_ns, self.end_ns)]
+        return min(max(0, begin - until, since - end) for since, until in spans)
+
+    def hit_by(self, fault: Fault) -> list[str]:
+        return [node for node, period in self.periods.items() if node in victims(fault) and fault.overlaps(*period)]
+
+
+def find_suspects(
+    kind: str, operations: Sequence[Operation], evidence: Evidence, write: Operation | None = None
+) -> Suspects:
+    """Returns the servers of an anomaly's first wrong result. `write` is the mishandled operation, if known."""
+    wrong = max(operations, key=lambda operation: operation.done_ns)
+    if (miss := find_miss(kind, operations, evidence)) is not None:
+        last_right, wrong = disappearance(miss, evidence)
+        write = write or last_right
+    if wrong.node is None or served_elsewhere(wrong, evidence):
+        return Suspects({})
     first_ns = min(operation.invoke.time for operation in operations)
     periods = {
-        node: (min(first_ns, (last or on_key[0]).invoke.time) - NEAR_NS, wrong.done_ns)
-        for node, last in previous.items()
+        node: (min(first_ns, _last_served_ns(node, wrong, evidence)) - NEAR_NS, wrong.done_ns)
+        for node in _possible_servers(wrong.node, wrong, evidence)
     }
-    under = f", under the leader {servers[1]}," if len(servers) > 1 else ""
-    verb = "served" if wrong.outcome is EventType.OK else "did not complete"
-    claims = [operation_claim(f"{wrong.node}{under} {verb} the {what} at {format_time(wrong.done_ns)}", wrong)]
-    if election and election.node in servers:
-        delay, who = format_duration(wrong.done_ns - election.span_ns[0]), election.node if under else "it"
-        claims.append(replace(election, text=f", {delay} after {who} {election.text}"))
-    if miss is not None and is_delete(miss.write) and miss.write.outcome is EventType.OK:
-        claims.append(operation_claim(f"; the key had been deleted at {format_time(miss.write.done_ns)}", miss.write))
     events = [replace(_operation_event(wrong), fact=FAILURE)]
-    write = write or (disappearance(miss, evidence)[0] if miss else None)
     if write is not None and write is not wrong and write.node and write.invoke.time <= wrong.done_ns:
         events.insert(0, _operation_event(write))
         for node in servers_of(write, evidence):
             periods.setdefault(node, (write.invoke.time, min(write.done_ns + REPLICATION_NS, wrong.done_ns)))
-    return claims, Suspects(periods, events)
+    return Suspects(periods, events)
+
+
+def _possible_servers(node: str, operation: Operation, evidence: Evidence) -> list[str]:
+    """A request may have been forwarded to a leader whose election the log shows before the polls do."""
+    election = recent_election(operation.done_ns, evidence)
+    is_local = operation.invoke.read in LOCAL_READS or evidence.isolation_at(node, operation.done_ns)
+    if election and election.node and election.log_line and not is_local:
+        return [node, election.node]
+    return servers_of(operation, evidence)
+
+
+def _last_served_ns(node: str, wrong: Operation, evidence: Evidence) -> int:
+    """A replica can be wrong for long before it serves a read. One that it may have forwarded does not count."""
+    on_key = evidence.on_key(wrong.key)
+    for op in reversed(on_key):
+        shows_data = op.outcome is EventType.OK and op.f not in BLIND_WRITES
+        if shows_data and op.returned < wrong.invoked and servers_of(op, evidence)[-1:] == [node]:
+            return op.invoke.time
+    return on_key[0].invoke.time
 
 
 def _operation_event(operation: Operation) -> Claim:

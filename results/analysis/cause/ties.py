@@ -1,163 +1,238 @@
-"""The one ranking of evidence: what ties an event or a damaged file to an anomaly (docs/reference/causes.md).
+"""Chooses the few events that led to an anomaly, from a run that may have hundreds of faults.
 
-An event that has no tie is never mentioned, however suspicious it looks.
+`TIES` is the one ranking of evidence. An event is mentioned only if it precedes the anomaly and a row finds it, however
+suspicious it looks. An account states what happened, and never that this was the reason.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from enum import IntEnum, auto
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
+from raftstorm.checkers.crash_points import RENAMING
 from raftstorm.checkers.fault_effects import Effect
+from raftstorm.results.analysis.cause.account import fault_event
 from raftstorm.results.analysis.cause.damaged_files import damage_of
-from raftstorm.results.analysis.cause.disruptions import REPLICATION_NS, victims
+from raftstorm.results.analysis.cause.disruptions import (
+    NEAR_NS,
+    OUTAGES,
+    POLL_NS,
+    REPLICATION_NS,
+    cited_faults,
+    crash_effect,
+    victims,
+)
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.formatting import format_duration
+from raftstorm.results.analysis.cause.log_messages import (
+    REPLACED_DATA,
+    ROLE_CHANGE,
+    last_line,
+    logs_of,
+    mention_of,
+    recent_election,
+    warning_about,
+)
+from raftstorm.results.analysis.cause.suspects import Suspects
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.storage.claims import Claim
+from raftstorm.results.storage.claims import MAX_EVENTS, Cause, Claim
 
-_CAMEL_CASE: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
-"""Splitting words here lets an error about "the current epoch" name the file currentEpoch."""
-_WORD: Final = re.compile(r"[a-z]{2,}")
-_ABBREVIATIONS: Final = {
-    "config": "conf",
-    "configuration": "conf",
-    "snapshot": "snap",
-    "metadata": "meta",
-    "database": "db",
-}
+CATCH_UP_NS: Final = 10_000_000_000
+MIN_CONTEXT: Final = 2
+"""Events with a weak tie are added only until this many accompany those of the anomaly itself."""
 
 
-class Tie(IntEnum):
-    """From the strongest to the weakest."""
+class _Finder:
+    """Has one method for each way in which an event can be tied to an anomaly."""
 
-    CITED = auto()
-    """The cause rests on the event, or the event names the key, or an error names the damaged file."""
-    WORD = auto()
-    """The error of a crash has a whole word of the damaged file's name or directory."""
-    CLOCK = auto()
-    """The clock of a node that served the anomaly was wrong while the wrong result was served."""
-    DATA = auto()
-    """Between the operations of the anomaly, a suspect replaced its data, or most replicas lost unsynced data."""
-    LED_TO_DATA = auto()
-    """It is the outage after which that suspect replaced its data."""
-    IN_EFFECT = auto()
-    """It was the state of a suspect during an operation of the anomaly: a fault, a new role or replaced data."""
-    LED_TO_STATE = auto()
-    """It is the outage that preceded such a state."""
-    NODE = auto()
-    """It happened to a suspect since that was last right."""
-    GROUP = auto()
-    """It happened to another replica of the key, between the operations of the anomaly."""
+    def __init__(self, suspects: Suspects, evidence: Evidence) -> None:
+        self._suspects, self._evidence = suspects, evidence
+        self._operations = [event for event in suspects.events if event.operation is not None]
+        self._replicas = {*(evidence.timelines or evidence.nodes)}
+        earlier = evidence.during(suspects.right_ns - NEAR_NS, suspects.end_ns)
+        self._faults = [fault for fault in earlier if fault.effective and victims(fault)]
 
-    @property
-    def is_weak(self) -> bool:
-        return self >= Tie.NODE
+    def event(self, fault: Fault) -> Claim:
+        return fault_event(fault, (self._suspects.hit_by(fault) or victims(fault))[0], self._evidence)
 
+    def _events(self, faults: Iterable[Fault]) -> list[Claim]:
+        """Puts first the faults that were closest to an event of the anomaly."""
+        return [*map(self.event, sorted(faults, key=lambda each: (self._distance_ns(each), -each.from_ns)))]
 
-class Suspects(NamedTuple):
-    """The nodes that may have misbehaved in an anomaly, and when."""
+    def _distance_ns(self, fault: Fault) -> int:
+        return self._suspects.distance_ns(fault.from_ns, fault.until_ns)
 
-    periods: Mapping[str, tuple[int, int]]
-    """For each node, the time from when it was last known to be right until it was wrong."""
-    events: Sequence[Claim] = ()
-    """What the anomaly consists of, such as a write and the read that missed it. The failure is the last."""
+    def key_named(self) -> Iterator[Claim]:
+        """A warning since the key was last right names it, or a damaged file does."""
+        if not self._operations or not (key := self._operations[-1].key):
+            return
+        warning = warning_about(self._operations, self._evidence)
+        if warning and warning.moment_ns >= self._suspects.right_ns:
+            yield warning
+        for fault in () if key.isdigit() else self._faults:
+            if any(mention_of(key).search(each.path) for node in victims(fault) for each in damage_of(fault, node)):
+                yield self.event(fault)
 
-    @property
-    def end_ns(self) -> int:
-        return max((end for _, end in self.periods.values()), default=0)
+    def wrong_clock(self) -> list[Claim]:
+        servers = {*self._suspects.periods, *(event.node for event in self._operations)}
+        active = self._evidence.during(*self._operations[-1].span_ns, self._faults) if self._operations else []
+        return self._events(
+            each for each in active if Effect.SKEWS_CLOCK in each.effects and servers & {*victims(each)}
+        )
 
-    @property
-    def right_ns(self) -> int:
-        """When the first of several operations began. What happened to the data before that did no harm to it."""
-        return self.events[0].span_ns[0] if len(self.events) > 1 and self.events[0].operation is not None else 0
+    def second_leader(self) -> Iterator[Claim]:
+        """A suspect led together with another node, for longer than is normal in a failover."""
+        end = self._suspects.end_ns
+        leading = [each for each in self._evidence.leaderships if each.begin - POLL_NS <= end <= each.end]
+        own = next((each for each in leading if each.node in self._suspects.periods and each.begin <= end), None)
+        for rival in leading:
+            if own and rival.node != own.node:
+                since, until = max(own.begin, rival.begin), min(own.end, rival.end)
+                if until - since > NEAR_NS:
+                    text = f"was leader at the same time as {rival.node}, for {format_duration(until - since)}"
+                    yield Claim(text=text, fact="leader", node=own.node, time=since, until=until)
 
-    def distance_ns(self, begin: int, end: int) -> int:
-        """Returns the time between a period and the closest event of the anomaly."""
-        spans = [event.span_ns for event in self.events] or [(self.end_ns, self.end_ns)]
-        return min(max(0, begin - until, since - end) for since, until in spans)
+    def undone_rename(self) -> Iterator[Claim]:
+        """Only one power failure undid a rename on a suspect, which may have gone on with the old file."""
+        for node, (begin, end) in self._suspects.periods.items():
+            faults = self._evidence.during(min(begin, self._suspects.right_ns or begin), end)
+            renames = [each for fault in faults for each in damage_of(fault, node) if each.undone == RENAMING]
+            if len({each.fault.id for each in renames}) == 1:
+                failure = fault_event(renames[0].fault, node, self._evidence)
+                yield replace(failure, text=f"{failure.text}, and {renames[0].text}")
 
-    def hit_by(self, fault: Fault) -> list[str]:
-        return [node for node, period in self.periods.items() if node in victims(fault) and fault.overlaps(*period)]
+    def replaced_data(self) -> Iterator[Claim]:
+        """A suspect installed a snapshot, or rolled its log back, since it was last right."""
+        lines = [
+            last_line([node], REPLACED_DATA, max(begin, self._suspects.right_ns), end, self._evidence)
+            for node, (begin, end) in self._suspects.periods.items()
+        ]
+        for line in sorted(filter(None, lines), key=lambda line: -line.moment_ns):
+            yield line
+            yield from self._last_outage(line.node or "", line.moment_ns - CATCH_UP_NS, line.moment_ns)
 
+    def lost_copies(self) -> Iterator[Claim]:
+        """Most replicas lost their unsynced data since the write."""
+        for fault in reversed(self._faults):
+            hits_most = 2 * len(self._replicas.intersection(victims(fault))) > len(self._replicas)
+            is_later = 0 < self._suspects.right_ns <= fault.onset().latest
+            if Effect.LOSES_UNSYNCED_DATA in fault.effects and hits_most and is_later:
+                yield self.event(fault)
 
-class Candidate(NamedTuple):
-    """A fault that precedes an anomaly."""
+    def only_outage(self) -> Iterator[Claim]:
+        """There was one outage since a missed write, or else since a suspect was right, and it hit a suspect."""
+        begins = [begin + NEAR_NS for begin, _ in self._suspects.periods.values()]
+        since = self._suspects.right_ns or min(begins, default=0)
+        outages = [each for each in self._evidence.during(since, self._suspects.end_ns) if each.effects & OUTAGES]
+        is_only = len(outages) == 1 and outages[0].effective and self._suspects.hit_by(outages[0])
+        if is_only and (self._suspects.right_ns or crash_effect(outages[0])):
+            yield self.event(outages[0])
 
-    fault: Fault
-    suspects: Suspects
-    replicas: set[str]
-    is_cited: bool
-    led_to: Collection[Tie]
-    """The ties of the changes of role or data that followed this outage."""
+    def new_leader(self) -> Iterator[Claim]:
+        """A suspect had only just been elected."""
+        end = self._suspects.end_ns
+        election = recent_election(end, self._evidence) if self._operations else None
+        since = max(end - POLL_NS, self._suspects.right_ns)
+        if election and election.node in self._suspects.periods and election.moment_ns >= since:
+            delay = format_duration(end - election.moment_ns)
+            yield replace(election, text=f"{election.text} {delay} before the wrong result")
+            for old in [each for each in self._evidence.leaderships if each.begin < election.moment_ns][-1:]:
+                yield from self._last_outage(old.node, election.moment_ns - NEAR_NS, election.moment_ns)
 
-    def damages_key(self) -> bool:
-        keys = [event.key for event in self.suspects.events if event.key and not event.key.isdigit()]
-        paths = (damage.path for node in victims(self.fault) for damage in damage_of(self.fault, node))
-        return bool(keys) and any(map(mention_of(keys).search, paths))
+    def _last_outage(self, node: str, begin: int, end: int) -> list[Claim]:
+        outages = [each for each in self._evidence.during(begin, end, self._faults) if each.effects & OUTAGES]
+        return [fault_event(each, node, self._evidence) for each in outages if node in victims(each)][-1:]
 
-    def skews_serving_clock(self) -> bool:
-        operations = [event for event in self.suspects.events if event.operation is not None]
-        servers = {*self.suspects.periods, *(event.node for event in operations)}
-        is_active = bool(operations) and self.fault.overlaps(*operations[-1].span_ns)
-        return Effect.SKEWS_CLOCK in self.fault.effects and is_active and not servers.isdisjoint(victims(self.fault))
+    def faults_in_effect(self) -> list[Claim]:
+        hits = [each for each in self._faults if self._suspects.hit_by(each)]
+        return self._events(each for each in hits if self._distance_ns(each) <= REPLICATION_NS)
 
-    def loses_most_copies(self) -> bool:
-        is_between = 0 < self.suspects.right_ns <= (self.fault.confirmed_ns or 0)
-        hits_most = 2 * len(self.replicas.intersection(victims(self.fault))) > len(self.replicas)
-        return Effect.LOSES_UNSYNCED_DATA in self.fault.effects and is_between and hits_most
+    def changed_role(self) -> Iterator[Claim]:
+        for node, (_, end) in self._suspects.periods.items():
+            if line := last_line(logs_of(node, self._evidence), ROLE_CHANGE, end - NEAR_NS, end, self._evidence):
+                yield line
 
-    def hits_suspect(self) -> bool:
-        return bool(self.suspects.hit_by(self.fault))
+    def faults_on_suspect(self) -> list[Claim]:
+        return self._events(each for each in self._faults if self._suspects.hit_by(each))
 
-    def is_in_effect(self) -> bool:
-        distance_ns = self.suspects.distance_ns(self.fault.from_ns, self.fault.until_ns)
-        return self.hits_suspect() and distance_ns <= REPLICATION_NS
-
-    def hits_replica(self) -> bool:
-        first_ns = min((event.span_ns[0] for event in self.suspects.events), default=self.suspects.end_ns)
-        return self.fault.overlaps(first_ns, self.suspects.end_ns) and not self.replicas.isdisjoint(victims(self.fault))
-
-
-FAULT_TIES: Final[Mapping[Tie, Callable[[Candidate], bool]]] = {
-    Tie.CITED: lambda each: each.is_cited or each.damages_key(),
-    Tie.CLOCK: Candidate.skews_serving_clock,
-    Tie.DATA: Candidate.loses_most_copies,
-    Tie.LED_TO_DATA: lambda each: Tie.DATA in each.led_to,
-    Tie.IN_EFFECT: Candidate.is_in_effect,
-    Tie.LED_TO_STATE: lambda each: Tie.IN_EFFECT in each.led_to,
-    Tie.NODE: Candidate.hits_suspect,
-    Tie.GROUP: Candidate.hits_replica,
-}
-
-
-def tie_of_fault(candidate: Candidate) -> Tie | None:
-    return next((tie for tie, applies in FAULT_TIES.items() if applies(candidate)), None)
-
-
-def tie_of_file(path: str, error: str) -> Tie | None:
-    """Returns how an error refers to a file. A name that is one common word, such as "log", is only a word."""
-    text = _CAMEL_CASE.sub(" ", error).lower()
-    names = (part for part in _telling_parts(path) if not part.isalpha())
-    if any(re.search(rf"(?<![\w.-]){re.escape(name)}(?![\w-])", text) for name in names):
-        return Tie.CITED
-    return Tie.WORD if shared_words(path, error) else None
-
-
-def shared_words(path: str, error: str) -> set[str]:
-    return _words(" ".join(_telling_parts(path))) & _words(error)
-
-
-def _telling_parts(path: str) -> list[str]:
-    """Returns a file's name and its directory, unless that is the top one, which holds every file."""
-    *directories, name = _CAMEL_CASE.sub(" ", path).lower().split("/")
-    return [*directories[1:][-1:], name]
+    def faults_on_replica(self) -> list[Claim]:
+        """Another replica had a fault since the write."""
+        since = self._suspects.right_ns
+        active = self._evidence.during(since, self._suspects.end_ns, self._faults) if since else []
+        return self._events(each for each in active if self._replicas.intersection(victims(each)))
 
 
-def _words(text: str) -> set[str]:
-    singular = (word.removesuffix("s") for word in _WORD.findall(_CAMEL_CASE.sub(" ", text).lower()))
-    return {_ABBREVIATIONS.get(word, word) for word in singular}
+class Tie(NamedTuple):
+    find: Callable[[_Finder], Iterable[Claim]]
+    explains: bool = False
+    """The event is stated as the cause of an anomaly that has no other."""
+    is_weak: bool = False
+    """The event is left out of an account that has enough others."""
+    remark: str = ""
 
 
-def mention_of(names: Iterable[str]) -> re.Pattern[str]:
-    return re.compile(rf"(?<![^\W_])(?:{'|'.join(map(re.escape, names))})(?![^\W_])")
+TIES: Final = (
+    Tie(_Finder.key_named, explains=True),
+    Tie(_Finder.wrong_clock, explains=True),
+    Tie(_Finder.second_leader, explains=True),
+    Tie(_Finder.undone_rename, explains=True),
+    Tie(_Finder.lost_copies, explains=True),
+    Tie(_Finder.replaced_data, explains=True),
+    Tie(_Finder.new_leader, explains=True),
+    Tie(_Finder.faults_in_effect),
+    Tie(_Finder.only_outage, explains=True, is_weak=True, remark=", the only outage meanwhile"),
+    Tie(_Finder.changed_role, is_weak=True),
+    Tie(_Finder.faults_on_suspect, is_weak=True),
+    Tie(_Finder.faults_on_replica, is_weak=True),
+)
+"""From the strongest to the weakest."""
+
+
+def _tied_events(ties: Iterable[Tie], suspects: Suspects, evidence: Evidence) -> list[tuple[Tie, Claim]]:
+    """Returns each event once, with its strongest tie."""
+    finder, found = _Finder(suspects, evidence), dict[object, tuple[Tie, Claim]]()
+    for tie in ties:
+        for event in tie.find(finder):
+            found.setdefault(_identity(event), (tie, event))
+    own = {*map(_identity, suspects.events)}
+    return [each for identity, each in found.items() if identity not in own]
+
+
+def _identity(event: Claim) -> object:
+    return event.fault or (event.node, event.time, event.log_line)
+
+
+def explanation(suspects: Suspects, evidence: Evidence, sentences: int) -> list[Claim]:
+    """Returns sentences about the events that explain an anomaly best, in order of time. Each begins with ". "."""
+    best = _tied_events((tie for tie in TIES if tie.explains), suspects, evidence)[:sentences]
+    best.sort(key=lambda each: each[1].moment)
+    return [replace(event, text=f". {event.as_sentence()}{tie.remark}") for tie, event in best]
+
+
+def with_account(cause: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
+    """Adds the events of the anomaly, the faults that the cause cites, and the events with the strongest ties."""
+    tied = _tied_events(TIES, suspects, evidence)
+    described = {event.fault or "": event for _, event in tied if event.fact == "fault"}
+    finder, cited = _Finder(suspects, evidence), [*filter(victims, cited_faults(cause.claims, evidence))]
+    account = [*reversed(suspects.events), *(described.get(each.id) or finder.event(each) for each in cited)]
+    for tie, event in tied:
+        limit = len(suspects.events) + MIN_CONTEXT if tie.is_weak else MAX_EVENTS
+        if event not in account and len(account) < limit:
+            account.append(event)
+    if cause.is_known and suspects.events and (extra := _addition(cause, tied, bool(cited))):
+        first = cause.sentences[0]
+        claims = (*first, replace(extra, text=f". {extra.as_sentence()}"), *cause.claims[len(first) :])
+        cause = replace(cause, text="".join(claim.text for claim in claims), claims=claims)
+    return replace(cause, account=tuple(account), log_lines=tuple(event for event in account if event.log_line))
+
+
+def _addition(cause: Cause, tied: Sequence[tuple[Tie, Claim]], cites_fault: bool) -> Claim | None:
+    """Returns a wrong clock, on which a lease depends, or the best event for a cause that says little so far."""
+    says_little = not cites_fault and len(cause.sentences) == 1
+    for tie, event in tied:
+        is_new = all(claim.time != event.time for claim in cause.claims)
+        if is_new and (tie.find is _Finder.wrong_clock or (says_little and not tie.is_weak)):
+            return event
+    return None

@@ -61,8 +61,8 @@ def explained(model, events, log=""):
         ),
         ("set", [refused(0, 1), op(40, 50, "read", [1])], "refused-but-applied", "(Refused: leadership lost)"),
         ("set", [refused(0, 1), refused(1, 2), op(40, 50, "read", [1, 2])], "refused-but-applied", "1 other refused"),
-        ("counter", [op(0, 10, "add", 3), op(20, 30, "add", -3), op(40, 50, "read", 3)], "", ", or else if add -3"),
-        ("counter", [op(0, 10, "add", 1), op(40, 50, "read", 7)], "", "n1 served the read of r1"),
+        ("counter", [op(0, 10, "add", 3), op(20, 30, "add", -3), op(40, 50, "read", 3)], "", "not known"),
+        ("counter", [op(0, 10, "add", 1), op(40, 50, "read", 7)], "", "not known"),
     ],
 )
 def test_a_hypothesis_is_stated_only_if_it_makes_the_key_valid(model, events, circumstance, words):
@@ -148,7 +148,7 @@ def test_a_crash_is_traced_to_the_file_that_a_power_failure_tore(more, damage):
     events[1] = msgspec.structs.replace(events[1], evidence=torn)
     verdict, _ = crashed(["12:00:01 [ERROR] read state: bad JSON"], events=events)
     assert verdict["failures"][0]["site"] == "read state: bad JSON"
-    assert f"at 5.0 s on n1, data/state.json {damage}" in verdict["cause"]["text"]
+    assert f"At 5.0 s, n1 lost power, and data/state.json {damage}" in verdict["cause"]["text"]
 
 
 def test_a_crash_after_a_restart_names_the_disk_error_before_that():

@@ -60,8 +60,8 @@ CAUGHT_UP = done(2100, 2110, "read", 7, node="n3", index=None)
 SURVIVED = done(6000, 6010, "read", [7], node="n2", index=None)
 CASES = [
     ("lost", [ADD, MISSED, isolated("n1", 1000, 5000)], FAILOVER, "deposed-leader", "n2 was leader by 3.5 s"),
-    ("lost", [ADD, MISSED, isolated("n1", 1095, 5000)], FAILOVER, "deposed-leader", "as it was being cut off"),
-    ("lost", [ADD, MISSED, hit("pause", 1200, 5000, "n1")], FAILOVER, "deposed-leader", "90 ms before it was paused"),
+    ("lost", [ADD, MISSED, isolated("n1", 1095, 5000)], FAILOVER, "deposed-leader", "around the time it was cut"),
+    ("lost", [ADD, MISSED, hit("pause", 1200, 5000, "n1")], FAILOVER, "deposed-leader", "110 ms before it was paused"),
     ("lost", [ADD, MISSED], {"n1": (0, 3000), "n2": (500, 99_000)}, "deposed-leader", "n2 was already leader"),
     ("G1c", [ADD, MISSED], {"n1": (0, 3000), "n2": (500, 99_000)}, "two-leaders", "n1 and n2 each reported"),
     ("lost", [ADD, MISSED, hit("kill", 1500, 2000, "n1")], FAILOVER, "lost-in-crash", "before n1 was stopped"),
@@ -69,25 +69,25 @@ CASES = [
     ("lost", [ADD, MISSED, UPGRADE], STEADY, "lost-in-upgrade", "n1 changed its version"),
     ("lost", [ADD, MISSED, RESTART], STEADY, "lost-in-crash", "the final restart"),
     ("stale-read", [WRITE, STALE, isolated("n3", 1000, 5000)], STEADY, "isolated-node", "n3 served the read at 2.0 s"),
-    ("stale-read", [WRITE, STALE, hit("pause", 1000, 1900, "n3")], STEADY, "paused-node", "110 ms after it resumed"),
+    ("stale-read", [WRITE, STALE, hit("pause", 1000, 1900, "n3")], STEADY, "paused-node", "90 ms after it resumed"),
     ("stale-read", [WRITE, STALE, hit("pause", 1000, 2005, "n3")], STEADY, "paused-node", "around the time it resumed"),
     ("stale-read", [WRITE, STALE, hit("kill", 1000, 1900, "n3")], STEADY, "restarted-node", "after it restarted"),
     ("stale-read", [WRITE, STALE, CAUGHT_UP], STEADY, "lagging-node", "showed it 100 ms later. No fault was active"),
     ("duplicated", [TIMED_OUT, TWICE], STEADY, "applied-twice-after-timeout", "no definite response from n1"),
-    ("duplicated", [ADD, TWICE, hit("kill", 1500, 2000, "n1")], STEADY, "applied-twice-after-crash", "sent once"),
+    ("duplicated", [ADD, TWICE, hit("kill", 1500, 2000, "n1")], STEADY, "applied-twice-after-crash", "410 ms before"),
     # Faults that merely coincide explain nothing, but they are never denied.
-    ("lost", [ADD, MISSED], STEADY, "", "No fault was active, and none had been injected"),
+    ("lost", [ADD, MISSED], STEADY, "", "not known: no fault had been injected"),
     (
         "lost",
         [ADD, MISSED, hit("kill", 100, 200, "n1")],
         STEADY,
         "",
-        "the restart at 0.1 s on n1, ended 880 ms earlier",
+        "not known: shrink",
     ),
-    ("lost", [ADD, MISSED, hit("kill", 1000, 2000, "n4")], STEADY, "", "n4 was stopped"),
+    ("lost", [ADD, MISSED, hit("kill", 1000, 2000, "n4")], STEADY, "", "not known: shrink"),
     ("lost", [ADD, MISSED, isolated("n1", 1000, 5000)], STEADY, "", "At 1.0 s, n1 was cut off"),
     ("lost-element", [ADD, MISSED, hit("kill", 8000, 8500, "n2")], STEADY, "", "n2 was stopped"),
-    ("stale-read", [WRITE, STALE, hit("kill", 1500, 5000, "n1")], STEADY, "", "n1 was stopped"),
+    ("stale-read", [WRITE, STALE, hit("kill", 1500, 5000, "n1")], STEADY, "", "not known: shrink"),
 ]
 
 

@@ -7,20 +7,25 @@ from dataclasses import replace
 import pytest
 
 from raftstorm.checkers.events import Event
-from raftstorm.results.analysis.cause.analysis import unknown
+from raftstorm.results.analysis.cause.analysis import causes
 from raftstorm.results.analysis.cause.log_messages import ROLE_CHANGE, last_line, logs_of
 from raftstorm.results.analysis.cause.verdict_json import with_causes
+from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from tests.results.cause.story import done, fault, story
 
 BASE_NS = 1_700_000_000 * 10**9
 """2023-11-14T22:13:20Z, when the run began. The read is answered 2 s later."""
 
 
+def cause_text(evidence) -> str:
+    return causes([StoredAnomaly("odd", operations=[evidence.operations[0].invoked])], evidence)[0].text
+
+
 def why(log: str, *others: list[Event], **options: str) -> str:
     evidence = story([done(1900, 2000, "read", 5, index=3), *others])
     run = {**evidence.run, "wall_base_ns": BASE_NS, "options": options}
     evidence = replace(evidence, run=run, logs={"n1": log, "n2": log.replace("slow", "other")})
-    return unknown(evidence.operations, evidence).text
+    return cause_text(evidence)
 
 
 @pytest.mark.parametrize(
@@ -36,7 +41,7 @@ def why(log: str, *others: list[Event], **options: str) -> str:
 def test_last_warning_before_the_response_is_quoted(line: str) -> None:
     later, fine = line.replace(":21", ":23").replace("slow", "full"), line.replace("warn", "info").replace("WRN", "INF")
     log = "\n".join([line.replace(":21", ":19"), line, fine.replace("ERROR", "INFO").replace("slow", "fine"), later])
-    assert ". At 1.9 s, n1 logged: r1 is slow." in why(log)
+    assert why(log) == "At 1.9 s, n1 logged: r1 is slow"
     assert "logged" not in why(log.replace("r1", "r12")), "about something else"
     assert "logged" not in why(later), "after the answer"
     assert "logged" not in why(log, fault("clock", 100, 300)), "its time is unknown"
@@ -74,9 +79,11 @@ def test_an_election_takes_its_time_from_the_log_where_polls_lag() -> None:
     polls = [{"time": time * 10**6, "node": node, "role": role, "term": term} for time, node, role, term in seen]
     logs = {"n1": "2023-11-14 22:13:21.980 [INFO] entering leader state"}
     evidence = replace(evidence, run={**evidence.run, "wall_base_ns": BASE_NS}, logs=logs, statuses=polls)
-    assert unknown(evidence.operations, evidence).text == (
-        "n1 served the read of r1 at 2.0 s, 20 ms after it became leader. At 1.0 s, n2 was paused until 3.0 s"
+    assert cause_text(evidence) == (
+        "At 1.0 s, n2 was paused until 3.0 s. At 2.0 s, n1 became leader 20 ms before the wrong result"
     )
+    again = replace(evidence, statuses=[{"time": time * 10**6, "node": "n1", "role": "leader"} for time in (500, 2300)])
+    assert "n1 became leader 20 ms before" in cause_text(again), "without terms, the polls show no election"
 
 
 def test_the_only_known_group_need_not_hold_the_key() -> None:

@@ -10,8 +10,8 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
 from raftstorm.checkers.servers.stack_traces import last_crash
 from raftstorm.harness.run.checking.verdict_json import verdict_object
+from raftstorm.results.analysis.cause.damaged_files import names_file, shared_words
 from raftstorm.results.analysis.cause.log_messages import _ELECTED, REPLACED_DATA, ROLE_CHANGE, affirms
-from raftstorm.results.analysis.cause.ties import Tie, tie_of_file
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, failure_title
 from raftstorm.results.views.headline import headlines
@@ -99,7 +99,7 @@ def test_a_failed_restart_is_reported_with_its_file_and_the_earlier_disk_error()
     assert found.sentence == "n1 cannot restart: Bad file format reading the append only file a.2.aof"
     assert verdict["failures"][0]["title"] == "cannot restart: Bad file format reading the append only file"
     assert found.cause_text == (
-        "In the power failure at 9.1 s on n1, data/a.2.aof lost its 257 unsynced bytes; earlier, at 1.0 s, n1 got EIO "
+        "At 9.1 s, n1 lost power, and data/a.2.aof lost its 257 unsynced bytes; earlier, at 1.0 s, n1 got EIO "
         "from its syncs until 2.0 s. n1 last responded at 9.0 s, and has failed at every start since 10.5 s"
     )
     assert [event.text.split()[0] for event in found.events] == ["got", "exited:", "lost", "failed"]
@@ -157,17 +157,17 @@ def test_the_title_of_a_crash_without_an_error_says_how_it_ended():
         ("data/wal", "the wall clock went back", None),
         ("data/raft.log", "login failed", None),
         ("data/log.db", "index out of range in data", None),
-        ("data/wal", "wal: slice bounds out of range", Tie.WORD),
-        ("data/snapshots/state.bin", "no usable snapshot", Tie.WORD),
-        ("data/nodes.conf", "corrupted cluster config file", Tie.WORD),
-        ("data/currentEpoch", "The current epoch, 1, is older", Tie.CITED),
-        ("data/vote.json", "vote.json is empty", Tie.CITED),
-        ("data/7-12/state.bin", "cannot open id=7-12", Tie.CITED),
+        ("data/wal", "wal: slice bounds out of range", "word"),
+        ("data/snapshots/state.bin", "no usable snapshot", "word"),
+        ("data/nodes.conf", "corrupted cluster config file", "word"),
+        ("data/currentEpoch", "The current epoch, 1, is older", "name"),
+        ("data/vote.json", "vote.json is empty", "name"),
+        ("data/7-12/state.bin", "cannot open id=7-12", "name"),
         ("data/7-12/state.bin", "cannot open id=7-123", None),
     ],
 )
 def test_an_error_refers_to_a_file_only_by_whole_words(path, error, tie):
-    assert tie_of_file(path, error) is tie
+    assert ("name" if names_file(error, path) else "word" if shared_words(path, error) else None) == tie
 
 
 @pytest.mark.parametrize(

@@ -195,7 +195,7 @@ def test_the_client_of_the_application_is_short() -> None:
     ("mistake", "symptom"),
     [
         ("no-outbox", "no read ever showed it"),
-        ("early-ack", "worker was stopped"),
+        ("early-ack", "worker was killed"),
         ("retry-without-key", "took effect more than once"),
         ("check-then-insert", "took effect more than once"),
         ("none", None),
