@@ -7,15 +7,18 @@ adds are repeated, as its real clients would: after an unknown outcome, and some
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.checker import Checker
+from raftstorm.checkers.checker import Budget, Checker, Recording
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.invariants import SetFull
 from raftstorm.checkers.invariants.convergence import ConvergentSet
 from raftstorm.checkers.objects import ObjectLinearizability
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.verdict import Result
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator import PENDING, Context, Generator, Source, Step
@@ -81,10 +84,34 @@ async def call(session: Sets, invocation: Invocation, min_index: int) -> Respons
     return await session.set_read(invocation.key, mode=invocation.read, min_index=min_index)
 
 
+@dataclass(frozen=True)
+class WithoutDuplicates:
+    """Wraps a checker and shows it each element of a read once."""
+
+    checker: Checker
+
+    @property
+    def name(self) -> str:
+        return self.checker.name
+
+    def check(self, recording: Recording, budget: Budget) -> Result:
+        history = replace(recording.history, events=[*map(_deduplicate, recording.history.events)])
+        return self.checker.check(replace(recording, history=history), budget)
+
+
+def _deduplicate(event: Event) -> Event:
+    if event.f != "read" or not isinstance(event.value, list | tuple):
+        return event
+    return msgspec.structs.replace(event, value=[*{canonical(element): element for element in event.value}.values()])
+
+
 def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
-    if only_converges(options):
-        return (ConvergentSet(),)
-    return (StrongReads(ObjectLinearizability("set")), StrongReads(SetFull()))
+    checkers: list[Checker] = (
+        [ConvergentSet()] if only_converges(options) else [ObjectLinearizability("set"), SetFull()]
+    )
+    if options.at_least_once:
+        checkers = [*map(WithoutDuplicates, checkers)]
+    return tuple(checkers if only_converges(options) else map(StrongReads, checkers))
 
 
 WORKLOAD: Final = KeyedWorkload(

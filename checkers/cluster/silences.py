@@ -35,6 +35,8 @@ class RecoveryTerms(msgspec.Struct, frozen=True):
     """True if the system may need what happens only after the main phase: a hook, or a restart after a planned exit."""
     durable: bool = True
     """False if a node may be unable to rejoin after a crash."""
+    work_limit_s: float | None = None
+    """How long accepted work may pause (progress.py). It is None if the final reads are linearizable."""
 
 
 @dataclass

@@ -118,7 +118,7 @@ class ConvergentSet:
         if result.verdict is Verdict.INVALID:
             return result
         if result.details.get("lost"):
-            result.verdict, result.reason = Verdict.UNKNOWN, "elements were still missing, and no final read succeeded"
+            result.verdict, result.reason = Verdict.UNKNOWN, "elements were still missing, but may have come later"
         for operations in keys.values():
             reads = _final_reads(operations)
             result.anomalies += filter(None, (_missing_element(operations, read) for read in reads))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import count
@@ -21,10 +21,11 @@ from raftstorm.harness.backends.selection import AUTO, SIMULATOR, choose_backend
 from raftstorm.harness.execution.real_runner import Runner
 from raftstorm.harness.live.control_server import ControlServer
 from raftstorm.harness.plugins import session
-from raftstorm.harness.plugins.system import traits
+from raftstorm.harness.plugins.system import Traits, traits
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.driver.convergence import convergent_mode
 from raftstorm.harness.run.driver.final_restart import durability_notice
 from raftstorm.harness.run.interrupts import abort_on_signal, catchable_signals, interruptible
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress, refresh_in_background
@@ -40,6 +41,14 @@ MAX_SEED: Final = 2**31
 """The exclusive upper bound for random seeds."""
 SUMMARY_COLUMNS: Final = 76
 """The width of the summary that control clients receive; it fits a standard terminal."""
+
+ATTRIBUTE_USERS: Final[Mapping[str, tuple[type, ...]]] = {
+    "at_least_once": (session.Sets, session.Queues, session.Streams),
+    "idempotent": (session.Sets,),
+    "isolation": (session.Transactions, session.Claims),
+    "max_value_bytes": (session.Registers,),
+}
+"""The session protocols of the workloads that use each attribute."""
 
 
 def prepare_plan(options: Mapping[str, Any]) -> tuple[Plan, str]:
@@ -57,7 +66,20 @@ def prepare_plan(options: Mapping[str, Any]) -> tuple[Plan, str]:
     plan.system.check(plan.system_options)
     session.check(plan.workloads, plan.system, plan.experiment.read_mode)
     node_loader.check(plan.experiment)
-    return plan, "\n".join(filter(None, [notice, durability_notice(plan)]))
+    return plan, "\n".join(filter(None, [notice, durability_notice(plan), *_unused_attributes(plan)]))
+
+
+def _unused_attributes(plan: Plan) -> Iterator[str]:
+    """Yields a warning for each attribute of a client class that none of the selected workloads uses."""
+    client = getattr(plan.system, "client", None)
+    needed = {protocol for workload in plan.workloads for protocol in getattr(workload, "needs", ())}
+    users = dict(ATTRIBUTE_USERS)
+    if convergent_mode(plan) is None:
+        users["convergence_timeout_s"] = (session.Queues,)
+    for name, protocols in users.items():
+        default = getattr(Traits(), name)
+        if getattr(client, name, default) != default and needed.isdisjoint(protocols):
+            yield f"warning: {name} has no effect on the workloads of this run ({', '.join(plan.experiment.workload)})."
 
 
 def create_run(plan: Plan, number: int = 0) -> tuple[Plan, RunFolder]:

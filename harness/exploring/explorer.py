@@ -76,9 +76,9 @@ class SearchTotals:
 
     @property
     def reasons(self) -> dict[str, list[str]]:
-        """The reasons for unknown verdicts, grouped by their text without numbers."""
+        """The first reason of each unknown verdict, which explains its others, grouped by the text without numbers."""
         grouped: dict[str, list[str]] = {}
-        for reason in (reason for outcome in self.undecided for reason in outcome.reasons):
+        for reason in (reason for outcome in self.undecided for reason in outcome.reasons[:1]):
             grouped.setdefault(re.sub(r"[\d.]+", "", reason), []).append(reason)
         return grouped
 
@@ -99,8 +99,10 @@ class SearchTotals:
         return self.describe_unknown() if self.runs else "no run was completed"
 
     def describe_unknown(self) -> str:
-        example = f" ({max(self.reasons.values(), key=len)[0]})" if self.reasons else ""
-        return f"{self.unknown} of {plural(self.runs, 'run')} could not be fully checked{example}"
+        groups = sorted(self.reasons.values(), key=len, reverse=True)
+        reasons = [same[0] if len(groups) == 1 else f"{plural(len(same), 'run')}: {same[0]}" for same in groups]
+        listed = f" ({'; '.join(reasons)})" if reasons else ""
+        return f"{self.unknown} of {plural(self.runs, 'run')} could not be fully checked{listed}"
 
 
 class Runner(Protocol[T]):

@@ -278,7 +278,7 @@ class Traits:
     workloads: Sequence[str] = ()
     """The default workloads. If empty, they follow from the operations and read modes that the system supports."""
     at_least_once: bool = False
-    """True if queues may deliver an element more than once, and in any order, and streams may store it twice."""
+    """True if queues may deliver an element again, and in any order, and sets and streams may hold it twice."""
     idempotent: bool = False
     """True if a repeated `set_add` takes effect once, because its element is an idempotency key."""
     broker_operations: Sequence[str] = ()
@@ -332,8 +332,8 @@ class Traits:
     durable: bool = True
     """False if servers may keep nothing on disk. Faults that stop them, and the final restart, are then opt-in."""
     convergence_timeout_s: float = 30.0
-    """How long nodes may take to agree after healing, if the system has no linearizable reads, and how long a
-    queue may take to redeliver a message."""
+    """How long accepted work may pause, and nodes may take to agree, if the system has no linearizable reads. Also
+    how long a queue may take to redeliver a message."""
     default_backend: str | None = None
     """The backend of `--cluster auto`, if it should not depend on whether Docker is available."""
     client_only: bool = False

@@ -33,7 +33,7 @@ class WorkloadOptions:
     call_timeout_s: float = 5.0
     extra: Mapping[str, str] = field(default_factory=dict)
     at_least_once: bool = False
-    """True if the system's queues may redeliver and reorder elements, and its streams may hold duplicates."""
+    """True if the system's queues may redeliver and reorder elements, and its sets and streams may hold duplicates."""
     lease_share: float | None = 0.9
     """The fraction of its TTL that a lease must last in real time, allowing for clock drift. None disables the check,
     for runs whose drift exceeds the bound that nodes assume.

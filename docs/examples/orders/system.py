@@ -11,7 +11,7 @@ MISTAKES = ["no-outbox", "early-ack", "retry-without-key", "check-then-insert"]
 class Orders(Client):
     mistake = parameter("none", choices=MISTAKES, env="MISTAKE")
     read_modes = ("eventual",)
-    convergence_timeout_s = 5
+    convergence_timeout_s = 10
     idempotent = True
 
     def connect(self):
@@ -32,10 +32,6 @@ class Orders(Client):
     def status(self):
         call(self.api, "GET", "/health")
         return "ready"
-
-    def before_final_reads(self):
-        if backlog := call(self.api, "GET", "/backlog"):
-            raise TimeoutError(f"{backlog} orders are still waiting")
 
 
 def call(connection, *request):

@@ -35,6 +35,7 @@ from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.plugins.workload import Workload, WorkloadOptions
 from raftstorm.harness.run.checking.accident import infer_accident
 from raftstorm.harness.run.checking.missing_files import HISTORY, RunMetadata, check_completeness, parse_metadata
+from raftstorm.harness.run.checking.progress import ProgressCheck
 from raftstorm.harness.run.checking.recorded_system import NOT_IMPORTED, with_recorded_system
 from raftstorm.harness.run.checking.time_budgets import Budgets, budgets
 from raftstorm.harness.run.checking.verdict_json import verdict_object
@@ -119,7 +120,12 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
         recording, known_ns = accident.evidence_before(recording), accident.intact_until - 1
         outputs = [output for output in outputs if output.node != accident.disk_of]
     simulation = None if metadata.simulation is None else msgspec.to_builtins(metadata.simulation)
-    results = run_checkers(stored.experiment, recording, simulation, time_limit_s, jobs)
+    outline = metadata.outline(stored.experiment) if simulation is None else None
+    progress = None
+    if outline is not None and outline.recovery is not None:
+        progress = ProgressCheck(recording, outline, _evidence(stored), parse_options(stored.run).param)
+    settled = recording if progress is None else progress.settled_recording()
+    results = run_checkers(stored.experiment, settled, simulation, time_limit_s, jobs)
     if metadata.states is not None:
         results.append(compare_states(metadata.states))
     if outputs:
@@ -131,12 +137,15 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
             known_ns = recording.history.events[-1].time if recording.history.events else 0
         exits = [each for each in metadata.exits if each.time <= known_ns]
         results.insert(0, check_exits(exits, recording.history.nemesis, recording.logs))
-    if simulation is None and (outline := metadata.outline(stored.experiment)) is not None:
+    if outline is not None:
         if outline.overloaded:
             results = [excuse_slow_recovery(result) for result in results]
         crashed = {each.details["node"] for result in results if result.checker == EXITS for each in result.anomalies}
         if unrecovered := check_final_recovery(recording, outline, stored.experiment.longest_recovery, crashed):
             results.append(unrecovered)
+        if progress is not None and (advanced := progress.result(has_crashed=bool(crashed))):
+            # Its reason says why the checkers of the workloads could not decide.
+            results.insert(0 if advanced.verdict is Verdict.UNKNOWN else len(results), advanced)
     incomplete = incomplete_run_results(metadata.trouble, metadata.interrupted)
     # A search prints only the first reason, and the others follow from an accident.
     results = [*incomplete, *results] if accident else [*results, *incomplete]
@@ -163,11 +172,11 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
     """Returns the verdict with a remark, the causes of its anomalies, and which of them were expected."""
     experiment, recording = stored.experiment, stored.recording
     remarks: list[str] = []
-    logs = dict(recording.logs)
+    further_logs: dict[str, str] = {}
     if any(result.anomalies for result in results):
         # An anomaly may show long after the upgrade that caused it, and the summary then omits what was tested.
         remarks += describe_changes(version_changes(recording.history.nemesis))
-        logs |= unchecked_logs(stored.folder.path)
+        further_logs = unchecked_logs(stored.folder.path)
         if "abandon-delivery" in recording.history.functions:
             remarks.append(
                 "A dequeue is the client's receive and acknowledge; a drain repeats them until none is left."
@@ -176,7 +185,7 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
         remarks.append(unused_level)
     if remarks:
         verdict = verdict | {"remark": " ".join(remarks)}
-    evidence = Evidence.of(recording.history, recording.traces, stored.run, recording.statuses, logs)
+    evidence = _evidence(stored, further_logs)
     if any(result.anomalies for result in results):
         options = experiment.workload_options(traits(experiment.select_system()))
         workloads = (plugins.load("workload", name) for name in experiment.workload)
@@ -185,6 +194,11 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
     if not experiment.simulated:
         verdict = with_circumstances(verdict, evidence)
     return with_expected(verdict, experiment.expected, experiment.system, evidence)
+
+
+def _evidence(stored: _StoredRun, further_logs: Mapping[str, str] | None = None) -> Evidence:
+    recording, logs = stored.recording, {**stored.recording.logs, **(further_logs or {})}
+    return Evidence.of(recording.history, recording.traces, stored.run, recording.statuses, logs)
 
 
 def _why_keep_earlier_verdict(folder: RunFolder, results: Sequence[Result], is_other_level: bool) -> str | None:

@@ -21,6 +21,7 @@ from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import default_read_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
+from raftstorm.harness.run.driver.progress_wait import ProgressWait
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.world import World
@@ -39,38 +40,65 @@ class Convergence:
     """Repeats final reads through each node that clients use."""
 
     def __init__(
-        self, plan: Plan, mode: str, world: World, recorder: Recorder, interpreter: Interpreter, mix: WorkloadMix
+        self,
+        plan: Plan,
+        world: World,
+        recorder: Recorder,
+        interpreter: Interpreter,
+        mix: WorkloadMix,
+        progress: ProgressWait,
     ) -> None:
         self._world = world
         self._interpreter = interpreter
         self._mix = mix
+        self._progress = progress
         self._nodes = plan.topology.client_nodes
-        self._timeout_s = traits(plan.system).convergence_timeout_s
-        self._mode = mode
+        self._timeout_ns = traits(plan.system).convergence_timeout_s * NS
+        self._mode = convergent_mode(plan)
         self._updates: dict[Key, list[Event]] = defaultdict(list)
         self._responses: dict[Key, dict[str | None, Event]] = defaultdict(dict)
         """The latest response to a final read, by key and node."""
+        self.is_draining = False
+        """True if the latest wait ended while the backlog was still shrinking."""
         recorder.subscribe(self._observe)
 
     @property
     def diverged(self) -> bool:
-        return any(len({*map(comparable, self._results(key))}) > 1 for key in self._responses)
+        """True if a key has a wrong result that no waiting request explains."""
+        waiting = self._progress.backlog.waiting()
+        return any(not self._is_correct(key) for key in self._responses if key not in waiting and self._results(key))
 
     async def run(self, reads: Mapping[int, Sequence[Invocation]]) -> None:
         """Repeats the reads, which are given by workload, until all keys have settled.
 
-        If some have not, the last round begins after the system's `convergence_timeout_s`."""
-        deadline = self._world.now() + self._timeout_s * NS
+        If some have not, the last round begins once nothing has advanced for the system's `convergence_timeout_s`.
+        A backlog that keeps shrinking gets the recovery limit."""
+        began_ns, backlog = self._world.now(), self._progress.backlog
         self._responses.clear()
-        pending = {number: [read for read in own if read.read is not None] for number, own in reads.items()}
+        pending = self._unsettled(reads)
         while any(pending.values()):
-            is_last = self._world.now() >= deadline
-            rounds = {number: gen.lift(self._through_every_node(own)) for number, own in pending.items()}
-            await self._interpreter.run(self._mix.combine(ROUND_TIMEOUT_S, rounds))
-            pending = {number: [read for read in own if not self._settled(read.key)] for number, own in pending.items()}
-            if is_last or not any(pending.values()):
+            round_ns = self._world.now()
+            await self._perform({number: self._through_every_node(own) for number, own in pending.items()})
+            pause = backlog.pause()
+            since_ns = max(began_ns, pause.since_ns if pause else backlog.advanced[1])
+            self.is_draining = pause is not None and pause.advanced[0] > began_ns + self._progress.terms.limit_s * NS
+            if round_ns >= since_ns + self._timeout_ns or self._progress.has_stalled or self.is_draining:
                 return
-            await self._world.sleep(ROUND_PAUSE_S)
+            if (request := self._progress.fresh_request()) and (owner := self._mix.owner(request)) is not None:
+                await self._perform({owner: [request]})
+            pending = self._unsettled(pending)
+            if any(pending.values()):
+                await self._world.sleep(ROUND_PAUSE_S)
+
+    def _unsettled(self, reads: Mapping[int, Sequence[Invocation]]) -> dict[int, list[Invocation]]:
+        return {
+            number: [read for read in own if read.read is not None and not self._settled(read.key)]
+            for number, own in reads.items()
+        }
+
+    async def _perform(self, operations: Mapping[int, Sequence[Invocation]]) -> None:
+        generators = {number: gen.lift(own) for number, own in operations.items()}
+        await self._interpreter.run(self._mix.combine(ROUND_TIMEOUT_S, generators))
 
     def _through_every_node(self, reads: Sequence[Invocation]) -> list[Invocation]:
         return [
@@ -93,10 +121,11 @@ class Convergence:
     def _settled(self, key: Key) -> bool:
         """A follower that rejects all reads has no state to compare."""
         errors = [event.error or "" for event in self._responses[key].values() if event.type is not EventType.OK]
+        return all(error.startswith(NOT_LEADER) for error in errors) and self._is_correct(key)
+
+    def _is_correct(self, key: Key) -> bool:
         results = self._results(key)
-        if not all(error.startswith(NOT_LEADER) for error in errors) or len({*map(comparable, results)}) != 1:
-            return False
-        return _reflects(self._updates[key], results[0])
+        return len({*map(comparable, results)}) == 1 and _reflects(self._updates[key], results[0])
 
 
 def _reflects(updates: Sequence[Event], result: Any) -> bool:

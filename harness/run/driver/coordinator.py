@@ -14,6 +14,7 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
+from functools import partial
 from random import Random
 from typing import Any, Final
 
@@ -39,6 +40,7 @@ from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.conditions import ConditionalSchedule
 from raftstorm.harness.run.driver.convergence import Convergence, convergent_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
+from raftstorm.harness.run.driver.progress_wait import ProgressWait
 from raftstorm.harness.run.driver.queue_drain import QueueDrain
 from raftstorm.harness.run.driver.read_back import ReadBack
 from raftstorm.harness.run.driver.recorder import Recorder
@@ -167,15 +169,18 @@ class Coordinator:
         self._read_back: ReadBack | None = None
         self._queue_drain: QueueDrain | None = None
         self._recovery: RecoveryWait | None = None
+        self._progress: ProgressWait | None = None
+        self._convergence: Convergence | None = None
+        self._hook_error: PluginError | None = None
         self.recovery_terms = terms = recovery_terms(plan, LEADER_AFTER_HEAL_S)
         if not plan.backend.simulated:  # the simulator verifies committed entries and progress directly
             mix = self._workload_mix
             self._recovery = RecoveryWait(plan, terms, self._world, monitor, recorder, self.interpreter, mix)
             self._read_back = ReadBack(environment.world, recorder, self.interpreter, self._workload_mix)
             self._queue_drain = QueueDrain(environment.world, recorder, self.interpreter, self._workload_mix)
-        self._convergence: Convergence | None = None
-        if mode is not None:
-            self._convergence = Convergence(plan, mode, self._world, recorder, self.interpreter, self._workload_mix)
+            self._progress = ProgressWait(terms, self._world, monitor, recorder, self.interpreter, mix)
+            if mode is not None:
+                self._convergence = Convergence(plan, self._world, recorder, self.interpreter, mix, self._progress)
         recorder.subscribe(self._observe)
         self.steering = None if manual_faults is None else self._create_steering(manual_faults, environment, recorder)
         self.stopped_after_s: float | None = None
@@ -229,12 +234,14 @@ class Coordinator:
 
         `before_restart` runs after the final reads, and returns False to skip the final restart.
         """
-        steering_task = None if self.steering is None else self._world.spawn(self.steering.watch(), name="steering")
+        watchers = [] if self.steering is None else [self._world.spawn(self.steering.watch(), name="steering")]
+        if self._progress is not None:
+            watchers.append(self._world.spawn(self._progress.watch(), name="backlog"))
         try:
             await self._run_phases(before_restart)
         finally:
-            if steering_task is not None:
-                steering_task.cancel()
+            for task in watchers:
+                task.cancel()
             await self._nemesis.abandon()
 
     async def _run_phases(self, before_restart: Callable[[], Awaitable[bool]] | None) -> None:
@@ -263,6 +270,8 @@ class Coordinator:
         if hasattr(self._system, "wait_closed"):  # its sessions close in the background
             await self._system.wait_closed()
         self._monitor.raise_error()
+        if self._hook_error is not None:
+            raise self._hook_error
         if (error := self.interpreter.close_error) is not None:
             raise PluginError(f"Closing a client raised {plugins.describe(error)}.") from error
 
@@ -272,7 +281,9 @@ class Coordinator:
         if not passed or (self._plan.backend.simulated and not self.caught_up):
             return "an invariant was already violated"
         if self._convergence is not None and self._convergence.diverged:
-            return "a restart could hide that the nodes disagree"
+            return "a restart could hide that the nodes have not converged"
+        if self._convergence is not None and self._convergence.is_draining:
+            return "the workers were still busy"
         return NOT_RECOVERED if self._is_stuck() else None
 
     def _is_stuck(self) -> bool:
@@ -298,9 +309,7 @@ class Coordinator:
     async def _read_and_compare(self, phase: str) -> None:
         seconds = FINAL_CALL_TIMEOUT_S if self._is_stuck() else FINAL_READS_S  # a stuck node would use up all of it
         with self._phase(phase, seconds):
-            if isinstance(self._system, PreparesFinalReads):
-                clients = self._plan.topology.client_nodes
-                await self._system.before_final_reads([node for node in self._nodes if node.name in clients])
+            await self._prepare_final_reads()
             if self._recovery is not None and self.recovery_terms.assisted:
                 self._recovery.silences.restart(self._world.now())
             if not self._plan.backend.simulated:
@@ -321,6 +330,23 @@ class Coordinator:
                 replicas = [node for node in self._nodes if node.name not in self._plan.topology.supporting_nodes]
                 self.states = await collect_final_states(self._world, self._system, replicas)
             self.steps[COMPARISON].done = True
+
+    async def _prepare_final_reads(self) -> None:
+        if not isinstance(self._system, PreparesFinalReads):
+            return
+        hook = partial(self._run_hook, self._system)
+        if self._recovery is not None and self._progress is not None and self._progress.backlog.waiting():
+            await self._recovery.without_load(partial(self._progress.unless_stalled, hook))
+        else:
+            await hook()
+
+    async def _run_hook(self, system: PreparesFinalReads) -> None:
+        """The hook's error is raised after the final reads, which may show why it failed."""
+        clients = self._plan.topology.client_nodes
+        try:
+            await system.before_final_reads([node for node in self._nodes if node.name in clients])
+        except PluginError as error:
+            self._hook_error = self._hook_error or error
 
     async def _verify_durability(self) -> None:
         committed = max((status.commit for status in self._monitor.view().values() if status is not None), default=0)
@@ -368,7 +394,7 @@ class Coordinator:
 
     async def _play_with_conditions(self) -> None:
         # A user who steers the run may inject faults of which the schedule knows nothing.
-        recovers = None if self._recovery is None or self._experiment.steered else self._recovery.between_faults
+        recovers = None if self._recovery is None or self._experiment.steered else self._recovers
         player = ConditionalSchedule(self._world, self._monitor, self._put_scheduled, recovers)
         self._recorder.subscribe(player.observe)
         if self._plan.backend.simulated:  # a stored simulation must replay to the same end
@@ -379,6 +405,11 @@ class Coordinator:
             await player.play(self._schedule(), shortfall.remains)
         if not self._experiment.steered:
             self.interpreter.stop()
+
+    async def _recovers(self) -> bool:
+        assert self._recovery is not None
+        assert self._progress is not None
+        return await self._recovery.between_faults() and await self._progress.between_faults()
 
     def _put_manual(self, command: Command) -> None:
         if isinstance(command, Begin):
@@ -431,6 +462,8 @@ class Coordinator:
         began = self._world.now()
         while not self._monitor.caught_up(began, committed):
             if self._world.now() > began + int(seconds * 1e9):
+                if self._progress is not None:
+                    await self._progress.for_replicas()
                 self.caught_up = False
                 log.warning("not every node caught up within %g s: %s", seconds, describe_nodes(self._monitor))
                 self._skip(f"after {seconds:g} s, {describe_nodes(self._monitor)}", CATCHING_UP)

@@ -21,6 +21,7 @@ from raftstorm.harness.plugins.client import is_read_only
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.system import UNAVAILABLE, Status, traits
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.driver.convergence import convergent_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.rereads import read_of
@@ -37,12 +38,13 @@ MARGIN_S: Final = 0.5
 def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
     """Recovery may take as long as a start: a supervisor such as Patroni restarts its server after a failover."""
     system, declared = plan.system, traits(plan.system)
-    limits_s = declared.startup_timeout_s, getattr(system, "convergence_timeout_s", 0), plan.experiment.longest_recovery
+    convergence_s = getattr(system, "convergence_timeout_s", 0)
     has_repair_hook = hasattr(getattr(system, "client", None), "before_final_reads")
     return RecoveryTerms(
-        max(min_limit_s, *(each or 0 for each in limits_s)),
+        max(min_limit_s, declared.startup_timeout_s or 0, convergence_s, plan.experiment.longest_recovery or 0),
         assisted=has_repair_hook or bool(declared.expected_exit_codes),
         durable=declared.durable,
+        work_limit_s=None if convergent_mode(plan) is None else declared.convergence_timeout_s,
     )
 
 
@@ -96,16 +98,16 @@ class RecoveryWait:
         self.unrecovered = {}
         can_ask = bool(self._reads) or not all(map(_is_up, self._monitor.view().values()))
         if can_ask and self.silences.current():
-            await self._without_load(self._wait)
+            await self.without_load(self._wait)
 
     async def ask_every_node(self) -> None:
         async def ask() -> None:
             self._probe([CLUSTER])
 
-        await self._without_load(ask)
+        await self.without_load(ask)
 
-    async def _without_load(self, work: Callable[[], Awaitable[None]]) -> None:
-        """Lets the clients execute the probes of `work`, and nothing else."""
+    async def without_load(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Lets the clients execute probes during `work`, and nothing else."""
         idle = self._world.spawn(self._interpreter.run(gen.load(0, None)), name="probes")
         try:
             await self._world.sleep(POLL_INTERVAL_S)

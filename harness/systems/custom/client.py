@@ -32,7 +32,7 @@ class Client:
     The common operations are `read(key)`, `write(key, value)` and `cas(key, expected, new)`; `raftstorm docs
     test-your-system` lists all of them. An optional `status()` returns the node's role, such as "leader". The
     optional hooks `setup_cluster()` and `after_start()` run once per cluster, and after every start of a node.
-    `before_final_reads()` runs on every node after healing, to start a repair or to wait for background work.
+    `before_final_reads()` runs on every node after healing, for example to start a repair.
     """
 
     client_ports: Sequence[int] = ()
@@ -44,7 +44,7 @@ class Client:
     read_modes: Sequence[str] = ("linearizable",)
     """The guarantees that reads offer. With more than one, read methods need a `mode` parameter."""
     convergence_timeout_s: float = 30.0
-    """How long nodes may take to agree after healing, if `read_modes` has no linearizable mode."""
+    """How long accepted work may pause, and nodes may take to agree, if `read_modes` has no linearizable mode."""
     max_value_bytes: int = 0
     """If it is set, `write` may also get ASCII strings of up to this size, which `read` must return unchanged."""
     isolation: str | None = None

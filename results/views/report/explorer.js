@@ -20,6 +20,7 @@ const Explorer = (() => {
     ...(phases.length ? [Tracks.spans("phase", phases, { most: 1 })] : []),
     ...faultTracks(),
     ...(data.curve ? [probabilityTrack(data.curve)] : []),
+    ...(data.backlog ? [Tracks.curves("backlog", [{ name: "accepted, but not yet seen by a read", tone: NODE_TONES[0], ...data.backlog }], String)] : []),
     ...data.tracks.map(({ nodes, roles, title }) => Tracks.nodes(nodes, roles, title)),
     ...versionTracks(),
     ...(data.timed ? [Tracks.latency(H), Tracks.throughput(H)] : []),

@@ -277,6 +277,7 @@ def _history(data: RunData, scene: Scene) -> dict[str, Any]:
         "tracks": timeline_tracks.role_tracks(data),
         "versions": timeline_tracks.versions(data.model.nemesis, data.model.end_ns),
         "offsets": timeline_tracks.offsets(data.model),
+        "backlog": timeline_tracks.backlog(data),
         "phases": timeline_tracks.phases(decode_verdict(data.verdict).phases or data.model.phases),
         "curve": probability_track(data.curve),
     }

@@ -1,12 +1,18 @@
-"""Builds the timeline's tracks for node roles, versions, clock offsets and run phases. Times are in microseconds."""
+"""Builds the timeline's tracks for node roles, versions, clock offsets, the backlog and run phases.
+
+Times are in microseconds.
+"""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import pairwise
+from itertools import accumulate, pairwise
+from math import inf
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.node_timelines import NodeTimeline
+from raftstorm.checkers.cluster.progress import PROGRESS, Backlog
 from raftstorm.checkers.cluster.version_changes import initial_versions, version_changes
 from raftstorm.checkers.events import Event
 from raftstorm.results.model.run_data import RunData
@@ -84,6 +90,23 @@ def offsets(model: RunModel) -> dict[str, dict[str, list[float]]]:
         for node, series in points.items()
         if (kept := _downsample(series))
     }
+
+
+def backlog(data: RunData) -> dict[str, Any] | None:
+    """Returns the number of accepted requests that no read had shown yet, over time, if the run tracked that."""
+    if data.verdict is None or all(result.checker != PROGRESS for result in data.verdict.checkers):
+        return None
+    work = Backlog(min_pause_s=inf)
+    events = [event for op in data.model.operations for event in (op.invoke, op.completion) if event is not None]
+    for event in sorted(events, key=lambda event: event.index):
+        work.observe(event)
+    changes = Counter({0: 0, data.model.end_ns: 0})
+    changes.update(time_ns for times in work.waiting().values() for time_ns in times)
+    changes.update(accepted_ns for accepted_ns, _ in work.latencies_ns)
+    changes.subtract(seen_ns for _, seen_ns in work.latencies_ns)
+    times = sorted(changes)
+    points = _downsample([*zip(times, accumulate(changes[time_ns] for time_ns in times), strict=True)])
+    return {"times": [microseconds(time_ns) for time_ns, _ in points], "values": [count for _, count in points]}
 
 
 def _downsample(points: list[tuple[int, int]]) -> list[tuple[int, int]]:

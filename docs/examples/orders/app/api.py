@@ -29,17 +29,10 @@ def place_order(order, key):
     return 201, "accepted"
 
 
-def backlog():
-    with transaction() as db, Broker() as broker:
-        db.execute("select count(*) from outbox")
-        consumer = broker.call("$JS.API.CONSUMER.INFO.orders.worker")
-        return db.fetchone()[0] + consumer["num_pending"] + consumer["num_ack_pending"]
-
-
 def handle(path, body, key):
     if path == "/orders":
         return place_order(body, key)
-    return 200, backlog() if path == "/backlog" else "ready"
+    return 200, "ready"
 
 
 serve(8000, handle)

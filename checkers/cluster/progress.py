@@ -1,0 +1,261 @@
+"""Tracks whether accepted work advances, for the run that waits for it and for the check that reports it.
+
+Work is an element that was added to a set, and it is complete once any read shows it. A pause is a period without an
+active fault in which some work is waiting and none completes. Only reads can show that: a pause lasts until the oldest
+of the latest reads of the keys with waiting work, because a worker may be busy with a key that nobody reads.
+
+A replica pauses in the same sense while it answers status polls, but applies nothing of what its leader has applied.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Hashable, Mapping
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, fault_intervals
+from raftstorm.checkers.cluster.node_timelines import LEADER, UNAVAILABLE
+from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
+from raftstorm.checkers.fault_effects import Effect, effects_of
+from raftstorm.checkers.operations.canonical_json import canonical
+
+NS: Final = 10**9
+PROGRESS: Final = "progress"
+"""The name of the check."""
+STALLED: Final = "stalled"
+"""The kind of anomaly for a pause that outlasts the limit."""
+IN_PROGRESS_NS: Final = 2 * NS
+"""A worker may still be busy with a request this long after it was accepted, or after a fault has ended."""
+MIN_LAG: Final = 10
+"""Idle replicas may differ by a few entries that carry no data."""
+
+Key = str | None
+
+
+class Pause(NamedTuple):
+    since_ns: int
+    until_ns: int
+    quiet_ns: int
+    """When the last fault before the pause ended, or 0."""
+    advanced: tuple[int, int]
+    """The last advance before the pause happened between these times. They are 0 if there was none."""
+    waiting: int
+    """The number of accepted requests, or of entries that a replica has not applied."""
+    is_stall: bool = True
+    """False if a later request than every waiting one has completed, so that they may have been lost."""
+    operations: tuple[int, ...] = ()
+    """The invocations of a waiting request and of the last read without it."""
+    node: str | None = None
+    """The replica, if the pause is one's."""
+
+    @property
+    def length_s(self) -> float:
+        return (self.until_ns - self.since_ns) / NS
+
+
+class QuietPeriods:
+    """Follows the nemesis's events. The final restart counts as a fault."""
+
+    def __init__(self) -> None:
+        self.since_ns: int | None = 0
+        """When the last fault ended, or None while one is active."""
+        self._active: dict[str, list[Event]] = {}
+
+    def is_disturbance(self, event: Event) -> bool:
+        return event.fault is not None or event.f == FINAL_RESTART or (event.f == HEAL and bool(self._active))
+
+    def observe(self, event: Event) -> None:
+        if event.fault is not None:
+            self._active.setdefault(event.fault, []).append(event)
+            [fault] = fault_intervals(self._active[event.fault], FaultInterval)
+            if fault.begin is None or fault.lifted or not fault.in_force:
+                del self._active[event.fault]
+        elif event.type is EventType.OK:
+            self._active.clear()
+        is_over = not self._active and event.type is not EventType.INVOKE
+        self.since_ns = event.time if is_over else None
+
+
+@dataclass
+class _Request:
+    invoke: Event
+    accepted_ns: int | None = None
+
+
+class Backlog:
+    """The accepted requests that no read has shown yet. It must `observe` every event of a run.
+
+    It keeps the pauses of at least `min_pause_s`."""
+
+    def __init__(self, min_pause_s: float) -> None:
+        self.pauses: list[Pause] = []
+        """Those that have ended."""
+        self.quiet = QuietPeriods()
+        self.advanced = (0, 0)
+        self.latencies_ns: list[tuple[int, int]] = []
+        """For each completed request, when it was accepted and when a read first showed it."""
+        self.reads: dict[Key, Event] = {}
+        """The invocation of the latest successful read of each set. Other keys are not tracked."""
+        self.newest_accepted_ns = self.newest_complete_ns = -1
+        """When the newest of the accepted requests was sent, and the newest of the completed ones."""
+        self._min_pause_ns = min_pause_s * NS
+        self._final_reads_ns: int | None = None
+        self._invocations: dict[int | str, Event] = {}
+        self._requests: defaultdict[Key, dict[Hashable, _Request]] = defaultdict(dict)
+        self._complete: defaultdict[Key, set[Hashable]] = defaultdict(set)
+
+    def observe(self, event: Event) -> None:
+        if event.process == NEMESIS:
+            if self.quiet.is_disturbance(event):
+                self._end_pause(event.time)
+                self.quiet.observe(event)
+        elif event.type is EventType.INVOKE:
+            self._invocations[event.process] = event
+            self._observe_invocation(event)
+        elif (invoke := self._invocations.pop(event.process, None)) and event.type is EventType.OK:
+            if event.f == "add":
+                self._accept(invoke, event.time)
+            elif event.f == "read" and event.read is not None:
+                self._observe_read(invoke, event)
+
+    def waiting(self) -> dict[Key, list[int]]:
+        """Returns the times at which the waiting requests were accepted, by key."""
+        times: dict[Key, list[int]] = {}
+        for request in self._waiting():
+            times.setdefault(request.invoke.key, []).append(request.accepted_ns or 0)
+        return times
+
+    def pause(self) -> Pause | None:
+        """Returns the current pause, however short it is."""
+        waiting, quiet_ns = self._waiting(), self.quiet.since_ns
+        if not waiting or quiet_ns is None:
+            return None
+        since_ns = max(quiet_ns, self.advanced[1])
+        if self.advanced == (0, 0):  # the system may show nothing before its `before_final_reads`
+            if self._final_reads_ns is None:
+                return None
+            since_ns = max(since_ns, self._final_reads_ns)
+        blocked = [each for each in waiting if not self._is_overtaken(each)]
+        first = min(blocked or waiting, key=lambda request: request.accepted_ns or 0)
+        since_ns = max(since_ns, first.accepted_ns or 0)
+        until_ns = min(self.reads[request.invoke.key].time for request in waiting)
+        operations = first.invoke.index, self.reads[first.invoke.key].index
+        return Pause(
+            since_ns, max(since_ns, until_ns), quiet_ns, self.advanced, len(waiting), bool(blocked), operations
+        )
+
+    def has_stalled(self, limit_s: float) -> bool:
+        pause = self.pause()
+        return pause is not None and pause.is_stall and pause.length_s >= limit_s
+
+    def _waiting(self) -> list[_Request]:
+        requests = [request for key, own in self._requests.items() if key in self.reads for request in own.values()]
+        return [request for request in requests if request.accepted_ns is not None]
+
+    def _is_overtaken(self, request: _Request) -> bool:
+        return (request.accepted_ns or 0) < self.newest_complete_ns
+
+    def _observe_invocation(self, event: Event) -> None:
+        if event.final and self._final_reads_ns is None:
+            self._final_reads_ns = event.time
+        if event.f not in ("add", "remove"):
+            return
+        element = canonical(event.value)
+        if event.f == "remove":  # no read need show the element any more
+            self._complete[event.key].add(element)
+            self._requests[event.key].pop(element, None)
+        elif element not in self._complete[event.key]:
+            self._requests[event.key].setdefault(element, _Request(event))
+
+    def _accept(self, invoke: Event, time_ns: int) -> None:
+        request = self._requests[invoke.key].get(canonical(invoke.value))
+        if request is not None and request.accepted_ns is None:
+            request.invoke, request.accepted_ns = invoke, time_ns
+            self.newest_accepted_ns = max(self.newest_accepted_ns, invoke.time)
+
+    def _observe_read(self, invoke: Event, response: Event) -> None:
+        if not isinstance(response.value, list | tuple):
+            return
+        key, requests = invoke.key, self._requests[invoke.key]
+        shown = requests.keys() & map(canonical, response.value) if requests else set()
+        previous = self.reads.get(key)
+        if shown:
+            self._end_pause(response.time)
+            sent_ns = max(requests[element].invoke.time for element in shown)
+            self.newest_complete_ns = max(self.newest_complete_ns, sent_ns)
+            self.advanced = max(self.advanced[0], sent_ns, previous.time if previous else 0), response.time
+        for element in shown:
+            self._complete[key].add(element)
+            self.latencies_ns.append((requests.pop(element).accepted_ns or response.time, response.time))
+        if previous is None or previous.time <= invoke.time:
+            self.reads[key] = invoke
+
+    def _end_pause(self, time_ns: int) -> None:
+        if self.quiet.since_ns is None or time_ns - max(self.quiet.since_ns, self.advanced[1]) < self._min_pause_ns:
+            return
+        pause = self.pause()
+        if pause is not None and pause.until_ns - pause.since_ns >= self._min_pause_ns:
+            self.pauses.append(pause)
+
+
+@dataclass
+class _Replica:
+    applied: int
+    advanced: tuple[int, int]
+    polled_ns: int
+    role: str
+    leader_applied: int = 0
+    """What the leader had applied when this replica last advanced."""
+    behind_ns: int | None = None
+    """Since when it has answered every poll, and lacked what the leader has applied since then."""
+
+
+class ReplicaLag:
+    """The replicas that answer but stay behind. It must observe the nemesis's events and the polls, in order.
+
+    Only the replicas of a single leader are compared, and only once they have been seen to advance."""
+
+    def __init__(self, limit_s: float) -> None:
+        self.stalls: dict[str, Pause] = {}
+        """The pauses that have reached the limit, by replica."""
+        self._limit_s = limit_s
+        self._quiet = QuietPeriods()
+        self._replicas: dict[str, _Replica] = {}
+        self._is_comparable = True
+
+    def observe(self, event: Event) -> None:
+        if event.process != NEMESIS or not self._quiet.is_disturbance(event):
+            return
+        self._quiet.observe(event)
+        if Effect.CHANGES_MEMBERSHIP in effects_of(event):  # a node that was removed may go on answering
+            self._is_comparable = False
+
+    def observe_poll(self, node: str, time_ns: int, role: str | None, applied: int) -> None:
+        replica = self._replicas.setdefault(node, _Replica(applied, (0, 0), time_ns, role or UNAVAILABLE))
+        replica.role = role or UNAVAILABLE
+        leaders = [each.applied for each in self._replicas.values() if each.role == LEADER]
+        if replica.role != UNAVAILABLE and applied != replica.applied:
+            replica.applied, replica.advanced = applied, (replica.polled_ns, time_ns)
+            replica.leader_applied, replica.behind_ns = max([applied, *leaders]), None
+        replica.polled_ns = time_ns
+        is_behind = len(leaders) == 1 and leaders[0] >= replica.leader_applied + MIN_LAG
+        if not is_behind or replica.role in (LEADER, UNAVAILABLE) or replica.advanced == (0, 0):
+            replica.behind_ns = None
+        elif replica.behind_ns is None:
+            replica.behind_ns = time_ns
+        pause = self.pauses().get(node) if replica.behind_ns is not None else None
+        if pause is not None and pause.length_s >= self._limit_s:
+            self.stalls[node] = pause
+
+    def pauses(self) -> Mapping[str, Pause]:
+        """Returns the current pause of each replica that has one."""
+        quiet_ns, pauses = self._quiet.since_ns, {}
+        if quiet_ns is None or not self._is_comparable:
+            return {}
+        newest = max((replica.applied for replica in self._replicas.values() if replica.role == LEADER), default=0)
+        for node, replica in self._replicas.items():
+            if replica.behind_ns is not None:
+                since_ns, missing = max(quiet_ns, replica.behind_ns), newest - replica.applied
+                pauses[node] = Pause(since_ns, replica.polled_ns, quiet_ns, replica.advanced, missing, node=node)
+        return pauses

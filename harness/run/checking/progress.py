@@ -1,0 +1,204 @@
+"""Checks that accepted work and replicas advance, and decides which final reads came too early to count.
+
+A final read shows a wrong state only if waiting could not have changed it. While work has stalled or is still being
+done, or when a run was cut short, the other checkers therefore see such reads as ordinary ones.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from heapq import merge
+from typing import Final, NamedTuple
+
+import msgspec
+
+from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.cluster.progress import NS, PROGRESS, STALLED, Backlog, Pause, ReplicaLag
+from raftstorm.checkers.coverage.run_outline import RunOutline
+from raftstorm.checkers.coverage.stats import quantiles
+from raftstorm.checkers.events import FINAL_RESTART, Event
+from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.invariants.final_recovery import track_silences
+from raftstorm.checkers.verdict import Anomaly, Result, Verdict
+from raftstorm.harness.run.driver.coordinator import FINAL_READS
+from raftstorm.harness.run.driver.final_restart import READS_PHASE
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.stalled_work import describe_pause, describe_resumption, logged_reason
+
+GUARANTEE: Final = "While no fault is active, accepted work and lagging replicas advance within the system's limit."
+NOTABLE_PAUSE_S: Final = 5.0
+CAPACITY: Final = "the load exceeds the workers' capacity. Lower --rate"
+
+
+class FinalWait(NamedTuple):
+    """One series of final reads: that after healing, or that after the final restart."""
+
+    events: Sequence[Event]
+    is_done: bool
+    pause: Pause | None
+    """The state of the waiting work at its end."""
+
+
+@dataclass
+class ProgressCheck:
+    recording: Recording
+    run: RunOutline
+    evidence: Evidence
+    settings: Sequence[str]
+    """The run's NAME=VALUE parameters."""
+
+    def __post_init__(self) -> None:
+        assert self.run.recovery is not None
+        self._terms = self.run.recovery
+        self._backlog = Backlog(min_pause_s=min(NOTABLE_PAUSE_S, self._terms.work_limit_s or NOTABLE_PAUSE_S))
+        self._waits = [*self._follow_work()]
+        self._limit_s = self._terms.work_limit_s or self._earlier_limit_s()
+
+    def settled_recording(self) -> Recording:
+        """Returns the recording without the final reads' claim to show a final state, where that is premature."""
+        premature = [event for wait in self._waits if not self._is_settled(wait) for event in wait.events]
+        if not any(event.final for event in premature):
+            return self.recording
+        # A set can still show an unexpected or repeated element. Other values show nothing for certain.
+        reads = {event.index for event in premature if event.read is not None}
+        events = [
+            msgspec.structs.replace(event, final=False) if event.index in reads else event
+            for event in self.recording.history.events
+            if event.index not in reads or event.key in self._backlog.reads
+        ]
+        return replace(self.recording, history=replace(self.recording.history, events=events))
+
+    def result(self, *, has_crashed: bool) -> Result | None:
+        """Returns None for a run with neither eventual work nor a stalled replica."""
+        anomalies = [*self._stalled_work(), *self._stalled_replicas()]
+        if not anomalies and not self._backlog.latencies_ns and not self._backlog.waiting():
+            return None
+        latencies_ns = [seen - accepted for accepted, seen in self._backlog.latencies_ns]
+        details = {
+            "promise": GUARANTEE,
+            "visible_latency": quantiles(latencies_ns) if latencies_ns else None,
+            "warnings": [] if anomalies else [*self._warnings()],
+        }
+        excuse = self._excuse(has_crashed) if anomalies else None
+        reason = f"{anomalies[0].text}, but {excuse}" if excuse else None if anomalies else self._unfinished_work()
+        verdict = Verdict.UNKNOWN if reason else Verdict.INVALID if anomalies else Verdict.VALID
+        return Result(
+            checker=PROGRESS,
+            verdict=verdict,
+            anomalies=[] if reason else anomalies,
+            reason=reason,
+            operations=len(latencies_ns),
+            details=details,
+        )
+
+    def _follow_work(self) -> Iterator[FinalWait]:
+        history = self.recording.history
+        if self._terms.work_limit_s is None and not any(
+            each.final or each.read == "eventual" for each in history.events
+        ):
+            return
+        restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), len(history.events))
+        done = {step.name for step in self.run.steps if step.done}
+        for step, events in ((FINAL_READS, history.events[:restart]), (READS_PHASE, history.events[restart:])):
+            for event in events:
+                self._backlog.observe(event)
+            if events:
+                after_main = [event for event in events if event.time > self.run.main[1]]
+                yield FinalWait(after_main, step in done, self._backlog.pause())
+
+    def _earlier_limit_s(self) -> float:
+        """Release 0.7 stored the limit only if it was a parameter, but waited for that long for missing work."""
+        values = dict(setting.partition("=")[::2] for setting in self.settings)
+        if (value := values.get("convergence_timeout_s", "")).replace(".", "", 1).isdecimal():
+            return float(value)
+        for wait in self._waits:
+            times = [event.time for event in wait.events if event.final]
+            if times and wait.is_done and wait.pause is not None:
+                return max(1, (times[-1] - times[0]) // NS)
+        return self._terms.limit_s
+
+    def _has_expired(self, pause: Pause) -> bool:
+        # Release 0.7 counted from the first final read, which may have been the first to show an earlier advance.
+        is_earlier = self._terms.work_limit_s is None and any(
+            wait.is_done and wait.pause == pause for wait in self._waits
+        )
+        return pause.length_s >= (self._limit_s / 2 if is_earlier else self._limit_s)
+
+    def _is_settled(self, wait: FinalWait) -> bool:
+        if wait.pause is None:
+            return wait.is_done
+        return self._has_expired(wait.pause) and not wait.pause.is_stall
+
+    def _stalled_work(self) -> Iterator[Anomaly]:
+        """Yields the first pause that outlasted the limit, unless its requests are lost, which a set's checker says."""
+        pauses = [*self._backlog.pauses, *(wait.pause for wait in self._waits if wait.pause)]
+        is_complete = not self._backlog.waiting()
+        expired = [pause for pause in pauses if self._has_expired(pause) and (pause.is_stall or is_complete)]
+        if expired:
+            pause = min(expired, key=lambda each: each.since_ns)
+            text = f"{describe_pause(pause, self.evidence)} (the limit is {self._limit_s:g} s)"
+            if resumption := self._resumption(pause):
+                text += f". {resumption}" + (", and nothing was lost" if is_complete else "")
+            yield _anomaly(pause, text)
+
+    def _stalled_replicas(self) -> Iterator[Anomaly]:
+        polls, lag = self.recording.statuses, ReplicaLag(self._terms.limit_s)
+        if any("groups" in poll for poll in polls):
+            return
+        timed_events = ((event.time, event) for event in self.recording.history.nemesis)
+        timed_polls = ((poll["time"], poll) for poll in polls)
+        for time_ns, record in merge(timed_events, timed_polls, key=lambda timed: timed[0]):
+            if isinstance(record, Event):
+                lag.observe(record)
+            else:
+                lag.observe_poll(record["node"], time_ns, record.get("role"), record.get("applied") or 0)
+        for pause in lag.stalls.values():
+            yield _anomaly(pause, f"{describe_pause(pause, self.evidence)} (the limit is {self._terms.limit_s:g} s)")
+
+    def _excuse(self, has_crashed: bool) -> str | None:
+        if has_crashed:
+            return "a server had crashed"
+        if self.run.overloaded:
+            return "the machine was overloaded"
+        return "a fault had destroyed data" if track_silences(self.recording, self.run).excused() else None
+
+    def _resumption(self, pause: Pause) -> str | None:
+        seen_ns = min((seen for _, seen in self._backlog.latencies_ns if seen > pause.until_ns), default=None)
+        return None if seen_ns is None else describe_resumption(pause, seen_ns, self.evidence)
+
+    def _unfinished_work(self) -> str | None:
+        """Says why the requests that were waiting at the end are neither lost nor stalled."""
+        wait = self._waits[-1]
+        if wait.pause is None or self._is_settled(wait):
+            return None
+        pause, waiting = wait.pause, plural(wait.pause.waiting, "accepted request")
+        if wait.is_done and pause.advanced[0] > self.run.main[1]:
+            return f"the backlog was still shrinking at the end, with {waiting} left: {CAPACITY}"
+        if pause.is_stall and pause.length_s >= 1:
+            text = f"{describe_pause(pause, self.evidence)} at the last read, before the limit of {self._limit_s:g} s"
+            return text + "".join(claim.text for claim in logged_reason(pause.advanced[0], None, self.evidence))
+        return (
+            f"{waiting} had waited for only {pause.length_s:.0f} s of the limit of {self._limit_s:g} s at the last read"
+        )
+
+    def _warnings(self) -> Iterator[str]:
+        stalls = [pause for pause in self._backlog.pauses if pause.is_stall]
+        longest = max(stalls, key=lambda pause: pause.length_s, default=None)
+        if longest is not None and (resumption := self._resumption(longest)):
+            text = describe_pause(longest, self.evidence)
+            yield f"{text[0].upper()}{text[1:]}. {resumption}. That is within the limit of {self._limit_s:g} s."
+        elif (drained_s := self._time_to_drain_s()) > self._limit_s:
+            yield f"The backlog took {drained_s:.0f} s to drain after the last request: {CAPACITY}."
+
+    def _time_to_drain_s(self) -> float:
+        """Returns for how long after healing the backlog shrank without a long pause."""
+        if any(pause.until_ns > self.run.main[1] for pause in self._backlog.pauses):
+            return 0.0
+        return (self._backlog.advanced[0] - max(self.run.main[1], self._backlog.quiet.since_ns or 0)) / NS
+
+
+def _anomaly(pause: Pause, text: str) -> Anomaly:
+    details = {"time": pause.advanced[0], "until": pause.until_ns, "waiting": pause.waiting}
+    node = {} if pause.node is None else {"node": pause.node}
+    return Anomaly(kind=STALLED, text=text, operations=sorted(pause.operations), details=details | node)

@@ -1,0 +1,144 @@
+"""Waits for accepted work and for lagging replicas to advance, because the next fault would often cure a stall.
+
+checkers/cluster/progress.py decides from reads and polls. The workload stops reading a key long before a backlog has
+been worked off, so this module reads the keys with waiting work itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from itertools import count
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NS, Backlog, Key, ReplicaLag
+from raftstorm.checkers.cluster.silences import RecoveryTerms
+from raftstorm.checkers.events import Event, EventType
+from raftstorm.harness.plugins.client import Invocation
+from raftstorm.harness.run.driver.interpreter import Interpreter
+from raftstorm.harness.run.driver.recorder import Recorder
+from raftstorm.harness.run.driver.rereads import read_of
+from raftstorm.harness.run.driver.status_monitor import Monitor
+from raftstorm.harness.run.driver.workload_mix import WorkloadMix
+from raftstorm.harness.world import World
+
+POLL_INTERVAL_S: Final = 0.1
+REREAD_AFTER_NS: Final = NS
+MAX_FRESH_REQUESTS: Final = 3
+"""A front end may refuse the first, on a connection that a fault has broken."""
+UNCONFIRMED_LIMITS: Final = 2
+"""If reads or polls fail, no pause is ever confirmed. A wait then ends after this many times its limit."""
+
+
+class ProgressWait:
+    def __init__(
+        self,
+        terms: RecoveryTerms,
+        world: World,
+        monitor: Monitor,
+        recorder: Recorder,
+        interpreter: Interpreter,
+        mix: WorkloadMix,
+    ) -> None:
+        self.terms = terms
+        self._world = world
+        self._monitor = monitor
+        self._interpreter = interpreter
+        self._mix = mix
+        self.backlog = Backlog(min_pause_s=terms.work_limit_s or terms.limit_s)
+        self.lag = ReplicaLag(terms.limit_s)
+        self._probes = count()
+        self._fresh_requests_ns: list[int] = []
+        self._elements: dict[Key, int] = {}
+        """The highest element that was sent for each key."""
+        recorder.subscribe(self.lag.observe)
+        if terms.work_limit_s is not None:
+            recorder.subscribe(self.backlog.observe)
+            recorder.subscribe(self._observe_addition)
+
+    @property
+    def has_stalled(self) -> bool:
+        return self.terms.work_limit_s is not None and self.backlog.has_stalled(self.terms.work_limit_s)
+
+    async def watch(self) -> None:
+        """Follows the polls and reads the neglected keys, until it is cancelled."""
+        while True:
+            await self._world.sleep(POLL_INTERVAL_S)
+            self._observe_polls()
+            reads = [self.backlog.reads[key] for key in self.backlog.waiting()]
+            oldest = min(reads, key=lambda read: read.time, default=None)
+            if oldest is not None and oldest.time < self._world.now() - REREAD_AFTER_NS:
+                self._send(read_of(oldest.key, oldest))
+
+    async def between_faults(self) -> bool:
+        """Waits until work and replicas have advanced since the last fault. Returns False if one has stalled."""
+        await self._wait_while(self._awaits_fresh_work, self.terms.work_limit_s or 0)
+        return not self.has_stalled and await self.for_replicas()
+
+    async def for_replicas(self) -> bool:
+        """Waits until each lagging replica has advanced. Returns False if one has stalled."""
+        lagging = {node: pause.advanced for node, pause in self.lag.pauses().items()}
+
+        def is_paused() -> bool:
+            pauses = self.lag.pauses().values()
+            return not self.lag.stalls and any(lagging.get(str(each.node)) == each.advanced for each in pauses)
+
+        await self._wait_while(is_paused, self.terms.limit_s)
+        return not self.lag.stalls
+
+    async def unless_stalled(self, hook: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Runs a hook, but gives it up once work has stalled: it may be waiting for that work."""
+        running = self._world.spawn(hook(), name="hook")
+        try:
+            while not running.done() and not self.has_stalled:
+                if (request := self.fresh_request()) is not None:
+                    self._send(request)
+                await self._world.sleep(POLL_INTERVAL_S)
+            if running.done():
+                await running
+        finally:
+            running.cancel()
+
+    def fresh_request(self) -> Invocation | None:
+        """Returns a further addition if one is due. If it completes, the requests that still wait are not stalled."""
+        pause, now_ns = self.backlog.pause(), self._world.now()
+        key = next((key for key in self.backlog.waiting() if key in self._elements), None)
+        if key is None or pause is None or not pause.is_stall:
+            return None
+        sent_ns = [time for time in self._fresh_requests_ns if time > pause.quiet_ns]
+        interval_ns = min(1, (self.terms.work_limit_s or 0) / (MAX_FRESH_REQUESTS + 1)) * NS
+        if len(sent_ns) == MAX_FRESH_REQUESTS or now_ns < max([pause.since_ns, *sent_ns]) + interval_ns:
+            return None
+        self._fresh_requests_ns.append(now_ns)
+        return Invocation(f="add", key=key, value=self._elements[key] + 1)
+
+    def _awaits_fresh_work(self) -> bool:
+        """A request that the fault has met may be redelivered much later, so only those after the fault count.
+
+        Any advance does too, once the work that was in progress during the fault must have ended."""
+        backlog, pause = self.backlog, self.backlog.pause()
+        if pause is None or backlog.newest_accepted_ns < pause.quiet_ns or self.has_stalled:
+            return False
+        return backlog.newest_complete_ns < pause.quiet_ns and backlog.advanced[0] < pause.quiet_ns + IN_PROGRESS_NS
+
+    async def _wait_while(self, is_waiting: Callable[[], bool], limit_s: float) -> None:
+        deadline_ns = self._world.now() + UNCONFIRMED_LIMITS * limit_s * NS
+        while is_waiting() and self._world.now() < deadline_ns:
+            await self._world.sleep(POLL_INTERVAL_S)
+
+    def _send(self, probe: Invocation) -> None:
+        """The processes take turns, because a node may see only the additions that it accepted itself."""
+        if free := self._interpreter.free_processes(self._mix.threads_of(probe)):
+            self._interpreter.interject(msgspec.structs.replace(probe, process=free[next(self._probes) % len(free)]))
+
+    def _observe_polls(self) -> None:
+        if self._monitor.leadership.group_statuses():  # the indexes of different groups cannot be compared
+            return
+        for node, sample in self._monitor.samples.items():
+            status = sample.status
+            self.lag.observe_poll(node, sample.time, status and status.role, status.applied if status else 0)
+
+    def _observe_addition(self, event: Event) -> None:
+        if event.f == "add" and event.type is EventType.INVOKE and type(event.value) is int:
+            self._elements[event.key] = max(event.value, self._elements.get(event.key, 0))

@@ -1,0 +1,110 @@
+"""Describes work or a replica that stopped advancing: when, after which fault, and what the servers logged."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from msgspec.structs import replace
+
+from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NS, Pause
+from raftstorm.checkers.formatting.plural import plural
+from raftstorm.results.analysis.cause.account import fault_event
+from raftstorm.results.analysis.cause.disruptions import crash_effect, victims
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.formatting import format_time
+from raftstorm.results.analysis.cause.log_messages import log_message
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.model.logs.lines import WARNING
+from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
+from raftstorm.results.storage.stored_verdict import StoredAnomaly
+from raftstorm.results.storage.untrusted_values import mappings, whole
+
+_ERROR: Final = re.compile(r"\b(?:ERROR|CRITICAL|FATAL|PANIC)\b|level\W{1,3}(?:error|fatal)")
+
+
+def describe_pause(pause: Pause, evidence: Evidence) -> str:
+    """Returns a clause such as "work stopped at 4.0 s, when db was killed, and had not resumed 14 s after ..."."""
+    waited = f"{(pause.until_ns - pause.quiet_ns) / NS:.0f} s after {_last_end(pause, evidence)}"
+    if pause.advanced[0] >= pause.quiet_ns:
+        waited = f"{(pause.until_ns - pause.advanced[0]) / NS:.0f} s later"
+    if pause.node is not None:
+        stopped = f"{pause.node} answered, but applied nothing after {format_time(pause.advanced[1])}"
+        return f"{stopped}, and was {plural(pause.waiting, 'entry')} behind its leader {waited}"
+    waiting = f"{plural(pause.waiting, 'accepted request')} {'was' if pause.waiting == 1 else 'were'}"
+    if not pause.is_stall:
+        return f"{waiting} still waiting {waited}"
+    if pause.advanced == (0, 0):
+        return f"no read had shown any work by {format_time(pause.until_ns)}; {waiting} waiting"
+    stopped = format_time(pause.advanced[0])
+    if (fault := _stopping_fault(pause.advanced[0], pause.node, evidence)) is not None:
+        event = _event(fault, pause.node, evidence)
+        if pause.advanced[0] < event.moment_ns + IN_PROGRESS_NS:
+            stopped = f"{format_time(event.moment_ns)}, when {event.node} {event.text}"
+    return f"work stopped at {stopped}, and had not resumed {waited}; {waiting} waiting"
+
+
+def describe_resumption(pause: Pause, seen_ns: int, evidence: Evidence) -> str:
+    """Returns a sentence about the end of a pause, given when a read first showed further work."""
+    faults = [fault for fault in evidence.disruptions if fault.in_force and pause.until_ns <= fault.from_ns < seen_ns]
+    if not faults:
+        return f"Work resumed by {format_time(seen_ns)}"
+    fault = ([*filter(crash_effect, faults)] or faults)[-1]
+    if not fault.id:
+        return "Work resumed only after the final restart"
+    event = _event(fault, None, evidence)
+    return f"Work resumed only after {event.node} {event.text} at {format_time(event.moment_ns)}"
+
+
+def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
+    stopped_ns, node = whole(anomaly.details.get("time")) or 0, anomaly.details.get("node")
+    replica = node if isinstance(node, str) else None
+    fault = _stopping_fault(stopped_ns, replica, evidence)
+    if fault is None:
+        return cause(UNKNOWN, [Claim(text="not known: no fault preceded it")], [position])
+    event = _event(fault, replica, evidence)
+    claims = [replace(event, text=event.as_sentence()), *logged_reason(stopped_ns, replica, evidence)]
+    return cause(UNKNOWN, claims, [position])
+
+
+def logged_reason(stopped_ns: int, replica: str | None, evidence: Evidence) -> list[Claim]:
+    """Quotes the first error, or else warning, that the replica or a worker logged between the fault and its next one.
+
+    A worker is a service that calls others, and that clients do not connect to."""
+    if (fault := _stopping_fault(stopped_ns, replica, evidence)) is None:
+        return []
+    nodes = mappings(evidence.run.get("topology"))
+    workers = [str(node.get("name")) for node in nodes if node.get("calls") and not node.get("clients")]
+    begin_ns = stopped_ns if replica else fault.from_ns
+    end_ns = min((each.from_ns for each in evidence.disruptions if each.from_ns > fault.until_ns), default=None)
+    for severity in (_ERROR, WARNING):
+        for node in [replica] if replica else workers:
+            for line in evidence.log_lines(node):
+                is_later = line.time is None or begin_ns <= line.time < (end_ns or line.time + 1)
+                if is_later and severity.search(line.text):
+                    text = f". {node} logged: {log_message(line.text)}"
+                    return [Claim(text=text, fact="logged", time=line.time, node=node, log_line=line.number)]
+    return []
+
+
+def _stopping_fault(stopped_ns: int, replica: str | None, evidence: Evidence) -> Fault | None:
+    """Returns the fault during or soon after which the last advance happened, or else the last one before it."""
+    faults = [fault for fault in evidence.disruptions if fault.in_force and victims(fault)]
+    faults = [fault for fault in faults if replica is None or replica in victims(fault)]
+    meanwhile = [fault for fault in faults if fault.overlaps(stopped_ns, stopped_ns + IN_PROGRESS_NS)]
+    earlier = [fault for fault in faults if fault.from_ns < stopped_ns]
+    return next(iter(meanwhile or earlier[-1:]), None)
+
+
+def _last_end(pause: Pause, evidence: Evidence) -> str:
+    ended = [fault for fault in evidence.disruptions if fault.in_force and fault.until_ns <= pause.quiet_ns]
+    last = max(ended, key=lambda fault: fault.until_ns, default=None)
+    if last is not None and not last.id:
+        return "the final restart"
+    if last is not None and crash_effect(last) and len(victims(last)) == 1 and last.until_ns == pause.quiet_ns:
+        return f"{victims(last)[0]} returned"
+    return "the last fault ended"
+
+
+def _event(fault: Fault, replica: str | None, evidence: Evidence) -> Claim:
+    return fault_event(fault, replica or victims(fault)[0], evidence)

@@ -1,0 +1,105 @@
+"""The backlog's pauses against their definition, and replicas that stay behind."""
+
+from random import Random
+
+import pytest
+
+from raftstorm.checkers.cluster.progress import NS, Backlog, ReplicaLag
+from raftstorm.checkers.events import NEMESIS, Event, EventType
+
+KEYS = ("set0", "set1")
+
+
+def events_of(steps):
+    """Step `n` happens at second n + 1, and takes no time."""
+    events = []
+    for second, (what, key, value) in enumerate(steps, 1):
+        fields = {"process": 0, "f": what, "key": key, "value": value, "read": "eventual" if what == "read" else None}
+        if what in ("begin", "end"):
+            fields = {"process": NEMESIS, "f": "kill", "fault": key, "value": {"action": what}}
+        for kind in (EventType.INVOKE, EventType.OK):
+            events.append(Event(index=len(events), time=second * NS, type=kind, **fields))
+    return events
+
+
+def random_steps(rng):
+    steps = [("add", "set0", 0), ("read", "set0", [0]), ("read", "set1", [])]
+    added, done, fault = {key: [] for key in KEYS}, {"set0": [0], "set1": []}, None
+    for number in range(1, rng.randint(2, 25)):
+        key, choice = rng.choice(KEYS), rng.random()
+        if choice < 0.25:
+            added[key].append(number)
+            steps.append(("add", key, number))
+        elif choice < 0.35:
+            steps.append(("end", fault, None) if fault else ("begin", f"f{number}", None))
+            fault = None if fault else f"f{number}"
+        else:
+            if added[key] and rng.random() < 0.3:
+                done[key].append(added[key].pop(rng.randrange(len(added[key]))))
+            steps.append(("read", key, [*done[key]]))
+    return steps
+
+
+def longest_stall(steps):
+    """Tries every period: no fault, nothing new in a read, and reads of all keys with work at its end or later."""
+    timed, longest = [*enumerate(steps, 1)], 0
+    added = {(key, value): second for second, (what, key, value) in timed if what == "add"}
+    for now in range(1, len(steps) + 1):
+        reads = [(second, key, value) for second, (what, key, value) in timed[:now] if what == "read"]
+        seen = {(key, element): second for second, key, value in reversed(reads) for element in value}
+        waiting = {request: second for request, second in added.items() if second <= now and request not in seen}
+        faults = [(second, what) for second, (what, _, _) in timed[:now] if what in ("begin", "end")]
+        if not seen or (faults and faults[-1][1] == "begin"):
+            continue
+        for begin in range(max([*seen.values(), *(second for second, _ in faults)]), now):
+            newest = max(added[request] for request in seen)
+            if any(newest <= second <= begin for second in waiting.values()):
+                last_reads = [max(second for second, key, _ in reads if key == own) for own, _ in waiting]
+                longest = max(longest, min(last_reads) - begin)
+    return longest
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_the_longest_stall_is_that_of_the_definition(seed):
+    rng, lengths = Random(seed), set()
+    for _ in range(100):
+        steps, backlog, found = random_steps(rng), Backlog(min_pause_s=1), 0
+        for event in events_of(steps):
+            backlog.observe(event)
+            if (pause := backlog.pause()) and pause.is_stall:
+                found = max(found, pause.length_s)
+        assert found == longest_stall(steps), steps
+        assert all(pause.length_s <= found for pause in backlog.pauses if pause.is_stall)
+        lengths.add(found)
+    assert len(lengths) > 5
+
+
+def test_a_key_that_nobody_reads_may_hide_an_advance():
+    backlog = Backlog(min_pause_s=1)
+    steps = [("add", "set0", 0), ("add", "set0", 1), ("read", "set0", [0]), ("add", "set1", 0)]
+    for event in events_of([*steps, *[("read", "set1", [])] * 20]):
+        backlog.observe(event)
+    assert not backlog.has_stalled(1)
+
+
+@pytest.mark.parametrize(
+    ("follower", "second_role", "fault", "stalls"),
+    [
+        (lambda second: min(second, 5) * 10, "follower", None, ["n2"]),
+        (lambda second: min(second, 5) * 10, "follower", "kill", []),  # no 20 s pass without a fault
+        (lambda second: min(second, 5) * 10, "leader", None, []),  # the leaders of two shards
+        (lambda second: min(second, 5) * 10, None, None, []),  # a silent node is the recovery check's
+        (lambda second: second, "follower", None, []),  # it is far behind, but advances
+        (lambda second: 0, "follower", None, []),  # it reports no index
+    ],
+)
+def test_a_replica_that_answers_but_stays_behind(follower, second_role, fault, stalls):
+    lag = ReplicaLag(limit_s=20)
+    faults = events_of([("read", "r0", [])] * 14 + [("begin", "f1", None), ("end", "f1", None)]) if fault else []
+    for second in range(30):
+        for event in faults:
+            if event.time == second * NS:
+                lag.observe(event)
+        lag.observe_poll("n1", second * NS, "leader", second * 10)
+        lag.observe_poll("n2", second * NS, second_role, follower(second))
+    assert [*lag.stalls] == stalls

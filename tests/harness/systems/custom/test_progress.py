@@ -1,0 +1,226 @@
+"""Complete runs of a front end with a background worker that is stuck, slow or forgetful."""
+
+import sys
+import time
+from collections import defaultdict
+from contextlib import contextmanager
+from math import inf
+from threading import Lock
+
+import pytest
+
+import raftstorm
+from raftstorm.client import Client
+from raftstorm.harness.execution import real_runner
+from raftstorm.harness.execution.dispatch import prepare_plan
+from raftstorm.harness.run.checking import progress
+from raftstorm.harness.run.driver import coordinator
+from tests.harness.systems.custom.dictionary import Dictionary
+
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux"),
+]
+
+LIMIT_S = 1.5
+KILL = """
+[[fault]]
+at = {at}
+for = 0.05
+kind = "kill"
+nodes = ["n1"]
+{condition}
+"""
+WAITS = "begin_when = {all_nodes = true, writes = 15}"
+
+
+class Worker:
+    """It lives in the test's process, and learns from the system when its node starts."""
+
+    def __init__(self, *, stuck=False, job_s=0.0, redelivery_s=None, copies=1):
+        self.stuck, self.job_s, self.redelivery_s, self.copies = stuck, job_s, redelivery_s, copies
+        self.starts = 0
+        self.jobs = defaultdict(list)
+        self.free_at = 0.0
+        self.held = None
+        self.lock = Lock()
+
+    def enqueue(self, key, element):
+        with self.lock:
+            self.free_at = max(self.free_at, time.monotonic()) + self.job_s
+            job = {"element": element, "due": inf if self.stuck and self.starts == 2 else self.free_at}
+            if self.redelivery_s is not None and self.held is None and self.starts == 2:
+                self.held, job["due"] = job, inf
+            self.jobs[key].append(job)
+
+    def start(self):
+        self.starts += 1
+        for job in (job for jobs in self.jobs.values() for job in jobs):
+            if self.stuck and self.starts == 3:
+                job["due"] = 0
+
+    def healed(self):
+        if self.held is not None:
+            self.held["due"] = min(self.held["due"], time.monotonic() + self.redelivery_s)
+
+    def done(self, key):
+        return [job["element"] for job in self.jobs[key] if job["due"] <= time.monotonic()] * self.copies
+
+
+def system(worker, **attributes):
+    class Jobs(Client):
+        read_modes = ("eventual",)
+        convergence_timeout_s = LIMIT_S
+        startup_timeout_s = 10
+
+        def set_add(self, key, element):
+            worker.enqueue(key, element)
+
+        def set_read(self, key):
+            return worker.done(key)
+
+    class Restarting(Dictionary):
+        async def start(self, node):
+            worker.start()
+            return await super().start(node)
+
+    return Restarting(type("Jobs", (Jobs,), attributes))
+
+
+@pytest.fixture
+def run(tmp_path, monkeypatch):
+    monkeypatch.setattr("raftstorm.checkers.coverage.run_outline.SchedulingDelay.overloaded", False)
+    monkeypatch.setattr(real_runner, "INTERRUPT_GRACE_S", 0.4)
+    enter_phase = real_runner.Runner._phase
+
+    def run(worker, *, kills=(0.1,), condition=WAITS, stop_in=None, attributes=None, **options):
+        @contextmanager
+        def phase(runner, name, seconds=None):
+            with enter_phase(runner, name, seconds):
+                if name == "final reads":
+                    worker.healed()
+                if name == stop_in:
+                    runner.stop()
+                yield
+
+        monkeypatch.setattr(real_runner.Runner, "_phase", phase)
+        schedule = tmp_path / "schedule.toml"
+        schedule.write_text("".join(KILL.format(at=at, condition=condition) for at in kills))
+        defaults = {"cluster": "local", "nodes": 1, "rate": 100, "concurrency": 4, "keys": 1, "time_limit": 60}
+        defaults |= {"schedule": str(schedule), "results": str(tmp_path), "ops_per_key": 40}
+        return raftstorm.run(system=system(worker, **attributes or {}), **defaults | options).verdict()
+
+    return run
+
+
+def outcome(verdict):
+    return verdict["verdict"], sorted({each["kind"] for each in verdict["anomalies"]})
+
+
+def reasons(verdict):
+    return " ".join(each["reason"] for each in verdict["checkers"] if each["reason"])
+
+
+def never_drains(self):
+    raise TimeoutError("jobs are waiting")
+
+
+@pytest.mark.parametrize("final_restart", [False, True])
+@pytest.mark.parametrize("attributes", [{}, {"before_final_reads": never_drains}], ids=["no hook", "hook"])
+def test_a_stuck_worker_is_a_stall_whatever_cures_it_later(run, final_restart, attributes):
+    verdict = run(Worker(stuck=True), final_restart=final_restart, attributes=attributes | {"startup_timeout_s": 3})
+    assert outcome(verdict) == ("invalid", ["stalled"])
+    text = verdict["anomalies"][0]["text"]
+    assert text.startswith("work stopped at")
+    assert "when n1 was killed" in text
+    assert "after n1 returned" in text
+    assert ("only after the final restart, and nothing was lost" in text) == final_restart
+
+
+def test_the_next_fault_waits_for_a_stuck_worker(run):
+    verdict = run(Worker(stuck=True), kills=(0.1, 0.2))
+    assert outcome(verdict) == ("invalid", ["stalled"])
+    assert verdict["faults"][0]["asked"] == 1
+
+
+def test_the_next_fault_does_not_wait_for_a_redelivery(run):
+    verdict = run(Worker(redelivery_s=0), kills=(0.1, 0.2))
+    assert outcome(verdict) == ("valid", [])
+    assert verdict["faults"][0]["effective"] == 2
+
+
+@pytest.mark.parametrize(("limit_s", "expected"), [(30, ("valid", [])), (0.5, ("invalid", ["stalled"]))])
+def test_a_later_fault_cures_the_worker(run, monkeypatch, limit_s, expected):
+    monkeypatch.setattr(progress, "NOTABLE_PAUSE_S", 0.5)
+    attributes = {"convergence_timeout_s": limit_s}
+    verdict = run(Worker(stuck=True), kills=(0.5, 5), condition="", time_limit=6, attributes=attributes)
+    assert outcome(verdict) == expected
+    assert any(
+        "Work resumed only after n1 was killed" in each["text"] for each in verdict["gaps"] + verdict["anomalies"]
+    )
+
+
+def test_a_slow_worker_may_take_longer_than_the_limit(run):
+    verdict = run(Worker(job_s=0.08))
+    assert outcome(verdict) == ("valid", [])
+    assert any("exceeds the workers' capacity" in gap["text"] for gap in verdict["gaps"])
+
+
+def test_a_backlog_that_still_shrinks_is_neither_lost_nor_stalled(run, monkeypatch):
+    monkeypatch.setattr(coordinator, "LEADER_AFTER_HEAL_S", 2)
+    verdict = run(Worker(job_s=0.3), attributes={"startup_timeout_s": 2})
+    assert outcome(verdict) == ("unknown", [])
+    assert "still shrinking" in reasons(verdict)
+    assert "exceeds the workers' capacity" in reasons(verdict)
+
+
+def test_one_job_is_lost_if_later_ones_complete(run):
+    worker = Worker(redelivery_s=inf)
+    verdict = run(worker)
+    assert outcome(verdict) == ("invalid", ["lost"])
+    assert [each["details"]["element"] for each in verdict["anomalies"]] == [worker.held["element"]]
+
+
+def test_a_fresh_request_shows_that_the_last_jobs_are_lost_and_not_stalled(run):
+    class LosesTail(Worker):
+        def healed(self):
+            self.stuck = False
+
+    assert outcome(run(LosesTail(stuck=True), kills=(0.5,), condition="", time_limit=2)) == ("invalid", ["lost"])
+
+
+def test_a_job_may_be_redelivered_just_inside_the_limit(run):
+    assert outcome(run(Worker(redelivery_s=LIMIT_S - 0.1))) == ("valid", [])
+
+
+@pytest.mark.parametrize("phase", ["main", "healing", "final reads"])
+def test_a_run_that_is_interrupted_before_the_limit_is_unknown(run, phase):
+    worker = Worker(redelivery_s=inf)
+    assert outcome(run(worker, stop_in=phase, attributes={"convergence_timeout_s": 30})) == ("unknown", [])
+
+
+@pytest.mark.parametrize("phase", ["restarting all nodes", "reads after restart"])
+@pytest.mark.parametrize(("fault", "kind"), [({"stuck": True}, "stalled"), ({"redelivery_s": inf}, "lost")])
+def test_an_interruption_after_the_limit_changes_nothing(run, phase, fault, kind):
+    assert outcome(run(Worker(**fault), stop_in=phase, final_restart=True)) == ("invalid", [kind])
+
+
+def test_an_interrupted_run_still_reports_a_duplicate(run):
+    verdict = run(Worker(redelivery_s=inf, copies=2), stop_in="final reads", attributes={"convergence_timeout_s": 30})
+    assert outcome(verdict) == ("invalid", ["duplicated"])
+
+
+@pytest.mark.parametrize("mode", ["eventual", "linearizable"])
+def test_at_least_once_allows_duplicates_in_a_set(run, mode):
+    assert outcome(run(Worker(copies=2), attributes={"at_least_once": True, "read_modes": (mode,)})) == ("valid", [])
+
+
+def test_the_final_reads_follow_a_hook_that_fails(run):
+    verdict = run(Worker(redelivery_s=inf), attributes={"before_final_reads": never_drains, "startup_timeout_s": 2})
+    assert outcome(verdict) == ("invalid", ["lost"])
+    assert "before_final_reads() did not succeed" in reasons(verdict)
+
+
+def test_an_attribute_that_no_workload_uses_gets_a_warning():
+    options = {"system": system(Worker(), at_least_once=True, isolation="serializable"), "cluster": "local"}
+    assert prepare_plan(options)[1] == "warning: isolation has no effect on the workloads of this run (set)."
