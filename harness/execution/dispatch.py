@@ -21,7 +21,7 @@ from raftstorm.harness.backends.selection import AUTO, SIMULATOR, choose_backend
 from raftstorm.harness.execution.real_runner import Runner
 from raftstorm.harness.live.control_server import ControlServer
 from raftstorm.harness.plugins import session
-from raftstorm.harness.plugins.system import Traits, traits
+from raftstorm.harness.plugins.system import Registers, Traits, traits
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.plan import Plan
@@ -46,7 +46,7 @@ ATTRIBUTE_USERS: Final[Mapping[str, tuple[type, ...]]] = {
     "at_least_once": (session.Sets, session.Queues, session.Streams),
     "idempotent": (session.Sets,),
     "isolation": (session.Transactions, session.Claims),
-    "max_value_bytes": (session.Registers,),
+    "max_value_bytes": (Registers,),
 }
 """The session protocols of the workloads that use each attribute."""
 

@@ -6,9 +6,9 @@ done, or when a run was cut short, the other checkers therefore see such reads a
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from heapq import merge
 from typing import Final, NamedTuple
 
 import msgspec
@@ -146,13 +146,11 @@ class ProgressCheck:
         polls, lag = self.recording.statuses, ReplicaLag(self._terms.limit_s)
         if any("groups" in poll for poll in polls):
             return
-        timed_events = ((event.time, event) for event in self.recording.history.nemesis)
-        timed_polls = ((poll["time"], poll) for poll in polls)
-        for time_ns, record in merge(timed_events, timed_polls, key=lambda timed: timed[0]):
-            if isinstance(record, Event):
-                lag.observe(record)
-            else:
-                lag.observe_poll(record["node"], time_ns, record.get("role"), record.get("applied") or 0)
+        events = deque(self.recording.history.nemesis)
+        for poll in polls:
+            while events and events[0].time <= poll["time"]:
+                lag.observe(events.popleft())
+            lag.observe_poll(poll["node"], poll["time"], poll.get("role"), poll.get("applied") or 0)
         for pause in lag.stalls.values():
             yield _anomaly(pause, f"{describe_pause(pause, self.evidence)} (the limit is {self._terms.limit_s:g} s)")
 

@@ -136,8 +136,8 @@ class ProgressWait:
         if self._monitor.leadership.group_statuses():  # the indexes of different groups cannot be compared
             return
         for node, sample in self._monitor.samples.items():
-            status = sample.status
-            self.lag.observe_poll(node, sample.time, status and status.role, status.applied if status else 0)
+            role, applied = (sample.status.role, sample.status.applied) if sample.status else (None, 0)
+            self.lag.observe_poll(node, sample.time, role, applied)
 
     def _observe_addition(self, event: Event) -> None:
         if event.f == "add" and event.type is EventType.INVOKE and type(event.value) is int:
