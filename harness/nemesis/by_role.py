@@ -41,6 +41,8 @@ class ByRole(KindWrapper):
             variants = {
                 name: each._replace(weight=each.weight * REPLICA_WEIGHT) for name, each in self.kind.variants.items()
             }
+            if self._lacks_disks(self._cluster.replicas):
+                variants = {}
             # An opt-in kind was usually written for the replicas.
             if not getattr(self.kind, "replicas_only", is_opt_in(self.kind)):
                 roles += [role for role, nodes in self._cluster.tiers.items() if nodes[0] not in self._cluster.replicas]
@@ -78,6 +80,8 @@ class ByRole(KindWrapper):
     def _is_possible(self, variant: str, nodes: Sequence[str]) -> bool:
         """Returns False if even a healthy role has no target: it is too small, or its leader is never known."""
         view = self._cluster.within(nodes)
+        if self._lacks_disks(nodes):
+            return False
         if view.replicas:
             view = replace(view, leader=nodes[0], deposed=nodes[-1])
         elif self.kind.needs in SYSTEM_CAPABILITIES:
@@ -89,6 +93,9 @@ class ByRole(KindWrapper):
         except NoTarget:
             return False
         return True
+
+    def _lacks_disks(self, nodes: Collection[str]) -> bool:
+        return self.kind.needs == "disks" and all(node.diskless for node in self.topology if node.name in nodes)
 
 
 def by_role(

@@ -127,6 +127,8 @@ class DiskFault:
         if (shape == SLOW) != ("sync_s" in details):
             raise BadInput("'sync_s' is required for the shape slow, and not allowed for other shapes")
         nodes = node_set(details, "nodes", view)
+        if diskless := [node.name for node in view.topology or () if node.diskless and node.name in nodes]:
+            raise BadInput(f"{diskless[0]} has no data directory, so disk faults do not apply to it")
         if shape in CORRUPTIONS and not spares_quorum(nodes, view):
             raise BadInput(f"{shape} must target fewer than half of all nodes, so that a majority stays intact")
         return FaultyDisks(

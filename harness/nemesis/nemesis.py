@@ -270,7 +270,7 @@ class QuorumRecovery:
 
     Losing the quorum is intended. But with many kinds of fault, one is always waiting to take the next node that comes
     back, so no leader is ever elected and the run tests nothing. Therefore, after a quorum is lost, no more nodes are
-    taken until a leader has been stable for a moment. Each role and each replication group has its own quorum."""
+    taken until a leader has been stable for a moment. Each replicated role and each group has its own quorum."""
 
     def __init__(self) -> None:
         self._recovering = False
@@ -278,7 +278,7 @@ class QuorumRecovery:
 
     def needed(self, view: ClusterView, now_ns: int) -> bool:
         """Updates the state from `view`, and returns True while the cluster is still recovering."""
-        if not spares_quorum(view.busy, view):
+        if not spares_quorum(view.busy - view.without_quorum, view):
             self._recovering, self._leader_since_ns = True, None
         elif view.leader is None or not all(group.leaders for group in view.groups.values()):
             self._leader_since_ns = None

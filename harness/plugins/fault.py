@@ -109,6 +109,13 @@ class ClusterView:
         replicated = [group.members for group in self.groups.values()] or [replicas]
         return [*replicated, *supporting] if replicas else supporting
 
+    @property
+    def without_quorum(self) -> set[str]:
+        """The nodes of the roles that elect nothing, because they have one node or no data."""
+        stateless = {node.name for node in self.topology or () if node.stateless}
+        roles = [nodes for nodes in self.tiers.values() if len(nodes) == 1 or stateless.issuperset(nodes)]
+        return {name for nodes in roles for name in nodes}
+
     def in_group(self, name: str) -> ClusterView:
         """Returns the view in which the leader is that of this group. Raises NoTarget."""
         if name not in self.groups:

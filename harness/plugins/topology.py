@@ -39,6 +39,8 @@ class TopologyNode(msgspec.Struct, frozen=True):
     """True if it keeps no data, like the servers of an application."""
     reports_leader: bool = False
     """True if its role has no clients, and the system can tell which of the role's nodes leads."""
+    diskless: bool = False
+    """True if it has no data directory, although other nodes do. Disk faults do not apply to it."""
 
     @property
     def connection_guessed(self) -> bool:

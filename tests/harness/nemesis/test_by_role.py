@@ -227,3 +227,28 @@ def test_a_sidecar_has_no_links_and_is_not_killed_twice():
 def test_a_replay_hits_whichever_node_leads_the_role(kind, value, expected):
     [replayed] = script_from_history(History(fault(kind, 10, 50, **value)), begins_ns=0, ends_ns=10**9).faults
     assert replayed.exact == expected
+
+
+APPLICATION = Topology(
+    [
+        *(TopologyNode(name, "api", stateless=True, diskless=True) for name in ("api1", "api2")),
+        TopologyNode("db", "db", clients=False),
+        *(TopologyNode(name, "etcd", clients=False) for name in ETCD[:3]),
+    ]
+)
+
+
+@pytest.mark.parametrize(("busy", "lost"), [({"db"}, False), ({"api1", "api2"}, False), ({"e1", "e2"}, True)])
+def test_a_role_of_one_node_or_without_data_has_no_quorum(busy, lost):
+    view = ClusterView(tuple(APPLICATION.names), busy=frozenset(busy), topology=APPLICATION)
+    assert QuorumRecovery().needed(view, 0) == lost
+
+
+def test_disk_faults_pass_over_nodes_without_a_data_directory():
+    kinds, view = by_role(PLAIN, APPLICATION), ClusterView(tuple(APPLICATION.names))
+    assert {variant.partition("@")[2] for variant in kinds["disk"].variants} == {"db", "etcd"}
+    assert {variant.partition("@")[2] for variant in kinds["power"].variants} == {"", "db", "etcd"}
+    with pytest.raises(BadInput, match="cannot target the role api"):
+        by_role(PLAIN, APPLICATION, ["disk@api"])
+    with pytest.raises(BadInput, match="api1 has no data directory"):
+        kinds["disk"].from_schedule({"nodes": ["api1"], "shape": "full"}, view)
