@@ -58,7 +58,9 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
     log: list[str] = []
     """The last lines that it logged."""
     expected: bool = False
-    """True if the system declares that its servers exit with this code by design."""
+    """True if the server exits by design: the system declares this code, or a restart policy provides for it."""
+    faulty_dependencies: list[str] | None = None
+    """If it relies on its restart policy, the nodes that it needs and that had a fault. It is empty during startup."""
 
     @property
     def signalled(self) -> bool:
@@ -293,6 +295,20 @@ def _most_varied(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
     return [anomalies[position] for position in sorted(ranked[:MAX_REPORTED])]
 
 
+def _why_no_crash(exited: ServerExit) -> str:
+    if (faulty := exited.faulty_dependencies) is None:
+        return "A server exited by design" if exited.expected else "A restart failed and was repeated"
+    occasion = f"after a fault on {' and '.join(faulty)}" if faulty else "during startup"
+    return f"A service relied on its restart policy {occasion},"
+
+
+def exit_advice(results: Iterable[Result]) -> list[str]:
+    """Returns a remark on how to declare an exit, if a server has crashed with an ordinary exit code."""
+    codes = [each.details["exit_code"] for result in results if result.checker == NAME for each in result.anomalies]
+    ordinary = [code for code in codes if code is not None and code < _SIGNALLED]
+    return [f"If the server exits by design, add {code} to the client's expected_exit_codes." for code in ordinary[:1]]
+
+
 def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Mapping[str, str] | None = None) -> Result:
     """Reports the crashes among a run's exits. One that a really full disk explains only makes the run unknown."""
     events = list(nemesis)
@@ -301,8 +317,7 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
     for exited, log, lines_before in _with_logs(sorted(exits, key=lambda exited: exited.time), logs or {}):
         if not is_crash(exited, periods):
             if not any(period.covers(exited) and period.caused(exited) for period in periods):
-                event = "A server exited by design" if exited.expected else "A restart failed and was repeated"
-                warnings.setdefault(exited.node, f"{event} {exited.describe(log=log)}")
+                warnings.setdefault(exited.node, f"{_why_no_crash(exited)} {exited.describe(log=log)}")
             elif kind := _undeclared_excuse(exited, periods):
                 text = f"An exit of {exited.node} during a {kind} fault was not counted as a crash."
                 warnings.setdefault(kind, f"{text} {declaration_advice(kind)}")

@@ -69,7 +69,9 @@ def clean(force: bool, images: bool, inventory: str | None, debug: bool) -> None
     help="Check that the Raft library adapter started by this command follows the node protocol and is deterministic.",
 )
 @click.option("--cluster", help="The backend: docker, local or ssh.  [default: auto]")
-@run_options(("compose", "services", "nodes", "nemesis", "param"), {"nemesis": "all"})
+@run_options(
+    ("compose", "compose-override", "block-outbound", "services", "nodes", "nemesis", "param"), {"nemesis": "all"}
+)
 @json_option
 @debug_option
 def doctor(experiment: str | None, as_json: bool, debug: bool, **flags: Any) -> None:

@@ -18,10 +18,12 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from raftstorm.checkers.events import NEMESIS, Event
+from raftstorm.checkers.cluster.fault_intervals import FaultInterval, fault_intervals
+from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.servers.server_exits import (
     ORDERLY_CODES,
+    RECENT_NS,
     Downtime,
     ServerExit,
     downtimes,
@@ -75,7 +77,8 @@ class ExitWatcher:
         self._scanned: list[ServerExit] = []
         self._world = world
         self._monitor = monitor
-        self._servers = [_Server(world, system, node) for node in nodes]
+        self._servers = [_Server(world, system, node, self._faulty_dependencies) for node in nodes]
+        self._starting = False
         self._nemesis: list[Event] = []
         self._downtimes: list[Downtime] = []
         self._reported: list[ServerExit] = []
@@ -102,6 +105,20 @@ class ExitWatcher:
         """Returns whether an active fault has taken this server down or may do so, and will start it when it heals."""
         return any(name in period.targets and period.end is None for period in self._downtimes)
 
+    def _faulty_dependencies(self, node: Node, exited: ServerExit) -> list[str] | None:
+        """Returns the nodes whose faults explain an exit, or None. While the cluster starts, none needs a fault.
+
+        A service may notice a broken connection only when it next uses it, so a recent fault counts too."""
+        since_ns, disturbed = exited.earliest - RECENT_NS, set[str]()
+        for fault in fault_intervals(self._nemesis, FaultInterval):
+            if fault.overlaps(since_ns, exited.time):
+                links = [link.split("->") for link in (*fault.names("cut"), *fault.names("links"))]
+                disturbed.update(fault.names("targets"), *links)
+        if any(event.f == FINAL_RESTART and event.time >= since_ns for event in self._nemesis):
+            disturbed.update(node.layout.dependencies)
+        faulty = [name for name in node.layout.dependencies if name in disturbed]
+        return faulty if faulty or self._starting else None
+
     def _is_left_by_fault(self, exited: ServerExit) -> bool:
         """Returns whether a fault should have started this server again, but was verified as healed too early.
 
@@ -122,6 +139,7 @@ class ExitWatcher:
         async def abort(crash: ServerExit) -> None:
             raise StartFailed(f"A server crashed during start-up, {await self.describe(crash)}")
 
+        self._starting = True
         await self.inspect_all()
         try:
             return await self.guard(work(), abort)
@@ -130,6 +148,7 @@ class ExitWatcher:
                 await self._accidents.check()
             raise
         finally:
+            self._starting = False
             self._world.raise_unretrieved()  # the more likely reason for a timeout
 
     async def guard(self, work: Coroutine[Any, Any, T], on_crash: Callable[[ServerExit], Awaitable[None]]) -> T:
@@ -215,7 +234,14 @@ class ExitWatcher:
 
 
 class _Server:
-    def __init__(self, world: RealWorld, system: System, node: Node) -> None:
+    def __init__(
+        self,
+        world: RealWorld,
+        system: System,
+        node: Node,
+        faulty_dependencies: Callable[[Node, ServerExit], list[str] | None],
+    ) -> None:
+        self._faulty_dependencies = faulty_dependencies
         self._world = world
         self._system = system
         self.node = node
@@ -245,14 +271,26 @@ class _Server:
         first, self._records = self._records is None, (self._records or 0) + len(records)
         if first:  # a server may have needed several attempts to start
             records = [] if running else records[-1:]
-        expected = traits(self._system).expected_exit_codes
-        self.exits += [msgspec.structs.replace(exited, expected=exited.code in expected) for exited in records]
+        for exited in records:
+            self.exits.append(self._classify(exited))
         self.down = not running
         if running:
             self._alive_ns = before_ns
         if self._alive_ns is not None and any(exited.time >= self._alive_ns for exited in records):
             self._alive_ns = None
         return running or self._alive_ns is None
+
+    def _classify(self, exited: ServerExit) -> ServerExit:
+        """Marks an exit as expected if the system declares its code, or the service relies on its restart policy."""
+        if exited.code in traits(self._system).expected_exit_codes:
+            return msgspec.structs.replace(exited, expected=True)
+        if self.node.server is None or not self.node.layout.dependencies or exited.signalled:
+            return exited
+        restarts = sum(each.expected for each in self.exits)
+        if not self.node.server.restart_policy.allows(exited.code, restarts):
+            return exited
+        faulty = self._faulty_dependencies(self.node, exited)
+        return msgspec.structs.replace(exited, expected=faulty is not None, faulty_dependencies=faulty)
 
     async def _add_unrecorded_exit(self) -> None:
         assert self._alive_ns is not None

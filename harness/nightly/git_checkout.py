@@ -14,13 +14,13 @@ import shutil
 import signal
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 from tempfile import TemporaryFile, mkdtemp
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -130,7 +130,8 @@ def _remove_images(experiment: Experiment) -> None:
     from raftstorm.harness.backends.compose.images import remove_built_images  # slow to import
 
     with suppress(RaftstormError):
-        remove_built_images(read_project(str(experiment.compose), experiment.services))
+        project = read_project(str(experiment.compose), experiment.services, overrides=experiment.compose_override)
+        remove_built_images(project)
 
 
 def relocate(run: PlannedRun, checkout: Path) -> PlannedRun:
@@ -143,9 +144,9 @@ def relocate(run: PlannedRun, checkout: Path) -> PlannedRun:
         return str(checkout / real.relative_to(root) if real.is_relative_to(root) else path)
 
     if runs_from_source(experiment):
-        options = {"node_source": move(experiment.node_source or source)}
+        options: dict[str, Any] = {"node_source": move(experiment.node_source or source)}
     elif experiment.compose:
-        options = {"compose": _relocate_compose(Path(experiment.compose), root, checkout)}
+        options = _relocate_compose(Path(experiment.compose), experiment.compose_override, root, checkout)
     elif experiment.server:
         options = {"server": move(experiment.server)}
     elif experiment.node_command:
@@ -157,16 +158,16 @@ def relocate(run: PlannedRun, checkout: Path) -> PlannedRun:
     return replace(run, experiment=experiment, source=Path(move(source)), source_error=None)
 
 
-def _relocate_compose(file: Path, root: Path, checkout: Path) -> str:
-    """Returns the checkout's compose file, or a copy that builds from the checkout if it is in another repository."""
+def _relocate_compose(file: Path, overrides: Sequence[str], root: Path, checkout: Path) -> dict[str, Any]:
+    """Selects the checkout's compose file, or a copy that builds from the checkout if it is in another repository."""
     from raftstorm.harness.backends.compose.cli import resolve
 
     if not file.resolve().is_relative_to(root):
-        text = msgspec.json.encode(resolve(str(file))[0]).decode().replace("$", "$$")
+        text = msgspec.json.encode(resolve(str(file), overrides=overrides)[0]).decode().replace("$", "$$")
         copy = checkout / ".git" / "compose.json"
         copy.write_text(text.replace(f'"{root}"', f'"{checkout}"').replace(f"{root}/", f"{checkout}/"), "utf-8")
-        return str(copy)
-    return str(checkout / file.resolve().relative_to(root))
+        return {"compose": str(copy), "compose_override": ()}
+    return {"compose": str(checkout / file.resolve().relative_to(root))}
 
 
 def export_commit(source: Path, commit: str, target: Path, left_out: Path | None = None) -> Path | None:

@@ -160,12 +160,15 @@ class DiskCapability(NodeCapability):
 
     async def _check_disk_used(self, node: Node) -> None:
         """Raises FaultError if the server keeps its data outside the faulty disk, where a fault would test nothing."""
-        if node.server is None or node.name in self._in_use:  # a held call locks its directory, and would block `find`
-            return
-        written = f"find {node.layout.data} -type f -newer {node.layout.state}/{SEEDED_MARKER} -print -quit; true"
-        if not await run(node, written):
+        if not await self._is_disk_used(node):
             raise FaultError(f"{node.name}: the server has written nothing to its volumes; is its data directory one?")
-        self._in_use.add(node.name)
+
+    async def _is_disk_used(self, node: Node) -> bool:
+        written = f"find {node.layout.data} -type f -newer {node.layout.state}/{SEEDED_MARKER} -print -quit; true"
+        # A held call locks its directory, and would block `find`.
+        if node.server is None or node.name in self._in_use or await run(node, written):
+            self._in_use.add(node.name)
+        return node.name in self._in_use
 
     async def _restart_after(self, before: Evidence, names: Collection[str]) -> Evidence:
         """Restarts these nodes' servers if the previous step was effective."""
@@ -223,7 +226,10 @@ class ShellPower(DiskCapability):
         return await self._each(self._nodes, self._verify, "verify")
 
     async def _cut(self, node: Node, after_effects: int | None, torn: Torn) -> Details:
-        await self._check_disk_used(node)
+        if node.layout.data_optional and not await self._is_disk_used(node):
+            after_effects, torn = None, False  # there is no disk operation to wait for
+        else:
+            await self._check_disk_used(node)
         pid = await running_pid(self._system, node)
         command = {"do": "cut", "pid": pid, "seed": self._seed(), "after": after_effects, "tear": torn}
         outage = await self._request_cut(node, {**command, "within_s": OPERATION_WAIT_S})

@@ -7,12 +7,15 @@ from typing import Final
 
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import SUPPORTING, Status, System
+from raftstorm.harness.plugins.system import SUPPORTING, Status, System, traits
 from raftstorm.harness.shell.execution import FaultError, python_command
 from raftstorm.harness.shell.process_state import GONE, STOPPED, process_state
 from raftstorm.harness.shell.server import node_pid
+from raftstorm.harness.shell.sockets import is_starting
 from raftstorm.harness.world import World
 
+CONNECT_WAIT_S: Final = 8.0
+"""How long a worker may take to connect. It is less than the time that any server has to start."""
 _CONNECT_SCRIPT: Final = """\
 import sys
 from _socket import socket
@@ -33,9 +36,16 @@ async def node_status(world: World, system: System, node: Node, *, timeout_s: fl
         return await system.status(world, node, timeout_s=timeout_s)
     with suppress(ControlError, FaultError):
         pid = await node_pid(system, node)
-        if pid is not None and await process_state(node, pid) not in (GONE, STOPPED) and await is_listening(node):
+        if pid is not None and await process_state(node, pid) not in (GONE, STOPPED) and await _is_up(system, node):
             return Status(id=node.name, role=SUPPORTING)
     return None
+
+
+async def _is_up(system: System, node: Node) -> bool:
+    """A worker has no port, so it is up once it has connected to something. Before that, a fault would test nothing."""
+    if node.layout.supporting_ports:
+        return await is_listening(node)
+    return not await is_starting(node, max(CONNECT_WAIT_S, 0.8 * traits(system).startup_timeout_s))
 
 
 async def is_listening(node: Node) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Collection
+from contextlib import suppress
 from typing import Final
 
 from raftstorm.checkers.cluster.fault_intervals import FORCED
@@ -13,13 +14,14 @@ from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.shell.execution import Details, FaultError, NodeCapability, run, took_effect
 from raftstorm.harness.shell.node_status import node_status
-from raftstorm.harness.shell.process_state import GONE, STOPPED, cpu_wait_s, process_state, signal
+from raftstorm.harness.shell.process_state import GONE, STOPPED, cpu_wait_s, is_ignored_by_pid_1, process_state, signal
 from raftstorm.harness.shell.server import node_pid, start_node
 
 STARTUP_TIMEOUT_S: Final = 10.0
 """The default time for a server to recover its log and respond. Time spent waiting for a CPU does not count."""
 STATUS_TIMEOUT_S: Final = 1.0
 POLL_INTERVAL_S: Final = 0.1
+POLICY_DELAY_S: Final = 0.5
 
 
 class ShellProcesses(NodeCapability):
@@ -54,7 +56,9 @@ class ShellProcesses(NodeCapability):
         name = name or declared.stop_signal
         grace_s = declared.stop_grace_period_s if grace_s is None else grace_s
         start_ns = self._world.now()
-        await run(node, f"kill -{shlex.quote(name.upper().removeprefix('SIG'))} {pid}")
+        short_name = name.upper().removeprefix("SIG")
+        if not (node.layout.stands_for_pid_1 and await is_ignored_by_pid_1(node, pid, short_name)):
+            await run(node, f"kill -{shlex.quote(short_name)} {pid}")
         sent_ns, signalled = self._world.now(), took_effect(self._world, start_ns)
         while (alive := await process_state(node, pid) != GONE) and self._world.now() < sent_ns + grace_s * 1e9:
             await self._world.sleep(POLL_INTERVAL_S)
@@ -68,6 +72,16 @@ class ShellProcesses(NodeCapability):
         return {"pid": await node_pid(self._system, node) or await start_node(self._system, node)}
 
     async def _restart(self, node: Node) -> Details:
+        """A service may rely on its restart policy to wait for others, which may be starting at the same time."""
+        if node.layout.dependencies and node.server is not None and node.server.restart_policy.on_failure:
+            deadline_ns = self._world.now() + int(STARTUP_TIMEOUT_S * 1e9)
+            while self._world.now() < deadline_ns:
+                with suppress(FaultError):
+                    return await self._restart_once(node)
+                await self._world.sleep(POLICY_DELAY_S)
+        return await self._restart_once(node)
+
+    async def _restart_once(self, node: Node) -> Details:
         try:
             pid = (await self._start(node))["pid"]
         except ServerEnded as error:  # the server failed, not the harness

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import Final
 
 from raftstorm.harness.plugins.node import Node
@@ -10,6 +11,7 @@ from raftstorm.harness.shell.execution import run
 GONE: Final = "gone"
 STOPPED: Final = "T"
 _DEAD: Final = ("Z", "X")
+_SIGKILL: Final = 9
 _POLLS: Final = 150
 _POLL_S: Final = 0.02
 
@@ -29,6 +31,19 @@ async def cpu_wait_s(node: Node, pid: int) -> float:
     """Returns how long a process has waited for a CPU in total, or 0 if the kernel does not track that."""
     fields = (await run(node, f"cat /proc/{pid}/schedstat 2>/dev/null; true")).split()
     return int(fields[1]) / 1e9 if len(fields) == 3 else 0.0
+
+
+async def is_ignored_by_pid_1(node: Node, pid: int, name: str) -> bool:
+    """Returns True if the kernel would drop a signal to this process as PID 1: it neither handles nor awaits it.
+
+    A process in sigtimedwait(2), such as tini, does not show which signals it awaits, so it gets them all."""
+    number = name if name.isdecimal() else f"$(bash -c 'kill -l \"$0\"' {shlex.quote(name)})"
+    masks = f"awk '/^Sig(Cgt|Blk)/ {{print $2}}' /proc/{pid}/status"
+    fields = (await run(node, f"echo {number} $({masks}) $(cat /proc/{pid}/wchan)")).split()
+    if len(fields) != 4 or int(fields[0]) == _SIGKILL:
+        return False
+    is_handled = (int(fields[1], 16) | int(fields[2], 16)) >> (int(fields[0]) - 1) & 1
+    return not is_handled and "sigtimedwait" not in fields[3]
 
 
 async def signal(node: Node, pid: int, name: str, until: str) -> str:

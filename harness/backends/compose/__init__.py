@@ -5,8 +5,8 @@ container joins both. Faults are injected from the holder over SSH, as for any o
 needs no shell or tools, and firewall rules, addresses and published ports survive when the service is killed.
 
 Reading order: service_definition and project (parsing); software, roles, ports and topology
-(inference); images, volumes and container (Docker resources); server_process; startup; observation (checking the
-inference); cluster; backend.
+(inference); images, volumes and container (Docker resources); server_process; outbound; startup; observation
+(checking the inference); cluster; backend.
 """
 
 from raftstorm.harness.backends.compose.project import Project, read_project

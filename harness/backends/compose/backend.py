@@ -9,6 +9,8 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
+
 from raftstorm.harness.backends.compose.project import Project, read_project
 from raftstorm.harness.backends.compose.topology import doubtful_nodes, infer_topology, pin_selection
 from raftstorm.harness.backends.docker.backend import DockerBackend
@@ -29,7 +31,7 @@ def _announce_build(line: str) -> None:
 
 class ComposeBackend(DockerBackend):
     name = "compose"
-    accepts = (*DockerBackend.accepts, "compose", "services")
+    accepts = (*DockerBackend.accepts, "compose", "compose-override", "block-outbound", "services")
     provides_servers = True
     runs_on_workers = True
 
@@ -48,8 +50,13 @@ class ComposeBackend(DockerBackend):
         if traits(system).source_directory is not None:
             raise BadInput("--compose needs a client for your servers: add --system NAME or --system FILE.py.")
         self.project = project = read_project(
-            options["compose"], options["services"], traits(system).server_environment, traits(system).client_service
+            options["compose"],
+            options["services"],
+            traits(system).server_environment,
+            traits(system).client_service,
+            options["compose-override"],
         )
+        self._volumes_of_images: dict[str, list[str] | None] = {}
         self.size = len(project.nodes)
         self.has_fixed_addresses = project.subnet is not None
         self._declared = DeclaredPorts(traits(system).client_ports, traits(system).peer_ports)
@@ -68,7 +75,15 @@ class ComposeBackend(DockerBackend):
         return self.project.nodes
 
     def topology(self) -> Topology:
-        return self._topology
+        if not self._diskless or len(self._diskless) == self.size:
+            return self._topology
+        return Topology(msgspec.structs.replace(node, diskless=node.name in self._diskless) for node in self._topology)
+
+    @cached_property
+    def _diskless(self) -> list[str]:
+        """A store whose image has not been pulled yet probably has a VOLUME."""
+        nodes = self.project.diskless_nodes(traits(self.system).data_directory, self._image_volumes)
+        return [name for name in nodes if self.project.is_stateless(name) or self._image_volumes(name) is not None]
 
     def selection(self) -> Sequence[str]:
         return pin_selection(self.project, self._declared, self._topology)
@@ -82,7 +97,9 @@ class ComposeBackend(DockerBackend):
         ]
         contexts = [service.build.get("context", ".") for service in services if service.build]
         mounts = [volume.source for service in services for volume in service.volumes if volume.kind == "bind"]
-        paths = map(Path, (*contexts, Path(self.project.path).absolute().parent, *mounts))
+        directory = Path(self.project.path).absolute().parent
+        overrides = [(directory / name).resolve() for name in self.options["compose-override"]]
+        paths = map(Path, (*contexts, directory, *overrides, *mounts))
         return [path for path in dict.fromkeys(paths) if path.exists()]
 
     def limitations(self) -> Mapping[str, Limitation]:
@@ -118,7 +135,9 @@ class ComposeBackend(DockerBackend):
     def _image_volumes(self, name: str) -> list[str] | None:
         from raftstorm.harness.backends.compose.images import local_image_volumes
 
-        return local_image_volumes(self.project, name)
+        if name not in self._volumes_of_images:
+            self._volumes_of_images[name] = local_image_volumes(self.project, name)
+        return self._volumes_of_images[name]
 
     async def create(self, spec: ClusterSpec) -> Cluster:
         from raftstorm.harness.backends.clock_setup import clock_setup
@@ -145,6 +164,7 @@ class ComposeBackend(DockerBackend):
             clocks=clock_setup(spec, "vdso"),
             on_start=spec.on_start,
             probe=spec.probe,
+            block_outbound=self.options["block-outbound"],
         )
 
     # The Docker backend checks the same engine, and removes resources with the same labels.

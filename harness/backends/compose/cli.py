@@ -41,22 +41,30 @@ def compose_command() -> list[str]:
     raise CannotRun("--compose needs Docker Compose: install the `docker compose` plug-in or `docker-compose`.")
 
 
-def resolve(path: str, variables: Mapping[str, str] = {}) -> tuple[dict[str, Any], list[str]]:
+def default_override(path: str) -> str | None:
+    """Returns the name of the file that Compose merges into this one by convention, if it exists."""
+    file = Path(path)
+    names = [f"{file.stem}.override{suffix}" for suffix in (file.suffix, ".yml", ".yaml")]
+    return next((name for name in names if (file.parent / name).is_file()), None)
+
+
+def resolve(
+    path: str, variables: Mapping[str, str] = {}, overrides: Sequence[str] = ()
+) -> tuple[dict[str, Any], list[str]]:
     """Returns the resolved configuration and the names of the unset variables that it uses. Raises BadInput.
 
     A secret or config that comes from a variable gets its value as `content`. Secrets are masked from here on."""
     file = Path(path).absolute()
-    if not file.is_file():
-        raise BadInput(f"The compose file {path} {'is not a regular file' if file.exists() else 'does not exist'}.")
-    if file.stat().st_size > MAX_FILE_BYTES:
-        raise BadInput(f"The compose file {path} exceeds {MAX_FILE_BYTES >> 20} MiB.")
+    further = [file.parent / name for name in overrides]
+    for each in (path, *(str(Path(path).parent / name) for name in overrides)):
+        _check_file(each)
     command = compose_command()
     try:
-        config, stderr = _config(command, path, variables)
+        config, stderr = _config(command, path, variables, overrides=further)
     except BadInput as error:
         if "'environment' does not match" not in str(error):
             raise
-        config, stderr = _config(command, path, variables, _for_compose_1(file))
+        config, stderr = _config(command, path, variables, _for_compose_1(file), further)
     definitions = [each for key in ("secrets", "configs") for each in (config.get(key) or {}).values() if each]
     for definition in definitions:
         if _VARIABLE_KEY in definition:
@@ -66,7 +74,7 @@ def resolve(path: str, variables: Mapping[str, str] = {}) -> tuple[dict[str, Any
     for definition in definitions:
         if definition.get("environment") in variables:
             definition["content"] = variables[definition["environment"]]
-    _register_secrets(config, variables, f"{file} {_read_text(file)}")
+    _register_secrets(config, variables, " ".join(f"{each} {_read_text(each)}" for each in (file, *further)))
     _attach_base_builds(config.get("services") or {})
     active = set(variables.get("COMPOSE_PROFILES", "").replace(" ", "").split(","))
     config["services"] = {  # Compose 1 prints the services of all profiles
@@ -75,6 +83,14 @@ def resolve(path: str, variables: Mapping[str, str] = {}) -> tuple[dict[str, Any
         if not service.get("profiles") or active & {"*", *service["profiles"]}
     }
     return config, sorted(set(_UNSET_VARIABLE.findall(stderr)))
+
+
+def _check_file(path: str) -> None:
+    file = Path(path)
+    if not file.is_file():
+        raise BadInput(f"The compose file {path} {'is not a regular file' if file.exists() else 'does not exist'}.")
+    if file.stat().st_size > MAX_FILE_BYTES:
+        raise BadInput(f"The compose file {path} exceeds {MAX_FILE_BYTES >> 20} MiB.")
 
 
 def _attach_base_builds(services: Mapping[str, Any]) -> None:
@@ -109,14 +125,14 @@ def with_base_builds(services: Mapping[str, Mapping[str, Any]]) -> dict[str, Any
 
 
 def _config(
-    command: list[str], path: str, variables: Mapping[str, str], text: str | None = None
+    command: list[str], path: str, variables: Mapping[str, str], text: str | None = None, overrides: Sequence[Path] = ()
 ) -> tuple[dict[str, Any], str]:
     """Returns the output and warnings of `compose config` for a file, or for a text in its place. Raises BadInput."""
     file = Path(path).absolute()
     source, directory = (str(file), None) if text is None else ("-", file.parent)
     try:
         result = subprocess.run(
-            [*command, "-f", source, "config"],
+            [*command, "-f", source, *(f"--file={each}" for each in overrides), "config"],
             cwd=directory,
             env={**os.environ, **variables},
             input=(text or "").encode(),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
@@ -12,7 +13,7 @@ from typing import Any, Final
 from docker.types import IPAMConfig, IPAMPool, Mount
 
 from raftstorm.harness.backends.clock_setup import NO_CLOCKS, ClockSetup
-from raftstorm.harness.backends.compose import server_process
+from raftstorm.harness.backends.compose import outbound, server_process
 from raftstorm.harness.backends.compose.client_service import ComposeClientService
 from raftstorm.harness.backends.compose.container import ContainerSpec, ServiceContainer, container_spec
 from raftstorm.harness.backends.compose.images import BUILD_REPOSITORY, Image, Upgrade, image_volumes
@@ -22,7 +23,7 @@ from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.roles import find_jobs, may_be_job
 from raftstorm.harness.backends.compose.server_process import ContainerServer
 from raftstorm.harness.backends.compose.sidecars import ProcessesWithSidecars
-from raftstorm.harness.backends.compose.startup import READY_TIMEOUT_S, Startup, read_sockets
+from raftstorm.harness.backends.compose.startup import READY_TIMEOUT_S, Startup
 from raftstorm.harness.backends.compose.topology import doubtful_nodes, infer_topology
 from raftstorm.harness.backends.compose.volumes import COPY_TO_DISK, MARK_SEEDED, SYNC_DISK, Volumes
 from raftstorm.harness.backends.docker.cluster import SSH_PORT, DockerCluster, NodeSpec, image_record
@@ -39,6 +40,7 @@ from raftstorm.harness.plugins.topology import Topology, TopologyNode
 from raftstorm.harness.shell.assertion_files import output_environment
 from raftstorm.harness.shell.disk_faults import excusing_unsupported_calls
 from raftstorm.harness.shell.server import run_checked
+from raftstorm.harness.shell.sockets import read_sockets
 from raftstorm.harness.world import World
 
 log = logging.getLogger("raftstorm")
@@ -46,8 +48,8 @@ log = logging.getLogger("raftstorm")
 MAX_PUBLISHED_PORTS: Final = 32
 """The limit per service. The engine starts a proxy process for each published port."""
 MAX_CANDIDATE_PORTS: Final = 8
-_HOLDER_CAPABILITIES: Final = ("KILL", "CHOWN", "FOWNER", "FSETID", "DAC_OVERRIDE")
-"""The holder signals processes and copies files that belong to other users."""
+_HOLDER_CAPABILITIES: Final = ("KILL", "CHOWN", "FOWNER", "FSETID", "DAC_OVERRIDE", "SYS_PTRACE")
+"""The holder inspects and signals processes, and copies files, that belong to other users."""
 _REMOVE_DATA: Final = '[ ! -d "$0" ] || { find "$0" -mindepth 1 -delete && sync "$0"; }'
 _HOST_NAMES: Final = ("localhost", "127.0.0.1", "host.docker.internal")
 
@@ -77,6 +79,7 @@ class ComposeCluster(DockerCluster):
         clocks: ClockSetup = NO_CLOCKS,
         on_start: StartHook | None = None,
         probe: ClientProbe | None = None,
+        block_outbound: bool = False,
     ) -> None:
         declared = DeclaredPorts(traits.client_ports, traits.peer_ports)  # also applies to supporting services
         self._topology = topology or infer_topology(project, declared)
@@ -91,8 +94,17 @@ class ComposeCluster(DockerCluster):
         self._notify = notify
         self._on_start = on_start
         self._probe = probe
-        self._volumes = Volumes(project, service_images, self._labels, self._resource_name, traits.data_directory)
+        self._volumes = Volumes(
+            project, service_images, self._labels, self._resource_name, traits.data_directory, faulty_disks
+        )
+        self._diskless = project.diskless_nodes(traits.data_directory, self._image_volumes)
         self._containers: dict[str, ServiceContainer] = {}
+        connected = [each for name, each in project.services.items() if name != project.client and not each.offline]
+        self._closed = [each.name for each in connected if not each.network_of and (block_outbound or each.internal)]
+        """The services whose network namespace has no way out."""
+        self._open = [each for each in connected if (each.network_of or each.name) not in self._closed]
+        self._holders: dict[str, ServiceContainer] = {}
+        """The holders of the closed services. A supporting service has one only then."""
         self._client_containers: list[ServiceContainer] = []
         self._recreating = {name: asyncio.Lock() for name in project.services}
         self._failed_logs: dict[str, bytes] | None = None
@@ -118,14 +130,15 @@ class ComposeCluster(DockerCluster):
         return logs
 
     def capabilities(self, world: World, system: System) -> Capabilities:
-        unsupported = self._project.unsupported_capabilities(
-            self._traits.data_directory, lambda name: image_volumes(self._images[name])
-        )
+        unsupported = self._project.unsupported_capabilities(self._traits.data_directory, self._image_volumes)
         capabilities = super().capabilities(world, system)
         if sidecars := {name: self._containers[name] for name in self._topology.sidecars}:
             processes = ProcessesWithSidecars(world, self.nodes, system, sidecars)
             capabilities = replace(capabilities, processes=processes, shutdowns=processes)
         return capabilities.without(unsupported)
+
+    def _image_volumes(self, name: str) -> list[str]:
+        return image_volumes(self._images[name])
 
     async def finish_startup(self) -> None:
         """Makes the first boot durable.
@@ -147,9 +160,35 @@ class ComposeCluster(DockerCluster):
                     f"raftstorm's copy of the log of {name} has stopped, so triggers cannot see its lines."
                 )
 
+    async def down(self) -> None:
+        holders, self._holders = self._holders, {}
+        try:
+            await gather_all([self._report_blocked(name, holder) for name, holder in holders.items()])
+        finally:
+            await super().down()
+
+    async def _report_blocked(self, name: str, holder: ServiceContainer) -> None:
+        with suppress(CannotRun):  # the holder's loss has been reported
+            if destinations := await outbound.blocked_destinations(holder, self._project.host_names):
+                warning = f"{name} was blocked from reaching {outbound.format_hosts(destinations)}"
+                log.warning("%s", warning)
+                self._notify(f"warning: {warning}")
+
+    async def _close(self, name: str) -> None:
+        image = await in_thread(lambda: self.client.images.get(self._image).attrs)
+        service = replace(self._project.services[name], platform=None, stop_signal=None)
+        holder = ServiceContainer(self.client, self._resource_name(name), service, image)
+        if name not in self._project.nodes:
+            spec = ContainerSpec(["sleep", "infinity"], {}, [], {"cap_add": ["NET_ADMIN", "NET_RAW"]})
+            await holder.create(self._connected(name, spec), self._labels)
+            await holder.start()
+        await outbound.block(holder)
+        self._holders[name] = holder
+
     async def _up(self) -> None:
         self._describe()
         await super()._up()
+        await gather_all([self._close(name) for name in self._closed])
         await self._prepare_launcher()
         self._containers = {
             name: ServiceContainer(self.client, self._resource_name(f"{name}.service"), service, self._images[name])
@@ -171,7 +210,7 @@ class ComposeCluster(DockerCluster):
             self._failed_logs = await self.container_logs()
             raise
         for name in self._project.supporting:
-            inspected = await in_thread(wait_published, self.client, self._containers[name].name)
+            inspected = await in_thread(wait_published, self.client, self._network_owner(name))
             self._add_routes(inspected, self._aliases(name))
         self._routes.update(dict(self._host_port_routes()))
         self._nodes = tuple(await gather_all([self._with_supporting_ports(node) for node in nodes.values()]))
@@ -192,7 +231,8 @@ class ComposeCluster(DockerCluster):
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(startup.run())
                 if self._probe is not None:
-                    observer = Observer(project, self._topology, self._containers, nodes, self._candidates, self._probe)
+                    containers = self._containers | {n: self._holders[n] for n in self._closed if n not in nodes}
+                    observer = Observer(project, self._topology, containers, nodes, self._candidates, self._probe)
                     tasks.create_task(observer.check(startup))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
@@ -253,6 +293,12 @@ class ComposeCluster(DockerCluster):
             self._notify(f"warning: the port {min(pinned)} in `services` overrides {declared[0]} in `client_ports`")
         for name in sorted(project.others.keys() - project.services.keys()):
             self._notify(f"{name} is {project.others[name]}")
+        if override := project.unread_override:
+            self._notify(f"warning: {override} is not read, unlike under Compose: add --compose-override {override}")
+        if hosts := outbound.outside_hosts(self._open, project.host_names):
+            self._notify(f"warning: services can reach {outbound.format_hosts(hosts)}: --block-outbound prevents that")
+        if self._faulty_disks and self._diskless:
+            self._notify(f"without a data directory, so that a power failure is a kill: {', '.join(self._diskless)}")
         if project.unset_variables:
             self._notify(f"warning: {project.path} uses unset variables: {', '.join(project.unset_variables)}")
         if copied := sorted({path for name in project.services for path in self._volumes.copied_directories(name)}):
@@ -276,15 +322,29 @@ class ComposeCluster(DockerCluster):
             volume = self._resource_name(f"{name}-disk")
             disk = create_shared_mount(self.client, volume, IMAGE.data, self._labels, self._image)
             mounts += [disk, *self._volumes.move_to_disk(name, disk["Source"])]
+        dependencies = self._project.dependencies(name)
+        layout = replace(
+            IMAGE,
+            client_port=port,
+            peer_port=next(iter(self._ports[name].peer), port),
+            data_optional=name in self._diskless or self._keeps_data_elsewhere(name),
+            stands_for_pid_1=not service.host_options.get("init"),
+            dependencies=tuple(dependencies if self._project.is_stateless(name) else ()),
+        )
         return NodeSpec(
             hostname=service.hostname,
             aliases=self._aliases(name),
-            layout=replace(IMAGE, client_port=port, peer_port=next(iter(self._ports[name].peer), port)),
+            layout=layout,
             client_ports=self._client_ports(name),
             mounts=mounts,
-            capabilities=(*_HOLDER_CAPABILITIES, *(["SYS_PTRACE"] if self._clocks.method else [])),
+            capabilities=_HOLDER_CAPABILITIES,
             host_options=service.network_options,
         )
+
+    def _keeps_data_elsewhere(self, name: str) -> bool:
+        """Returns True for an application's service, whose volumes may be for rare uploads or for code."""
+        project = self._project
+        return bool(project.dependencies(name)) and not project.is_store(name) and not self._traits.data_directory
 
     def _service_spec(self, name: str) -> ContainerSpec:
         """Assembles the entrypoint, environment, mounts and namespaces of a service's container."""
@@ -304,14 +364,22 @@ class ComposeCluster(DockerCluster):
         if service.offline:
             spec.host_options["network_mode"] = "none"
             return spec
-        if owner := service.network_of:
-            container = self._resource_name(owner) if owner in self._project.nodes else self._containers[owner].name
-            spec.host_options["network_mode"] = f"container:{container}"
+        if service.network_of or name in self._closed:
+            spec.host_options["network_mode"] = f"container:{self._network_owner(service.network_of or name)}"
             return spec
-        ports = self._client_ports(name)
+        return self._connected(name, spec)
+
+    def _network_owner(self, name: str) -> str:
+        """Returns the name of the container that has a service's address and ports."""
+        has_holder = name in self._project.nodes or name in self._closed
+        return self._resource_name(name) if has_holder else self._containers[name].name
+
+    def _connected(self, name: str, spec: ContainerSpec) -> ContainerSpec:
+        """Gives a container the address, names and ports of a supporting service."""
+        service, ports = self._project.services[name], self._client_ports(name)
         spec.host_options |= {
             **service.network_options,
-            "sysctls": {**service.host_options.get("sysctls", {}), **service.network_options.get("sysctls", {})},
+            "sysctls": {**spec.host_options.get("sysctls", {}), **service.network_options.get("sysctls", {})},
             "network_mode": self._network,
             "port_bindings": dict.fromkeys(ports, (self._host, None)),
         }
@@ -321,7 +389,7 @@ class ComposeCluster(DockerCluster):
 
     async def _seed_volumes(self, name: str) -> None:
         """Prepopulates a service's volumes, if they need initial content, through a container that is never started."""
-        if self._volumes.copied_directories(name) or (self._faulty_disks and name in self._project.nodes):
+        if self._volumes.needs_seeding(name) or (self._faulty_disks and name in self._project.nodes):
             service, image = self._project.services[name], self._images[name]
             seed = ServiceContainer(self.client, self._resource_name(f"{name}.seed"), service, image)
             mounts = self._volumes.mounts(name, on_disk=False)

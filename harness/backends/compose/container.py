@@ -15,6 +15,7 @@ from typing import Any, Final, Literal, TypeVar
 
 import docker
 from docker.types import LogConfig, Mount
+from docker.utils import version_gte
 
 from raftstorm.harness.backends.compose.images import Image
 from raftstorm.harness.backends.compose.log_mirror import start_mirror
@@ -33,7 +34,14 @@ _WHOLE_LOG: Final = LogConfig(type="json-file", config={"max-size": "1000g", "ma
 """Overrides the daemon's rotation, which could drop an early panic. A single file would conflict with `compress`."""
 _IDLE: Final = re.compile(r"(\S*/)?((ba|a|z)?sh|cat|sleep (inf\w*|\d{3,}|\d+[hd])|tail -[fF] .*)")
 _WRAPPER: Final = re.compile(r"(\S*/)?((ba|a|z)?sh|docker-init|tini|dumb-init) ")
-_HEALTH_DEFAULTS: Final = {"Test": ["NONE"], "Interval": 30e9, "Timeout": 30e9, "StartPeriod": 0, "Retries": 3}
+_HEALTH_DEFAULTS: Final = {
+    "Test": ["NONE"],
+    "Interval": 30e9,
+    "Timeout": 30e9,
+    "StartPeriod": 0,
+    "StartInterval": 5e9,
+    "Retries": 3,
+}
 
 
 @dataclass
@@ -154,15 +162,18 @@ class ServiceContainer:
 
     @property
     def health_deadline_s(self) -> float:
-        """The time after which Docker would declare the container unhealthy."""
-        return float(self._health["StartPeriod"] + self._health["Retries"] * self._health["Interval"]) / 1e9
+        """The time by which Docker would have declared the container unhealthy, with an interval for the checks."""
+        return float(self._health["StartPeriod"] + (self._health["Retries"] + 1) * self._health["Interval"]) / 1e9
+
+    def health_interval_s(self, running_s: float) -> float:
+        """Returns how long Docker would wait before the next health check. Engine 25 added `start_interval`."""
+        is_early = running_s * 1e9 < self._health["StartPeriod"] and version_gte(self._api.api_version, "1.44")
+        return float(self._health["StartInterval" if is_early else "Interval"]) / 1e9
 
     async def is_healthy(self) -> bool:
         """Runs the health check once.
 
-        The engine's own checks are disabled. They would delay the start by a whole interval, and keep starting
-        processes inside a node that is supposed to be paused.
-        """
+        The engine's own checks are disabled. They would keep starting processes inside a paused node."""
         kind, *command = self._health["Test"]
         if kind == "CMD-SHELL":
             command = [*(self.image["Config"].get("Shell") or ("/bin/sh", "-c")), *command]

@@ -18,13 +18,14 @@ from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.roles import needs, stem
 from raftstorm.harness.backends.compose.software import repository
-from raftstorm.harness.backends.compose.startup import Sockets, Startup, read_sockets
+from raftstorm.harness.backends.compose.startup import Startup
 from raftstorm.harness.backends.compose.topology import doubtful_nodes
 from raftstorm.harness.backends.uncancellable_tasks import gather_all
 from raftstorm.harness.errors import WrongGuess
 from raftstorm.harness.plugins.backend import ClientProbe, ProbeResult
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.topology import Selector, Topology
+from raftstorm.harness.shell.sockets import Sockets, read_sockets
 
 POLL_INTERVAL_S: Final = 0.25
 TIMEOUT_S: Final = 5.0

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import docker
 
-from raftstorm.harness.backends.compose.cli import ALL_PROFILES, resolve
+from raftstorm.harness.backends.compose.cli import ALL_PROFILES, default_override, resolve
 from raftstorm.harness.backends.compose.roles import UNREFERENCED, find_outsiders, group_services, needs
 from raftstorm.harness.backends.compose.service_definition import (
     Config,
@@ -21,11 +21,15 @@ from raftstorm.harness.backends.compose.service_definition import (
     outline_service,
     parse_service,
 )
+from raftstorm.harness.backends.compose.software import KNOWN, Tier, identify
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.plugins.topology import Selector, parse_selection
 
 MAX_REPLICAS: Final = 64
+
+ImageVolumes = Callable[[str], Collection[str] | None]
+"""Returns the VOLUME paths of a node's image, or None if the image is not available yet."""
 
 
 # Static addresses. A run has one network, which takes over the subnet that the compose file's addresses are in.
@@ -117,6 +121,8 @@ class Project:
     subnet: Subnet | None = None
     client: str | None = None
     """The service that is the client program. It is in `services`, but starts only when a run asks for it."""
+    unread_override: str | None = None
+    """The name of a file that `docker compose up` would merge, but that the user has not named."""
 
     @property
     def supporting(self) -> list[str]:
@@ -126,6 +132,10 @@ class Project:
     def guessed(self) -> list[str]:
         """The supporting services that may turn out to be nodes."""
         return [name for name, reason in self.others.items() if reason == UNREFERENCED]
+
+    @property
+    def host_names(self) -> set[str]:
+        return {host for service in self.services.values() for host in service.host_names}
 
     def network_group(self, name: str) -> list[Service]:
         """Returns a service, followed by those that share its network namespace."""
@@ -149,46 +159,87 @@ class Project:
         if volume.read_only or (volume.kind == "bind" and os.path.isfile(volume.source)):
             return False
         users = [name for name in self.nodes if volume.source in {v.source for v in self.services[name].volumes}]
-        return not volume.source or len(users) <= 1
+        if volume.source and len(users) > 1:
+            return False
+        return (
+            volume.kind != "bind" or not users or self.is_store(users[0]) or not self._is_overlapped(users[0], volume)
+        )
+
+    def _is_overlapped(self, name: str, volume: Volume) -> bool:
+        """Returns True if a node of another role writes to a directory above or below a node's bind mount."""
+        others = [self.services[other] for other in self.nodes if self.roles[other] != self.roles[name]]
+        paths = [
+            each.source for other in others for each in other.volumes if each.kind == "bind" and not each.read_only
+        ]
+        return any(os.path.commonpath([path, volume.source]) in (path, volume.source) for path in paths)
+
+    def is_stateless(self, name: str) -> bool:
+        """Returns True if a node keeps no data of its own. A store may have its volume in its image, or none."""
+        return not self.is_store(name) and not any(map(self.holds_node_data, self.services[name].data_volumes))
+
+    def is_store(self, name: str) -> bool:
+        """Returns True for a well-known server that keeps data, and for a node that lists others of its role."""
+        software = identify(self.services[name])
+        peers = [
+            other for other in needs(self.services[name], self.services) if self.roles.get(other) == self.roles[name]
+        ]
+        return bool(peers) or (software.name in KNOWN and software.tier != Tier.PROXY)
+
+    def dependencies(self, name: str) -> list[str]:
+        """Returns the other nodes that a node needs, directly or through another service."""
+        return [other for other in _needed([name], self.services)[1:] if other in self.nodes]
+
+    def diskless_nodes(self, data_directory: str | None, image_volumes: ImageVolumes) -> list[str]:
+        """Returns the nodes without a known data directory."""
+
+        def has_disk(name: str, from_image: Collection[str]) -> bool:
+            return any(map(self.holds_node_data, self.volumes(name, data_directory, from_image)))
+
+        return [name for name in self.nodes if not has_disk(name, ()) and not has_disk(name, image_volumes(name) or ())]
 
     def unsupported_capabilities(
-        self, data_directory: str | None, image_volumes: Callable[[str], Collection[str] | None] = lambda name: ()
+        self, data_directory: str | None, image_volumes: ImageVolumes = lambda name: ()
     ) -> dict[str, str]:
-        """Returns the reason for each field of `Capabilities` that this project cannot offer.
-
-        `image_volumes` returns the VOLUME paths of a node's image, or None if the image is not available yet."""
+        """Returns the reason for each field of `Capabilities` that this project cannot offer."""
         reasons = {
             "limits": "resource limits cannot be verified from outside the service's container",
             "replacements": "the compose file fixes each node's configuration",
         }
-        for name in self.nodes:
-            if any(map(self.holds_node_data, self.volumes(name, data_directory))):
-                continue
-            from_image = image_volumes(name)
-            if not any(map(self.holds_node_data, self.volumes(name, data_directory, from_image or ()))):
-                reason = f"the data directory of {name} is unknown; list it under the service's 'volumes'"
-                if from_image is None:
-                    reason += ", or run once without this fault, so that the image is here and its VOLUME can be read"
+        diskless = self.diskless_nodes(data_directory, image_volumes)
+        for name in diskless:
+            reason = f"the data directory of {name} is unknown; list it under the service's 'volumes'"
+            if image_volumes(name) is None:
+                reason += ", or run once without this fault, so that the image is here and its VOLUME can be read"
+            is_replicated = [*self.roles.values()].count(self.roles[name]) > 1 and not self.is_stateless(name)
+            if is_replicated or len(diskless) == len(self.nodes):
                 return reasons | dict.fromkeys(("power", "disks", "upgrades"), reason)
+            if not self.is_stateless(name):  # a new container would lose its data
+                reasons.setdefault("upgrades", reason)
         return reasons
 
 
 def read_project(
-    path: str, services: Sequence[str] = (), variables: Mapping[str, str] = {}, client: str | None = None
+    path: str,
+    services: Sequence[str] = (),
+    variables: Mapping[str, str] = {},
+    client: str | None = None,
+    overrides: Sequence[str] = (),
 ) -> Project:
     """Reads a compose file. `services` is the value of `--services`. Raises BadInput or CannotRun.
 
     The file may refer to `variables`, and they are also added to the environment of every node."""
-    config, unset_variables = resolve(path, variables)
+    config, unset_variables = resolve(path, variables, overrides)
     others = {name: service for name, service in config["services"].items() if name != client}
     project = parse_project(path, {**config, "services": others}, services, unset_variables)
     if client is not None:
         if client not in config["services"]:  # as with `compose run`, naming a service overrides its profiles
-            config, _ = resolve(path, {**variables, **ALL_PROFILES})
+            config, _ = resolve(path, {**variables, **ALL_PROFILES}, overrides)
         project = _with_client(project, config, client)
     nodes = {name: project.services[name] for name in (*project.nodes, client) if name is not None}
     nodes = {name: replace(node, environment={**node.environment, **variables}) for name, node in nodes.items()}
-    return replace(project, services={**project.services, **nodes})
+    unread = default_override(path)
+    is_read = any(os.path.basename(name) == unread for name in overrides)
+    return replace(project, services={**project.services, **nodes}, unread_override=None if is_read else unread)
 
 
 def _with_client(project: Project, config: Config, name: str) -> Project:

@@ -24,6 +24,7 @@ from raftstorm.harness.plugins.node.capabilities import Version
 from raftstorm.harness.plugins.node.layout import IMAGE
 from raftstorm.harness.shell.assertion_files import rotate_command
 from raftstorm.harness.shell.server import PID_FILE, run_checked, server_pid
+from raftstorm.harness.shell.sockets import mark_start_command
 
 EXIT_TIMEOUT_S: Final = 30.0
 
@@ -90,7 +91,7 @@ class ContainerServer:
         with _as_control_error():
             await self._wait_exited()
             await self._record_exit()
-            await node.control.run(rotate_command(node.layout))
+            await node.control.run(f"{rotate_command(node.layout)}; {mark_start_command(node)}")
             before_ns = time.monotonic_ns()
             await self._container.start()
             self._started_ns = before_ns, time.monotonic_ns()

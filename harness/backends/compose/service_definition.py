@@ -12,10 +12,13 @@ import shlex
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from itertools import chain, islice
+from pathlib import Path
 from typing import Any, Final, Literal
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.node import RestartPolicy
+from raftstorm.socket_address import SOCKET_NAME
 
 Config = Mapping[str, Any]
 
@@ -40,6 +43,7 @@ SUPPORTED_KEYS: Final = frozenset(
         *("extra_hosts", "sysctls", "ulimits", *_CREATE_KEYS, *_HOST_KEYS, *_DNS_KEYS),
     }
 )
+_CODE_SUFFIXES: Final = (".py", ".js", ".mjs", ".ts", ".rb", ".php", ".go", ".rs", ".java", ".jar", ".cs", ".ex")
 _UNIT_NS: Final = {"ns": 1, "us": 1e3, "µs": 1e3, "ms": 1e6, "s": 1e9, "m": 60e9, "h": 3600e9}
 
 
@@ -88,6 +92,8 @@ class Service:
     """The service whose network namespace this one shares."""
     offline: bool
     """True for `network_mode: none`."""
+    internal: bool
+    """True if all of its networks are `internal`, so that it cannot reach the outside."""
     depends_on: Mapping[str, str]
     """The condition to wait for, by service."""
     healthcheck: Config
@@ -106,6 +112,23 @@ class Service:
     def host_names(self) -> set[str]:
         """The names and the address by which other services can refer to this one, in lower case."""
         return {host.lower() for host in (*self.aliases, self.address) if host}
+
+    @property
+    def data_volumes(self) -> list[Volume]:
+        """Its volumes, except for mounted code and the anonymous volumes inside that, such as /app/node_modules."""
+        context = (self.build or {}).get("context")
+        code = [each for each in self.volumes if each.kind == "bind" and (each.source == context or _has_code(each))]
+        inside_code = tuple(f"{each.target}/" for each in code)
+        others = [each for each in self.volumes if each not in code]
+        return [each for each in others if each.source or not each.target.startswith(inside_code)]
+
+
+def _has_code(volume: Volume) -> bool:
+    """Returns True if a bind-mounted directory, or one directly inside it, has a source file."""
+    with suppress(OSError):
+        paths = chain(Path(volume.source).glob("*"), Path(volume.source).glob("*/*"))
+        return any(path.suffix in _CODE_SUFFIXES for path in islice(paths, 1000))
+    return False
 
 
 def parse_service(name: str, project: Config) -> Service:
@@ -135,6 +158,7 @@ def parse_service(name: str, project: Config) -> Service:
         address=_address(config),
         network_of=network_of,
         offline=config.get("network_mode") == "none",
+        internal=_is_internal(config, project),
         depends_on=_dependencies(config, project),
         healthcheck=_healthcheck(config.get("healthcheck") or {}),
         restart_policy=_restart_policy(config),
@@ -223,11 +247,29 @@ def _volumes(config: Config) -> Iterator[Volume]:
             continue
         else:
             raise BadInput(f"'volumes' of type {entry['type']} are not supported")
-        if is_bind and os.path.exists(source) and not (os.path.isfile(source) or os.path.isdir(source)):
-            raise BadInput(f"'volumes' mounts the socket or device {source}, which a run cannot isolate")
-        source = os.path.realpath(source) if is_bind else source
         relabel, no_copy = bool(options & {"z", "Z"}), "nocopy" in options
+        if is_bind:
+            _check_no_socket("volumes", source, is_copied=relabel or not read_only)
+            source = os.path.realpath(source)
         yield Volume("bind" if is_bind else "volume", source, os.path.normpath(target), read_only, relabel, no_copy)
+
+
+def _check_no_socket(key: str, source: str, *, is_copied: bool = False) -> None:
+    """A socket or pipe can be written to even through a read-only mount. The copy of a directory is harmless.
+
+    A run's own control socket is exempt, since the results are often in the project's directory."""
+    if os.path.exists(source) and not (os.path.isfile(source) or os.path.isdir(source)):
+        raise BadInput(f"'{key}' mounts the socket or device {source}, which a run cannot isolate")
+    directories = [] if is_copied else [source]
+    for directory in directories:
+        with suppress(OSError), os.scandir(directory) as entries:
+            for entry in entries:
+                if entry.is_dir(follow_symlinks=False):
+                    directories.append(entry.path)
+                elif not (entry.is_symlink() or entry.is_file() or entry.name.removesuffix(".new") == SOCKET_NAME):
+                    raise BadInput(
+                        f"'{key}' mounts {source} with the socket or device {entry.path}, which a run cannot isolate"
+                    )
 
 
 def _files(config: Config, project: Config) -> Iterator[Volume]:
@@ -240,6 +282,7 @@ def _files(config: Config, project: Config) -> Iterator[Volume]:
             target = os.path.join(directory, use.get("target") or use["source"])
             content = definition.get("content")
             if os.path.exists(definition.get("file", "")):
+                _check_no_socket(key, definition["file"])
                 yield Volume("bind", os.path.realpath(definition["file"]), target, read_only=True)
             elif content is not None:
                 yield Volume("inline", content, target, read_only=True)
@@ -272,6 +315,11 @@ def _address(config: Config) -> str | None:
     return next(iter(addresses), None)
 
 
+def _is_internal(config: Config, project: Config) -> bool:
+    networks = [(project.get("networks") or {}).get(name) or {} for name in config.get("networks") or ["default"]]
+    return "network_mode" not in config and all(network.get("internal") for network in networks)
+
+
 def _dependencies(config: Config, project: Config) -> dict[str, str]:
     settings: dict[str, Config] = config.get("depends_on", {})
     for name, setting in settings.items():
@@ -287,7 +335,12 @@ def _dependencies(config: Config, project: Config) -> dict[str, str]:
 def _healthcheck(config: Config) -> dict[str, Any]:
     test = ["NONE"] if config.get("disable") else config.get("test")
     check = {"Test": ["CMD-SHELL", test] if isinstance(test, str) else test, "Retries": config.get("retries")}
-    for key, api_key in (("interval", "Interval"), ("timeout", "Timeout"), ("start_period", "StartPeriod")):
+    for key, api_key in (
+        ("interval", "Interval"),
+        ("timeout", "Timeout"),
+        ("start_period", "StartPeriod"),
+        ("start_interval", "StartInterval"),
+    ):
         check[api_key] = _nanoseconds(config.get(key, ""))
     return {key: value for key, value in check.items() if value}
 

@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from typing import Final, Literal, NamedTuple
+from typing import Final, Literal
 
 from raftstorm.harness.backends.compose.container import POLL_INTERVAL_S, ServiceContainer
 from raftstorm.harness.backends.compose.service_definition import COMPLETED, HEALTHY
@@ -14,7 +14,7 @@ from raftstorm.harness.backends.docker.cluster import SSH_PORT
 from raftstorm.harness.errors import BadInput, ServerEnded, StartFailed
 from raftstorm.harness.plugins.backend import StartHook
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.shell.server import run_checked
+from raftstorm.harness.shell.sockets import read_sockets
 
 READY_TIMEOUT_S: Final = 60.0
 MAX_RESTARTS: Final = 5
@@ -52,6 +52,8 @@ class Startup:
         self._hooks: list[asyncio.Task[None]] = []
         self._started = {name: asyncio.Event() for name in containers}
         self._ready = {name: asyncio.Event() for name in containers}
+        self._started_s: dict[str, float] = {}
+        self._next_check_s: dict[str, float] = {}
         self._awaited = {pair for container in containers.values() for pair in container.service.depends_on.items()}
 
     async def run(self) -> None:
@@ -108,6 +110,15 @@ class Startup:
                 await node.server.start(node)
             if self._on_start is not None:
                 self._hooks.append(self._tasks.create_task(self._on_start(node, list(self._nodes.values()))))
+        self._started_s[name] = time.monotonic()
+        self._plan_check(name)
+
+    def _plan_check(self, name: str) -> None:
+        """If another service waits for the result, checks are as rare as Docker's. A file may rely on that: the first
+        start of the postgres image runs a temporary server, which passes `pg_isready`."""
+        if (name, HEALTHY) in self._awaited:
+            now_s = time.monotonic()
+            self._next_check_s[name] = now_s + self._containers[name].health_interval_s(now_s - self._started_s[name])
 
     async def _wait_ready(self, name: str) -> None:
         container, began = self._containers[name], time.monotonic()
@@ -139,42 +150,17 @@ class Startup:
         if (name, COMPLETED) in self._awaited:
             return "it has not finished"
         if container.has_health_check:
-            return None if await container.is_healthy() else "its health check fails"
+            if time.monotonic() >= self._next_check_s.get(name, 0):
+                if await container.is_healthy():
+                    return None
+                self._plan_check(name)
+            return "its health check fails"
         return await _not_listening(self._nodes[name]) if name in self._nodes else None
 
     async def _error(self, name: str, problem: str, stage: Literal["start", "ready"] = "start") -> StartFailed:
         tail = " / ".join((await self._containers[name].log_tail()).splitlines())
         log = f"Its log ends with: {tail}" if tail else "Its log is empty."
         return StartFailed(f"Service {name} {problem}. {log}", stage)
-
-
-class Sockets(NamedTuple):
-    """The network activity of a node's service."""
-
-    listening: frozenset[int] = frozenset()
-    """The TCP ports that other hosts can reach."""
-    loopback: frozenset[int] = frozenset()
-    dialed: frozenset[str] = frozenset()
-    """The addresses to which it has opened a TCP connection. The kernel remembers closed ones for a minute at most."""
-    contacted: frozenset[str] = frozenset()
-    """The addresses with which it has exchanged any packet."""
-
-
-async def read_sockets(node: Node) -> Sockets:
-    listing = await run_checked(node, "list the sockets", "ss -Htan && echo - && ip -4 neighbour")
-    sockets, _, neighbours = f"\n{listing}".replace("[::ffff:", "[").partition("\n-\n")
-    ends = [
-        (state, host.strip("[]"), int(port), peer.rpartition(":")[0].strip("[]"))
-        for state, _, _, local, peer, *_ in map(str.split, sockets.strip().splitlines())
-        for host, _, port in [local.rpartition(":")]
-    ]
-    listeners = [(port, host.startswith("127.") or host == "::1") for state, host, port, _ in ends if state == "LISTEN"]
-    return Sockets(
-        frozenset(port for port, local in listeners if not local and port != SSH_PORT),
-        frozenset(port for port, local in listeners if local),
-        frozenset(peer for _, _, port, peer in ends if port not in dict(listeners)),
-        frozenset(line.split()[0] for line in neighbours.splitlines()),
-    )
 
 
 async def _not_listening(node: Node) -> str | None:

@@ -8,7 +8,6 @@ from dataclasses import dataclass, replace
 from raftstorm.harness.backends.compose.ports import Ports, find_ports
 from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.roles import needs, stem
-from raftstorm.harness.backends.compose.service_definition import Service
 from raftstorm.harness.backends.compose.software import Software, Tier, exposed_ports, identify, repository
 from raftstorm.harness.plugins.node.layout import DeclaredPorts
 from raftstorm.harness.plugins.topology import Selector, Topology, TopologyNode
@@ -85,15 +84,8 @@ def _describe_node(
         tuple(guessed),
         sidecars=sidecars,
         calls=tuple(sorted(called - {role})),
-        stateless=_is_stateless(project.services[name]),
+        stateless=project.is_stateless(name),
     )
-
-
-def _is_stateless(service: Service) -> bool:
-    """A well-known store may have its volume in its image. A mount of the build context holds code, and not data."""
-    context = (service.build or {}).get("context")
-    has_data = any(not volume.read_only and volume.source != context for volume in service.volumes)
-    return not has_data and identify(service).tier not in (Tier.STORE, Tier.BACKING)
 
 
 def _node_port(layout: _Layout, name: str, serves: bool, declared: Sequence[int]) -> tuple[int | None, bool]:

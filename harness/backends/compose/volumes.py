@@ -7,6 +7,7 @@ The invariant is that no container can write to anything that existed before the
     the same with `z` or `Z`     a copy, because relabelling the original could lock the user's own containers out
     writable bind of a directory a fresh volume with a copy of the directory (empty for the system's data directory)
     writable bind of a file      a copy inside the container
+    a bind inside a writable one that part of the outer one's copy, unless it is a data directory
 
 For power and disk faults, the holder copies a node's volumes to its FUSE disk, and containers mount them from there.
 """
@@ -17,8 +18,8 @@ import io
 import os
 import tarfile
 import tempfile
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -34,7 +35,7 @@ from raftstorm.harness.shell.disk_faults import SEEDED_MARKER
 
 MAX_COPY_BYTES: Final = 512 << 20
 _SEED: Final = "/var/lib/raftstorm-seed"
-COPY_TO_DISK: Final = f"cp -a {_SEED}/* {IMAGE.data}/"
+COPY_TO_DISK: Final = f"[ ! -d {_SEED} ] || cp -a {_SEED}/* {IMAGE.data}/"
 SYNC_DISK: Final = (
     f"! find {IMAGE.data} -type f,d -exec sync {{}} + 2>&1 | grep -v -e 'No such file' -e 'Stale file' >&2"
 )
@@ -59,6 +60,7 @@ class Volumes:
         labels: Mapping[str, str],
         resource_name: Callable[[str], str],
         data_directory: str | None,
+        faulty_disks: bool = False,
     ) -> None:
         self._project = project
         self._labels = dict(labels)
@@ -68,10 +70,30 @@ class Volumes:
         }
         self._run_volumes: dict[str, _RunVolume] = {}
         self._disk_paths: dict[str, str] = {}
+        self._engine_paths: dict[str, str] = {}
+        """Where the engine keeps each copied directory."""
+        self._outer: dict[str, Volume] = {}
+        """By key, the writable bind mount whose copy holds another one."""
+        self._roots: list[Volume] = []
+        """The other writable bind mounts of directories, outermost first."""
+        self._find_nesting(faulty_disks)
         for name, volumes in self._declared.items():
-            for volume in filter(_needs_volume, volumes):
+            for volume in filter(self._needs_volume, volumes):
                 fresh = _RunVolume(resource_name(f"volume-{len(self._run_volumes)}"), name)
                 self._run_volumes.setdefault(_key(name, volume), fresh)
+
+    def _find_nesting(self, faulty_disks: bool) -> None:
+        binds = [(name, each) for name, volumes in self._declared.items() for each in volumes if each.kind == "bind"]
+        separate = {each.source for _, each in binds if each.target == self._data_directory}
+        if faulty_disks:
+            nodes = self._project.nodes
+            separate |= {each.source for name, each in binds if name in nodes and self._project.holds_node_data(each)}
+        for name, volume in sorted(binds, key=lambda bind: len(bind[1].source)):
+            outer = [root for root in self._roots if volume.source.startswith(f"{root.source}/")]
+            if outer and volume.source not in separate:
+                self._outer[_key(name, volume)] = outer[-1]
+            elif not volume.read_only and not os.path.isfile(volume.source):
+                self._roots.append(volume)
 
     def move_to_disk(self, node: str, disk_path: str) -> list[Mount]:
         """Assigns a node's data volumes to its FUSE disk, and returns the mounts that the `COPY_TO_DISK` script
@@ -90,9 +112,13 @@ class Volumes:
 
         Without it, the mounts are for seeding, so all of the run's own volumes are writable."""
         mounts = []
-        for volume in self._declared[name]:
+        for volume in [*self._declared[name], *self._written_below(name)]:
             key, target, read_only = _key(name, volume), volume.target, volume.read_only and on_disk
-            if on_disk and key in self._disk_paths:
+            if outer := self._outer.get(key):
+                if on_disk:
+                    copy = self._disk_paths.get(_key(name, outer)) or self._engine_paths[_key(name, outer)]
+                    mounts.append(Mount(target, _rebase(volume, outer, copy), "bind", read_only=read_only))
+            elif on_disk and key in self._disk_paths:
                 mounts.append(Mount(target, self._disk_paths[key], "bind", read_only=read_only))
             elif key in self._run_volumes:
                 # A copied directory hides the image's content, like the bind mount that it replaces.
@@ -100,7 +126,23 @@ class Volumes:
                 mounts.append(Mount(target, source, read_only=read_only, no_copy=no_copy, labels=self._labels))
             elif not self._copies_file(name, volume):
                 mounts.append(Mount(target, volume.source, "bind", read_only=True))
+        if not on_disk:
+            for volume in self._to_fill(name):
+                source = self._run_volumes[_key(name, volume)].name
+                mounts.append(Mount(f"{_SEED}/{source}", source, no_copy=True, labels=self._labels))
         return mounts
+
+    def _written_below(self, name: str) -> list[Volume]:
+        """Returns mounts that show, in a service's read-only directories, the copies that others write to."""
+        taken, below = [volume.target for volume in self._declared[name]], []
+        for outer in self._declared[name]:
+            for inner in self._roots if outer.kind == "bind" and outer.read_only else ():
+                target = _rebase(inner, outer, outer.target)
+                is_covered = any(Path(target).is_relative_to(each) for each in taken if len(each) > len(outer.target))
+                if inner.source.startswith(f"{outer.source}/") and os.path.isdir(inner.source) and not is_covered:
+                    taken.append(target)
+                    below.append(replace(inner, target=target, read_only=True))
+        return below
 
     def data_mounts(self, name: str) -> list[Mount]:
         """Returns the mounts that contain a node's data directory. Raises BadInput if they are not the node's own."""
@@ -114,9 +156,27 @@ class Volumes:
 
     def copy_directories(self, client: docker.DockerClient, name: str, container: str) -> None:
         """Fills the volumes that replace a service's bind-mounted directories. Raises BadInput or DockerException."""
-        for volume in filter(self._copies_directory, self._declared[name]):
-            if _needs_volume(volume) and self._run_volumes[_key(name, volume)].filled_by == name:
-                _upload(client, container, volume)
+        for volume in self._to_fill(name):
+            # At its own target, a part of the copy would land in any volume that is mounted below.
+            key = _key(name, volume)
+            place = f"{_SEED}/{self._run_volumes[key].name}"
+            inner = [each for volumes in self._declared.values() for each in volumes if self._is_inside(each, volume)]
+            missing = [_rebase(each, volume, place) for each in inner if not os.path.exists(each.source)]
+            if self._copies_directory(volume):
+                _upload(client, container, replace(volume, target=place))
+            _create_directories(client, container, missing)
+            self._engine_paths[key] = client.api.inspect_volume(self._run_volumes[key].name)["Mountpoint"]
+
+    def needs_seeding(self, name: str) -> bool:
+        return bool(self._to_fill(name))
+
+    def _to_fill(self, name: str) -> list[Volume]:
+        binds = {each.source: each for each in self._declared[name] if each.kind == "bind" and self._needs_volume(each)}
+        return [each for each in binds.values() if self._run_volumes[_key(name, each)].filled_by == name]
+
+    def _is_inside(self, inner: Volume, outer: Volume) -> bool:
+        found = self._outer.get(_key("", inner))
+        return found is not None and found.source == outer.source
 
     def copy_files(self, client: docker.DockerClient, name: str, container: str) -> None:
         """Copies a service's writable and inline files into its container. Raises BadInput or DockerException."""
@@ -136,7 +196,7 @@ class Volumes:
 
     def copied_directories(self, name: str) -> list[str]:
         """Returns the host directories of which a service gets a copy."""
-        return [v.source for v in self._declared[name] if self._copies_directory(v) and _needs_volume(v)]
+        return [v.source for v in self._declared[name] if self._copies_directory(v) and self._needs_volume(v)]
 
     def _copies_directory(self, volume: Volume) -> bool:
         return volume.kind == "bind" and os.path.isdir(volume.source) and volume.target != self._data_directory
@@ -145,7 +205,13 @@ class Volumes:
         if volume.kind != "bind":
             return volume.kind == "inline"
         read_only = not volume.copied or self._project.services[name].host_options.get("read_only")
-        return os.path.isfile(volume.source) and not read_only
+        return os.path.isfile(volume.source) and not read_only and _key(name, volume) not in self._outer
+
+    def _needs_volume(self, volume: Volume) -> bool:
+        if volume.kind != "bind":
+            return volume.kind == "volume"
+        is_copied = not os.path.exists(volume.source) or (os.path.isdir(volume.source) and volume.copied)
+        return is_copied and _key("", volume) not in self._outer
 
 
 def _key(service: str, volume: Volume) -> str:
@@ -154,10 +220,16 @@ def _key(service: str, volume: Volume) -> str:
     return f"{volume.kind}:{volume.source}" if volume.source else f"{service}@{volume.target}"
 
 
-def _needs_volume(volume: Volume) -> bool:
-    if volume.kind != "bind":
-        return volume.kind == "volume"
-    return not os.path.exists(volume.source) or (os.path.isdir(volume.source) and volume.copied)
+def _rebase(inner: Volume, outer: Volume, directory: str) -> str:
+    """Returns the path of one bind mount's source, if the source of the outer one is at `directory`."""
+    return os.path.join(directory, os.path.relpath(inner.source, outer.source))
+
+
+def _create_directories(client: docker.DockerClient, container: str, paths: Sequence[str]) -> None:
+    for path in paths:
+        entry = tarfile.TarInfo(path.lstrip("/"))
+        entry.type, entry.mode = tarfile.DIRTYPE, 0o755
+        client.api.put_archive(container, "/", entry.tobuf())
 
 
 def _upload(client: docker.DockerClient, container: str, volume: Volume) -> None:

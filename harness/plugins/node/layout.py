@@ -45,7 +45,13 @@ class Layout:
     """Maps the system's standard port numbers to the ports that the server must listen on."""
     supporting_ports: Sequence[int] | None = None
     """None unless the node's role serves no clients. Then the system's `status` is not called for the node, which is
-    ready once its server runs and listens on one of these ports, if there are any."""
+    ready once its server listens on one of these ports or, if there are none, has connected to something."""
+    data_optional: bool = False
+    """True if the server may well have written nothing to its disk, so that a power failure only kills it."""
+    stands_for_pid_1: bool = False
+    """True if the server would be PID 1 in production, although it is not here."""
+    dependencies: Sequence[str] = ()
+    """For a server without data, the nodes that it needs. It may exit when one of them fails."""
 
     def listen_port(self, port: int) -> int:
         """Returns the port to listen on for one of the system's `client_ports` or `peer_ports`."""

@@ -82,6 +82,13 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     compose: Annotated[str | None, Option(
         SYSTEM, "Test the unmodified images of this compose file; needs --system.", metavar="FILE",
     )] = None
+    compose_override: Annotated[tuple[str, ...], Option(
+        SYSTEM, "Further compose files to merge, comma-separated, relative to the directory of the first.",
+        metavar="FILES",
+    )] = ()
+    block_outbound: Annotated[bool, Option(
+        SYSTEM, "Block and report the connections of the compose file's services to anything outside the test.",
+    )] = False
     services: Annotated[tuple[str, ...], Option(
         SYSTEM, "The compose file's nodes, comma-separated: [ROLE=]NAME[+NAME][:PORT], or -NAME to omit one.",
         metavar="NAMES", shown_default="inferred",

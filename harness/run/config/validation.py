@@ -26,6 +26,8 @@ from raftstorm.results.analysis.expected_patterns import simulation_pattern_erro
 BACKEND_OPTIONS: Final = {
     "compose": "--compose runs containers, so it cannot be combined with --cluster {}.",
     "services": "--services selects services of a compose file: add --compose FILE.",
+    "compose-override": "--compose-override adds to a compose file: add --compose FILE.",
+    "block-outbound": "--block-outbound applies to the services of a compose file: add --compose FILE.",
     "image": "--image only applies to containers, which --cluster {} does not use.",
     "inventory": "--inventory only applies to SSH hosts: add --cluster ssh.",
     "tcpdump": "--cluster {} cannot do --tcpdump, which captures the nodes' traffic: give --cluster docker.",

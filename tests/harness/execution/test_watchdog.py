@@ -8,10 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftstorm.checkers.servers.server_exits import ServerExit
+from raftstorm.checkers.servers.server_exits import ServerExit, check_exits, exit_advice
 from raftstorm.harness.backends.compose.service_definition import parse_service
 from raftstorm.harness.execution import exit_watcher
 from raftstorm.harness.plugins.node import CommandResult, Node
+from raftstorm.harness.plugins.node.layout import Layout
 from raftstorm.harness.world.real import RealWorld
 from tests.checkers.test_server_logs_and_exits import S, fault
 from tests.command import RUN_NAME
@@ -107,3 +108,34 @@ def test_a_start_that_fails_just_before_its_healing_is_verified_is_repeated(star
         watcher.observe(event)
     exited = ServerExit(node="n1", code=1, started=started_s * S, earliest=time_s * S, time=time_s * S)
     assert watcher._watchdog._should_restart(SimpleNamespace(server=None), exited) == expected
+
+
+@pytest.mark.parametrize(
+    ("config", "dependencies", "code", "time_s", "faulty"),
+    [
+        ({"restart": "always"}, ["db", "cache"], 1, 15, ["db"]),
+        ({"restart": "always"}, ["db"], 0, 25, ["db"]),  # it notices the broken connection late
+        ({"restart": "always"}, ["db"], 1, 40, None),
+        ({"restart": "always"}, ["db"], 1, 5, None),
+        ({"restart": "always"}, ["db"], 139, 15, None),
+        ({"restart": "always"}, ["cache"], 1, 15, None),
+        ({"restart": "always"}, [], 1, 15, None),  # it keeps data
+        ({"restart": "on-failure"}, ["db"], 0, 15, None),
+        ({}, ["db"], 1, 15, None),
+    ],
+)
+def test_a_worker_may_rely_on_its_policy_while_a_dependency_has_a_fault(config, dependencies, code, time_s, faulty):
+    policy = parse_service("n1", {"services": {"n1": {"image": "unused", **config}}}).restart_policy
+    node = Node("n1", "", 0, "", None, Layout(dependencies=dependencies), server=SimpleNamespace(restart_policy=policy))
+    watcher = exit_watcher.ExitWatcher(None, None, [node], None)
+    events = fault("kill", 10, 20, 21, targets=("db",))
+    for event in events:
+        watcher.observe(event)
+    exited = watcher._servers[0]._classify(
+        ServerExit(node="n1", code=code, started=0, earliest=time_s * S, time=time_s * S)
+    )
+    assert exited.faulty_dependencies == faulty
+    result = check_exits([exited], events)
+    assert bool(result.anomalies) == (faulty is None)
+    assert bool(exit_advice([result])) == (faulty is None and code != 139)
+    assert not faulty or "restart policy after a fault on db" in result.details["warnings"][0]

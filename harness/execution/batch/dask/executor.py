@@ -150,7 +150,13 @@ class DaskCluster:
         """Returns the inputs of a run's compose project and their archive, if it has one."""
         if experiment.compose is None:
             return (), b""
-        key = (experiment.compose, experiment.services, experiment.system, experiment.plugin)
+        key = (
+            experiment.compose,
+            *experiment.compose_override,
+            experiment.services,
+            experiment.system,
+            experiment.plugin,
+        )
         with self._project_lock:
             if key not in self._projects:
                 inputs = create_plan(experiment).backend.inputs()

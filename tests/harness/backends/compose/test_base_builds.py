@@ -15,7 +15,7 @@ def test_a_build_brings_the_services_that_it_needs(tmp_path, monkeypatch):
         "db": {"build": {"context": "db", "additional_contexts": {"b": "service:base", "files": "../files"}}},
     }
     monkeypatch.setattr(cli, "compose_command", list)
-    monkeypatch.setattr(cli, "_config", lambda *_: ({"services": services}, ""))
+    monkeypatch.setattr(cli, "_config", lambda *_, **__: ({"services": services}, ""))
     (tmp_path / "compose.yml").touch()
     build = cli.resolve(str(tmp_path / "compose.yml"))[0]["services"]["db"]["build"]
     complete = cli.with_base_builds({"db": {"build": build, "image": "ours:1"}})

@@ -36,7 +36,7 @@ services:
   web:
     image: IMAGE
     command: sh -c 'sleep 0.5; touch /tmp/up; exec python3 -m http.server 81'
-    healthcheck: {test: test -e /tmp/up && ss -ltn | grep -q :81}
+    healthcheck: {test: test -e /tmp/up && ss -ltn | grep -q :81, interval: 500ms}
     expose: [81]
     networks: {default: {aliases: [web.internal]}}
   db:
@@ -91,9 +91,9 @@ class HttpSystem:
         return get((node.host, node.port))
 
 
-def create_cluster(directory: Path, text: str, name: str, image: str, **options: Any) -> ComposeCluster:
+def create_cluster(directory: Path, text: str, name: str, image: str, nodes=("db",), **options: Any) -> ComposeCluster:
     (directory / "c.yml").write_text(text.replace("IMAGE", image).replace("EXISTING", name))
-    project = read_project(str(directory / "c.yml"), ["db"])
+    project = read_project(str(directory / "c.yml"), nodes)
     images = prepare_images(project, lambda line: None)
     return ComposeCluster(name, project, images, Traits(client_ports=(8080, 8081)), image=image, **options)
 

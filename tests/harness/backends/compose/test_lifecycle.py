@@ -8,8 +8,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from raftstorm.harness.backends.docker import fuse_check
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.shell.server import run_beside_server, server_pid
+from raftstorm.harness.shell.sockets import read_sockets
 from raftstorm.harness.world.real import RealWorld
 from tests.harness.backends.compose.test_cluster import create_cluster
 
@@ -75,6 +77,35 @@ def test_a_sidecar_is_killed_stopped_and_paused_without_its_node(tmp_path: Path,
                 assert (await action(["agent"])).details == {"agent": {"state": state}}
             assert not (await processes.kill(["agent"])).effective
             assert await server_pid(cluster.nodes[0]) == pid
+        finally:
+            await cluster.down()
+
+    asyncio.run(exercise())
+
+
+WORKER = """
+  worker:
+    image: IMAGE
+    command: bash -c 'sleep 1.5; until exec 3< /dev/tcp/db/8080; do sleep 0.1; done; sleep 600'
+    depends_on: {db: {condition: service_started}}
+"""
+
+
+def test_a_worker_is_up_once_it_has_connected_and_a_power_failure_kills_it(tmp_path, name, node_image):
+    if fuse_check.is_missing():
+        pytest.skip(fuse_check.MISSING)
+    text = PROJECT.replace("    user:", "    volumes: [/data]\n    user:") + WORKER
+    cluster = create_cluster(tmp_path, text, name, node_image, nodes=["db:8080", "worker"], faulty_disks=True)
+
+    async def exercise() -> None:
+        try:
+            await cluster.up()
+            db, worker = cluster.nodes
+            power = cluster.capabilities(RealWorld(1), SimpleNamespace(startup_timeout_s=120)).power
+            assert (await power.cut(["worker"], torn=True)).effective
+            assert (await power.restore(["worker"])).effective
+            assert (await read_sockets(worker)).established == {(db.peer_address.partition(":")[0], 8080)}
+            assert "written nothing" in (await power.cut(["db"])).reason
         finally:
             await cluster.down()
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import socket
 import sys
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,7 @@ import pytest
 
 from raftstorm.harness.backends.compose import Project, cli, images, read_project
 from raftstorm.harness.backends.compose.container import container_spec
+from raftstorm.harness.backends.compose.outbound import outside_hosts
 from raftstorm.harness.backends.compose.project import parse_project
 from raftstorm.harness.backends.compose.service_definition import Volume
 from raftstorm.harness.errors import BadInput
@@ -184,3 +186,72 @@ def test_a_build_receives_its_secrets(monkeypatch: pytest.MonkeyPatch, tmp_path:
     output: list[str] = []
     images._build(parse_project("c.yml", {"services": {"db": service}, "secrets": secrets}), output.append)
     assert json.loads(output[0])["secrets"] == {"token": {"file": "/token"}}
+
+
+def application(**services: Any) -> Project:
+    config = {"services": {"web": {"image": "shop", "ports": [80], "depends_on": [*services]}, **services}}
+    return parse_project("c.yml", config, ["web:80", *services])
+
+
+def test_a_stateless_service_does_not_prevent_power_faults() -> None:
+    db = {"image": "postgres", "volumes": ["/data"]}
+    assert not {"power", "disks", "upgrades"} & application(db=db).unsupported_capabilities(None).keys()
+    with_broker = application(db=db, broker={"image": "nats"}).unsupported_capabilities(None)
+    assert ("power" in with_broker, "upgrades" in with_broker) == (False, True)
+    cluster = application(db=db, zk1={"image": "zookeeper"}, zk2={"image": "zookeeper"})
+    assert "zk1 is unknown" in cluster.unsupported_capabilities(None)["power"]
+
+
+@pytest.mark.parametrize(
+    ("volumes", "stateless"),
+    [
+        (["DIR/src:/app", "/app/node_modules"], True),
+        (["DIR/src:/app", "state:/app/var"], False),
+        (["DIR/spool:/spool"], False),
+    ],
+)
+def test_mounted_code_is_no_data(tmp_path: Path, volumes: list[str], stateless: bool) -> None:
+    (tmp_path / "src").mkdir()
+    (tmp_path / "src/worker.py").touch()
+    worker = {"image": "tasks", "volumes": [each.replace("DIR", str(tmp_path)) for each in volumes]}
+    assert application(worker=worker).is_stateless("worker") == stateless
+
+
+def test_a_socket_in_a_read_only_directory_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "deep").mkdir()
+    monkeypatch.chdir(tmp_path)
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind("deep/app.sock")
+    with pytest.raises(BadInput, match=r"socket or device .*deep/app\.sock"):
+        single(volumes=[f"{tmp_path}:/run/app:ro"])
+    assert single(volumes=[f"{tmp_path}:/run/app"]).services["db"].volumes[0].copied
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "hosts"),
+    [
+        ("PAYMENTS_URL", "https://payments.example.invalid/v1?to=a@b.example", ["payments.example.invalid"]),
+        ("DATABASE_URL", "postgres://app.user:pa.ss/word@prod.example.invalid:5432/shop", ["prod.example.invalid"]),
+        ("SENTRY_DSN", "https://key.secret@errors.example.invalid/1", ["errors.example.invalid"]),
+        ("SMTP_HOST", "smtp.example.invalid", ["smtp.example.invalid"]),
+        ("KAFKA_BROKERS", "192.0.2.1:9092,db.internal:9092", ["192.0.2.1"]),
+        ("CACHE_URL", "redis://db:6379 http://localhost:80 http://127.0.0.1/", []),
+        ("API_KEY", "looks.like.host", []),
+        ("DJANGO_SETTINGS_MODULE", "shop.settings", []),
+    ],
+)
+def test_outside_hosts_are_named_without_secrets(name: str, value: str, hosts: list[str]) -> None:
+    project = single(environment={name: value}, hostname="db.internal")
+    assert outside_hosts(project.services.values(), project.host_names) == hosts
+
+
+@pytest.mark.processes
+@pytest.mark.usefixtures("compose_installed")
+def test_an_override_file_is_merged_only_if_it_is_named(tmp_path: Path) -> None:
+    (tmp_path / "compose.yml").write_text("services: {db: {image: x, environment: {TO: real}}}")
+    (tmp_path / "compose.override.yml").write_text("services: {db: {environment: {TO: stub}}}")
+    alone, both = (
+        read_project(str(tmp_path / "compose.yml"), overrides=names) for names in ([], ["compose.override.yml"])
+    )
+    assert (alone.services["db"].environment, alone.unread_override) == ({"TO": "real"}, "compose.override.yml")
+    assert (both.services["db"].environment, both.unread_override) == ({"TO": "stub"}, None)

@@ -1,0 +1,86 @@
+"""Keeps services from reaching anything outside the run, and reports what they tried to reach.
+
+An internal Docker network would do the first, but it publishes no ports and drops packets without a trace. So the
+rules are in the network namespace of each service's holder, where they are in force before the service starts.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from raftstorm.harness.backends.compose.container import ServiceContainer
+from raftstorm.harness.backends.compose.service_definition import Service
+from raftstorm.harness.backends.compose.software import settings
+from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.plugins.node.layout import IMAGE
+from raftstorm.results.storage.masking import mask
+
+_TIMEOUT_S: Final = 60.0
+_MAX_LISTED: Final = 10
+_LOG: Final = f"{IMAGE.logs}/outbound"
+# The gateway is the engine's host. Responses may pass it, because published ports are reached through it. The engine's
+# resolver usually forwards from this namespace, so outside names do not resolve. That is why lookups are logged too.
+_BLOCK: Final = rf"""
+set -e
+gateway=$(ip route | awk '$1 == "default" {{print $3}}') subnet=$(ip route | awk '/scope link/ {{print $1; exit}}')
+iptables-restore --noflush <<END
+*filter
+:outbound -
+-A OUTPUT ! -o lo -m conntrack --ctdir ORIGINAL -d $gateway -j outbound
+-A OUTPUT ! -o lo -m conntrack --ctdir ORIGINAL ! -d $subnet -m addrtype --dst-type UNICAST -j outbound
+-A outbound -p tcp -j REJECT --reject-with tcp-reset
+-A outbound -j REJECT
+COMMIT
+END
+iptables -I outbound -j NFLOG --nflog-group 92 --nflog-threshold 1 || exit 0
+iptables -t mangle -A OUTPUT -d 127.0.0.11 -p udp --dport 53 -j NFLOG --nflog-group 92 --nflog-threshold 1
+mkdir -p {IMAGE.logs}
+tcpdump -lnt --immediate-mode -Z root -i nflog:92 2>{_LOG}.status |
+    awk -W interactive '{{to = /\? / ? $(NF - 1) : $4}} !seen[to]++ {{print to}}' >{_LOG} 2>&1 &
+for _ in $(seq 200); do grep -qs 'listening on' {_LOG}.status && break; sleep 0.02; done
+"""
+_DESTINATION: Final = re.compile(r"((?:\d+\.){3}\d+)(?:\.(\d+))?:")
+_HOST: Final = r"((?:[a-z0-9_-]+\.)+[a-z]{2,}|(?:\d{1,3}\.){3}\d{1,3})"
+_URL: Final = re.compile(rf"://(?:[^\s/]*@|[^\s/:]*:\S*@)?{_HOST}(?=(?::\d+)?(?:[/?#,;\s]|$))")
+_ADDRESS: Final = re.compile(rf"(?:^|,)\s*{_HOST}(?::\d+)?(?=,|$)")
+_ADDRESS_SETTING: Final = re.compile(r"(host(name)?|addr(ess)?|server|endpoint|broker|url|uri|domain|relay)(e?s)?$")
+_LOCAL: Final = re.compile(r"127\..*|0\.0\.0\.0|.*\.(localhost|arpa)")
+
+
+async def block(holder: ServiceContainer) -> None:
+    """Rejects the connections that leave the run's network from a holder. Raises CannotRun."""
+    result = await holder.execute(["sh", "-c", _BLOCK], timeout_s=_TIMEOUT_S)
+    if result.exit_code != 0:
+        reason = " ".join(result.stderr.split()).rstrip(".")
+        raise CannotRun(f"The outbound connections of service {holder.service.name} cannot be blocked: {reason}.")
+
+
+async def blocked_destinations(holder: ServiceContainer, inside: Collection[str]) -> list[str]:
+    """Returns the outside names that a service has looked up, and the addresses it has tried. Raises CannotRun."""
+    lines = (await holder.execute(["head", "-n", "1000", _LOG], timeout_s=_TIMEOUT_S)).stdout.lower().split()
+    # The resolver also tries each name with its search domains.
+    lookups = [line for line in lines if line.endswith(".")]
+    names = [name[:-1] for name in lookups if not any(name != other and name.startswith(other) for other in lookups)]
+    names = [name for name in names if re.fullmatch(_HOST, name) and _is_outside(name, inside)]
+    addresses = [match for line in lines if (match := _DESTINATION.fullmatch(line))]
+    return names + [":".join(filter(None, match.groups())) for match in addresses if match[2] != "53"]
+
+
+def outside_hosts(services: Iterable[Service], inside: Collection[str]) -> list[str]:
+    """Returns the hosts in the services' variables and options that are not part of the stack."""
+    hosts: set[str] = set()
+    for service in services:
+        for name, value in settings(service):
+            hosts.update(_URL.findall(value), _ADDRESS.findall(value) if _ADDRESS_SETTING.search(name) else ())
+    return sorted(host for host in hosts if _is_outside(host, inside))
+
+
+def _is_outside(host: str, inside: Collection[str]) -> bool:
+    return host not in inside and not _LOCAL.fullmatch(host)
+
+
+def format_hosts(hosts: list[str]) -> str:
+    more = f" and {len(hosts) - _MAX_LISTED} more" if len(hosts) > _MAX_LISTED else ""
+    return mask(", ".join(hosts[:_MAX_LISTED]), foreign=True) + more

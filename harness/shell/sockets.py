@@ -1,0 +1,76 @@
+"""Reads the TCP sockets of a node's network namespace, which a compose service shares with its holder."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.shell.server import run_checked
+
+_SSH_PORT: Final = 22
+_COUNT_OPENED: Final = "set -- $(grep ^Tcp: /proc/net/snmp | tail -n 1); echo $(($6 - $8))"
+"""Prints ActiveOpens minus AttemptFails. Unlike a list of sockets, this does not miss brief connections."""
+_OPENED_FILE: Final = "connections-before-start"
+
+
+class Sockets(NamedTuple):
+    """The network activity of a node's service."""
+
+    listening: frozenset[int] = frozenset()
+    """The TCP ports that other hosts can reach."""
+    loopback: frozenset[int] = frozenset()
+    established: frozenset[tuple[str, int]] = frozenset()
+    """The address and port of each server to which it now has a connection."""
+    dialed: frozenset[str] = frozenset()
+    """The addresses to which it has opened a TCP connection. The kernel remembers closed ones for a minute at most."""
+    contacted: frozenset[str] = frozenset()
+    """The addresses with which it has exchanged any packet."""
+
+
+class _Socket(NamedTuple):
+    state: str
+    host: str
+    port: int
+    peer_host: str
+    peer_port: str
+
+
+async def read_sockets(node: Node) -> Sockets:
+    """Raises ControlError."""
+    listing = await run_checked(node, "list the sockets", "ss -Htan && echo - && ip -4 neighbour")
+    table, _, neighbours = f"\n{listing}".replace("[::ffff:", "[").partition("\n-\n")
+    sockets = [_parse(line) for line in table.strip().splitlines()]
+    listeners = [each for each in sockets if each.state == "LISTEN"]
+    loopback = [each for each in listeners if each.host.startswith("127.") or each.host == "::1"]
+    own_ports = {each.port for each in listeners}
+    outgoing = [each for each in sockets if each.port not in own_ports]
+    return Sockets(
+        listening=frozenset(each.port for each in listeners if each not in loopback) - {_SSH_PORT},
+        loopback=frozenset(each.port for each in loopback),
+        established=frozenset((each.peer_host, int(each.peer_port)) for each in outgoing if each.state == "ESTAB"),
+        dialed=frozenset(each.peer_host for each in outgoing),
+        contacted=frozenset(line.split()[0] for line in neighbours.splitlines()),
+    )
+
+
+def _parse(line: str) -> _Socket:
+    state, _, _, local, peer, *_ = line.split()
+    (host, _, port), (peer_host, _, peer_port) = local.rpartition(":"), peer.rpartition(":")
+    return _Socket(state, host.strip("[]"), int(port), peer_host.strip("[]"), peer_port)
+
+
+def mark_start_command(node: Node) -> str:
+    """Returns the command that must precede each start of a server, for `is_starting`."""
+    return f"({_COUNT_OPENED}) > {node.layout.state}/{_OPENED_FILE}"
+
+
+async def is_starting(node: Node, limit_s: float) -> bool:
+    """Returns True if a server has neither connected to anything nor begun to listen. Raises ControlError.
+
+    It returns False from `limit_s` after the start, since a scheduler may have nothing to do for hours."""
+    recent = f"find {node.layout.state} -name {_OPENED_FILE} -newermt '-{round(limit_s)} seconds' -exec cat {{}} +"
+    *before, now = map(int, (await run_checked(node, "count the connections", f"{recent}; {_COUNT_OPENED}")).split())
+    if not before or now > before[0]:
+        return False
+    sockets = await read_sockets(node)
+    return not (sockets.listening or sockets.established)
