@@ -56,6 +56,16 @@ _VARIABLE: Final = re.compile(r"(?<![\w.])/[\w./-]+|'[^'\s]*'|(?:\b[a-f]{8,}\b|\
 MAX_QUOTED_CHARACTERS: Final = 500
 MIN_CLAUSE_WORDS: Final = 4
 _CLAUSE_END: Final = re.compile(r"[:;.!] ")
+_NESTED: Final = re.compile(
+    r'(?:(?:[{,] ?(?:source|cause|inner|err|error|message|msg|reason): |\w\((?=")|; nested exception is )'
+    r"(?:\w+(?:(?:::|\.)\w+)+: )*)\"?",
+    re.IGNORECASE,
+)
+"""Where a structure such as Rust's `Io { source: Error("...") }` holds another error, up to that error's own words."""
+_NESTED_END: Final = re.compile(r'"[,)\s]|"$| }|, \w+: |\)+$')
+_DATA: Final = re.compile(r"\b[A-Z]\w*(?:\(| \{)")
+_WRAPPER: Final = re.compile(r"[^:]*\b(?:failed to|unable to|cannot|could not|error \w+ing)\b[^:]*: ", re.IGNORECASE)
+"""A clause with which Go programs, among others, wrap an error."""
 MAX_FRAMES: Final = 4
 MAX_NATIVE_FRAMES: Final = 10
 """Frames further down are those of the thread's start."""
@@ -85,7 +95,7 @@ class Crash(NamedTuple):
     @property
     def site(self) -> str:
         """Identifies the crash across runs and commits: it has no addresses, numbers or line numbers."""
-        error = _VARIABLE.sub("#", self.error.removesuffix(" [recovered]")).strip()
+        error = _VARIABLE.sub("#", innermost(self.error.removesuffix(" [recovered]"))).strip()
         error = re.sub(r'"[^"]*"', lambda quoted: "#" if quoted[0].count("#") > 2 else quoted[0], error)  # quoted data
         while len(error) > MAX_SITE_CHARACTERS:
             error = error[:MAX_SITE_CHARACTERS].rpartition(" ")[0]
@@ -154,12 +164,30 @@ def _without_cut_field(line: str) -> str:
     return line
 
 
+def innermost(error: str) -> str:
+    """Returns the last message inside a structure of nested errors, or else the whole error.
+
+    A server often logs one error several times, each in other wrappers."""
+    for nested in reversed([*_NESTED.finditer(error)]):
+        message = _NESTED_END.split(error[nested.end() :], 1)[0]
+        if data := _DATA.search(message):
+            message = message[: data.start()].rpartition(": ")[0] or message[: data.start()]
+        if len(message.split()) > 1 and re.search(r"\w(?:\(| \{)|; nested", error[: nested.end()]):
+            return message.strip()
+    return error
+
+
 def short_error(error: str, limit: int = 120) -> str:
-    """Cuts a long message after its first clause that says something, which drops advice and dumps of data."""
+    """Keeps the innermost message. If that is long, it is cut after its first clause that says something, which drops
+    advice and dumps of data."""
+    error = innermost(error)
     if len(error) <= limit:
         return error
+    wrappers = [*_WRAPPER.finditer(error)]
     begin = 0
-    for boundary in _CLAUSE_END.finditer(error):
+    if len(wrappers) > 1:
+        error, begin = error[wrappers[-1].start() :].strip(), len(wrappers[-1][0].lstrip())
+    for boundary in _CLAUSE_END.finditer(error, begin):
         if len(error[begin : boundary.start()].split()) >= MIN_CLAUSE_WORDS:
             return error[: boundary.start()]
         begin = boundary.end()

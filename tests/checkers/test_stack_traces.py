@@ -7,6 +7,7 @@ import pytest
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.history import History
 from raftstorm.checkers.servers.node_logs import NodeLogs
+from raftstorm.checkers.servers.stack_traces import Crash, innermost, short_error
 
 PYTHON = """\
 CRITICAL the node failed
@@ -60,3 +61,38 @@ def test_truncated_traceback_is_still_reported() -> None:
     assert [anomaly.text for anomaly in result.anomalies] == [
         "n1, line 1 of its log: Traceback (most recent call last):"
     ]
+
+
+STORAGE = "StorageError(IO { source: StorageIOError { subject: Store, verb: Write, source: std::io::error::Error: "
+GAP = "Log id is not consecutive when append"
+
+
+@pytest.mark.parametrize(
+    ("error", "title"),
+    [
+        (f"kv: raft has stopped: Err({STORAGE}{GAP}: last Some(Coded(LogId {{ leader_id: 1, index: 7 }}", GAP),
+        (f"core_call fatal error error={STORAGE}{GAP}, backtrace: None }} }})", GAP),
+        (
+            'called `Result::unwrap()` on an `Err` value: Os { code: 2, kind: NotFound, message: "No such file" }',
+            "No such file",
+        ),
+        ('Error: Storage(Corruption("open wal: bad checksum"))', "open wal: bad checksum"),
+        ('Fatal(AnyError { typ: None, msg: "vote is older", source: None })', "vote is older"),
+        ("a.BeanException: cannot create store; nested exception is java.io.IOException: bad epoch", "bad epoch"),
+        (
+            "failed to start the server on its configured address: could not open the store in its data directory: "
+            "failed to read the last snapshot: checksum mismatch",
+            "failed to read the last snapshot: checksum mismatch",
+        ),
+        ("giving up, reason: the log is short", "giving up, reason: the log is short"),
+        ("KeyError('some key')", "KeyError('some key')"),
+        ("Fatal(Io { source: None })", "Fatal(Io { source: None })"),
+    ],
+)
+def test_a_title_keeps_the_innermost_message(error, title):
+    assert short_error(error) == title
+    assert innermost(innermost(error)) == innermost(error)
+
+
+def test_one_error_in_two_wrappers_is_one_crash():
+    assert Crash(f"raft has stopped: Err({STORAGE}{GAP}: last Some(7").site == Crash(f"fatal error={STORAGE}{GAP}").site

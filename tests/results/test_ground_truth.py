@@ -231,7 +231,13 @@ def checked_facts(scenario, seed, *, indexes):
     for cause in run.verdict.causes:
         assert "the analysis failed" not in cause.text
         for claim in cause.claims:
-            assert claim.fact in ("", "not-known", *HYPOTHESES) or is_true(claim, run), (scenario, seed, indexes, claim, cause.text)
+            assert claim.fact in ("", "not-known", *HYPOTHESES) or is_true(claim, run), (
+                scenario,
+                seed,
+                indexes,
+                claim,
+                cause.text,
+            )
             facts[claim.fact] += 1
         if alternatives := [claim for claim in cause.claims if claim.fact in HYPOTHESES]:
             assert any(is_hypothesis_true(each.fact, run.operations[each.operation], run) for each in alternatives)
