@@ -39,7 +39,7 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[Finding]:
     if not run.simulated:
         yield from _read_back(recording.history, run)
         yield from _nodes_reached(recording, run)
-        if (seconds := convergence_time_s(recording.history)) is not None:
+        if len(run.client_nodes) != 1 and (seconds := convergence_time_s(recording.history)) is not None:
             yield f"All nodes agreed within {seconds:.1f} s of healing."
     if omitted := run.omitted_workloads:
         text = f"Swarm testing left out {', '.join(omitted)} for this seed. Add --no-swarm to run every workload."

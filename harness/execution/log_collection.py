@@ -11,11 +11,12 @@ from pathlib import Path
 from typing import Final
 
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.plugins.backend import Cluster
+from raftstorm.harness.plugins.backend import Cluster, StampsLogs
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.shell.assertion_files import list_outputs
 from raftstorm.harness.shell.server import LOG
+from raftstorm.results.model.logs.lines import DISORDER_NS, find_timestamp
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
@@ -40,6 +41,24 @@ async def collect_logs(cluster: Cluster, system: System, folder: RunFolder) -> l
         _download(node, None if node.server or node.name in outputs else system, folder) for node in cluster.nodes
     )
     return [path for paths in await asyncio.gather(*downloads) for path in paths]
+
+
+async def collect_log_times(cluster: Cluster, base_ns: int) -> dict[str, list[tuple[int, int]]]:
+    """Returns when the services wrote the lines that have no timestamp, as line numbers and milliseconds of the run.
+
+    A line is left out if it closely follows the previous one."""
+    times: dict[str, list[tuple[int, int]]] = {}
+    logs = await cluster.stamped_logs() if isinstance(cluster, StampsLogs) else {}
+    for name, output in logs.items():
+        last_ns = None
+        for number, line in enumerate(output.decode(errors="replace").split("\n"), 1):
+            stamp, _, text = line.partition(" ")
+            if find_timestamp(text) is not None or (written := find_timestamp(stamp)) is None:
+                continue
+            if last_ns is None or written.time >= last_ns + DISORDER_NS:
+                last_ns = written.time
+                times.setdefault(name, []).append((number, (last_ns - base_ns) // 1_000_000))
+    return times
 
 
 def logs_notice(folder: RunFolder) -> str | None:

@@ -34,6 +34,7 @@ from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.execution.log_collection import (
     capture_client_log,
     capture_harness_log,
+    collect_log_times,
     collect_logs,
     logs_notice,
 )
@@ -245,6 +246,8 @@ class Runner:
             monitor.stop()
             with self._phase("collecting logs"):
                 files = await self._collect(cluster)
+                if log_times := await collect_log_times(cluster, world.wall_base_ns):
+                    self._save_run(log_times=log_times)
             self._save_run(exits=msgspec.to_builtins(watcher.exits))
             evidence = file_sizes(self._folder, [HISTORY, *files])
             self._save_run(phases=self._phases, run_seconds=world.now() / 1e9, evidence=evidence)

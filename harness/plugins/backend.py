@@ -145,6 +145,14 @@ class Cluster(Protocol):
 
 
 @runtime_checkable
+class StampsLogs(Protocol):
+    """A cluster that knows when its services wrote each line."""
+
+    async def stamped_logs(self) -> dict[str, bytes]:
+        """Returns the lines of `container_logs`, each after the time at which it was written and a space."""
+
+
+@runtime_checkable
 class HasHelpers(Protocol):
     """A cluster with processes or containers of its own, whose failure must not be blamed on the system."""
 

@@ -201,9 +201,13 @@ class RunModel:
             self._by_group[name] = replace(self, operations=own, group_name=name, whole=self)
         return self._by_group[name]
 
-    def clock(self, node: str | None) -> Clock:
-        """Returns the clock of a node or supporting service, or that of the harness if `node` is None."""
-        return node_clock(node, self.run, self.faults, self.statuses, self.end_ns)
+    def clock(self, node: str | None, log: str = "") -> Clock:
+        """Returns the clock of a node or supporting service, or that of the harness if `node` is None.
+
+        It includes the times that were recorded for the lines of this `log`."""
+        recorded = convert(listing(mapping(self.run.get("log_times")).get(log)), list[tuple[int, int]])
+        written = [(number, time_ms * 1_000_000) for number, time_ms in recorded]
+        return replace(node_clock(node, self.run, self.faults, self.statuses, self.end_ns), written=written)
 
     @cached_property
     def _placed_logs(self) -> dict[str, Sequence[Line]]:
@@ -212,7 +216,7 @@ class RunModel:
     def log_lines(self, log: str) -> Sequence[Line]:
         """Returns the lines of a log on the run's clock. That of a simulated node adds nothing to its trace."""
         if log not in self._placed_logs:
-            clock = self.clock(log.partition("/")[0])
+            clock = self.clock(log.partition("/")[0], log)
             text = "" if clock.simulated else self.logs.get(log, "")
             self._placed_logs[log] = place(enumerate(text.split("\n"), 1), clock).lines
         return self._placed_logs[log]

@@ -1,14 +1,18 @@
 """Placing log lines on the run's clock. Times in the tables are seconds since the run began."""
 
+import asyncio
 from datetime import UTC, datetime
+from types import SimpleNamespace
 
 import pytest
 
+from raftstorm.harness.execution.log_collection import collect_log_times
 from raftstorm.results.model.fault_intervals import pair
 from raftstorm.results.model.logs.clocks import UNBOUNDED_NS, node_clock
 from raftstorm.results.model.logs.excerpts import Moment, read_excerpt
 from raftstorm.results.model.logs.files import log_files, unchecked_logs
 from raftstorm.results.model.logs.lines import find_timestamp, place
+from raftstorm.results.model.run_model import RunModel
 from tests.results.cause.story import fault
 
 S = 10**9
@@ -123,3 +127,15 @@ def test_logs_are_named_after_their_node_or_service(tmp_path):
         (tmp_path / "nodes" / name).write_text(name)
     assert [*log_files(tmp_path)] == ["n1/agent", "n1", "sentinel"]
     assert unchecked_logs(tmp_path) == {"n1/agent": "n1/agent.log", "sentinel": "sentinel/service.log"}
+
+
+def test_a_line_without_a_timestamp_gets_the_time_at_which_it_was_written():
+    lines = [(1.0, "starting"), (1.01, "still starting"), (2.0, stamped(1.9, "ready")), (7.0, "Traceback")]
+    output = "\n".join(f"{datetime.fromtimestamp(BASE + at, UTC):%Y-%m-%dT%H:%M:%S.%f}Z {text}" for at, text in lines)
+    cluster = SimpleNamespace(stamped_logs=lambda: asyncio.sleep(0, {"n1": output.encode()}))
+    times = asyncio.run(collect_log_times(cluster, BASE * S))
+    assert times == {"n1": [(1, 1000), (4, 7000)]}
+    text = "\n".join(text for _, text in lines)
+    model = RunModel(run={"wall_base_ns": BASE * S, "log_times": times}, logs={"n1": text, "n1/audit": "opened"})
+    assert [line.time / S for line in model.log_lines("n1")] == [1.0, 1.0, 1.9, 7.0]
+    assert [line.time for line in model.log_lines("n1/audit")] == [None]

@@ -175,7 +175,8 @@ class ProgressCheck:
             return f"the backlog was still shrinking at the end, with {waiting} left: {CAPACITY}"
         if pause.is_stall and pause.length_s >= 1:
             text = f"{describe_pause(pause, self.evidence)} at the last read, before the limit of {self._limit_s:g} s"
-            return text + "".join(claim.text for claim in logged_reason(pause.advanced[0], None, self.evidence))
+            logged = logged_reason(pause.advanced[0], pause.until_ns, None, self.evidence)
+            return text + "".join(claim.text for claim in logged)
         return (
             f"{waiting} had waited for only {pause.length_s:.0f} s of the limit of {self._limit_s:g} s at the last read"
         )

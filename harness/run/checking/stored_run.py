@@ -53,7 +53,7 @@ from raftstorm.results.storage.format_versions import written_by
 from raftstorm.results.storage.recorded_cluster import recorded_backend
 from raftstorm.results.storage.sanitize import encodable
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.storage.untrusted_values import mappings, plain
 from raftstorm.results.views.formatting import interrupted_text
 from raftstorm.results.views.junit import write_junit
 from raftstorm.results.views.report import render
@@ -98,7 +98,8 @@ def check_run(
     if is_other_level:
         experiment = msgspec.structs.replace(experiment, expect=expect)
     history, damage = _history(folder, metadata)
-    recording = Recording(history, folder.traces(), folder.logs(), experiment.fault_kinds, statuses=folder.statuses())
+    statuses, exits = folder.statuses(), mappings(run.get("exits"))
+    recording = Recording(history, folder.traces(), folder.logs(), experiment.fault_kinds, statuses, exits)
     stored = _StoredRun(folder, run, metadata, experiment, recording, damage)
 
     results = _check(stored, experiment.judge_time_limit if time_limit_s is None else time_limit_s, jobs)

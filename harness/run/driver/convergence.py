@@ -58,15 +58,14 @@ class Convergence:
         self._updates: dict[Key, list[Event]] = defaultdict(list)
         self._responses: dict[Key, dict[str | None, Event]] = defaultdict(dict)
         """The latest response to a final read, by key and node."""
-        self.is_draining = False
-        """True if the latest wait ended while the backlog was still shrinking."""
         recorder.subscribe(self._observe)
 
-    @property
-    def diverged(self) -> bool:
-        """True if a key has a wrong result that no waiting request explains."""
+    def reason_not_to_restart(self) -> str | None:
+        """A restart follows if all is well, and after a stall, where it shows whether the work was lost."""
         waiting = self._progress.backlog.waiting()
-        return any(not self._is_correct(key) for key in self._responses if key not in waiting and self._results(key))
+        if any(self._results(key) and not self._is_correct(key) for key in self._responses if key not in waiting):
+            return "a restart could hide that the nodes have not converged"
+        return "accepted work was missing" if waiting and not self._progress.has_stalled else None
 
     async def run(self, reads: Mapping[int, Sequence[Invocation]]) -> None:
         """Repeats the reads, which are given by workload, until all keys have settled.
@@ -81,8 +80,8 @@ class Convergence:
             await self._perform({number: self._through_every_node(own) for number, own in pending.items()})
             pause = backlog.pause()
             since_ns = max(began_ns, pause.since_ns if pause else backlog.advanced[1])
-            self.is_draining = pause is not None and pause.advanced[0] > began_ns + self._progress.terms.limit_s * NS
-            if round_ns >= since_ns + self._timeout_ns or self._progress.has_stalled or self.is_draining:
+            is_draining = pause is not None and pause.advanced[0] > began_ns + self._progress.terms.limit_s * NS
+            if round_ns >= since_ns + self._timeout_ns or self._progress.has_stalled or is_draining:
                 return
             if (request := self._progress.fresh_request()) and (owner := self._mix.owner(request)) is not None:
                 await self._perform({owner: [request]})

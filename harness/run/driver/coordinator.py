@@ -280,10 +280,8 @@ class Coordinator:
             return "the run was interrupted"
         if not passed or (self._plan.backend.simulated and not self.caught_up):
             return "an invariant was already violated"
-        if self._convergence is not None and self._convergence.diverged:
-            return "a restart could hide that the nodes have not converged"
-        if self._convergence is not None and self._convergence.is_draining:
-            return "the workers were still busy"
+        if self._convergence is not None and (reason := self._convergence.reason_not_to_restart()):
+            return reason
         return NOT_RECOVERED if self._is_stuck() else None
 
     def _is_stuck(self) -> bool:

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.cluster.progress import STALLED
 from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
@@ -63,6 +64,7 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
 from raftstorm.results.analysis.cause.missed_writes import find_miss, lost_additions
 from raftstorm.results.analysis.cause.node_failures import crash_cause, crash_time, outage_cause
 from raftstorm.results.analysis.cause.stale_reads import HOLDS_ALL, deposed_leader, new_leader
+from raftstorm.results.analysis.cause.stalled_work import stall_cause
 from raftstorm.results.analysis.cause.suspects import Suspects, find_suspects
 from raftstorm.results.analysis.cause.ties import explanation, with_account
 from raftstorm.results.analysis.failure_signature import crash_sites
@@ -86,7 +88,7 @@ RULES: Final[Sequence[Rule]] = (
     response_of_another_command,
 )
 """Each rule examines one operation of an anomaly. All are conclusive, so the first match wins."""
-
+OUTAGE_CAUSES: Final = {NO_RECOVERY: outage_cause, STUCK_NODE: outage_cause, STALLED: stall_cause}
 
 SPREADING: Final = frozenset({ANSWERED, APPLIED, HOLDS_ALL, *PROPERTIES.values()}) - {CRASH}
 """Violations that corrupt state, and can therefore explain any other anomaly. A correct cluster survives a crash."""
@@ -108,14 +110,14 @@ def causes(records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
     frequency, then failed final checks, circumstances and unknown causes. `stale` has the stale reads.
     """
     found, search = Found(), _Search(evidence)
-    outages = [position for position, each in enumerate(records) if each.kind in (NO_RECOVERY, STUCK_NODE)]
+    outages = [position for position, each in enumerate(records) if each.kind in OUTAGE_CAUSES]
     remaining: Sequence[int] = [position for position in range(len(records)) if position not in outages]
     for explain in (from_simulator, search.why, from_node_checkers):
         remaining = _attribute_remaining(_explain_each(remaining, explain, records, found), records, found)
     ranks = _ranks(records, evidence)
     ordered = sorted(found, key=lambda rule: (ranks.get(rule, _Rank.INFERRED), -len(found[rule])))
     violations = [each for rule in ordered for each in _violations(found[rule], records, evidence)]
-    unrecovered = [outage_cause(position, records[position], evidence) for position in outages]
+    unrecovered = [OUTAGE_CAUSES[records[each].kind](each, records[each], evidence) for each in outages]
     return [*violations, *_by_circumstance(remaining, records, evidence, stale), *unrecovered]
 
 

@@ -42,10 +42,11 @@ MAX_FAULTS: Final = 2
 
 
 def is_application(evidence: Evidence) -> bool:
-    """Returns True if clients connect to stateless nodes without a leader, in front of other roles."""
-    nodes = mappings(evidence.run.get("topology"))
-    has_data = any(node.get("clients") and not node.get("stateless") for node in nodes)
-    return len({*evidence.roles.values()}) > 1 and not has_data and not evidence.leaderships
+    """Returns True if clients connect to nodes without a leader, which leave the work to other roles."""
+    front = [node for node in mappings(evidence.run.get("topology")) if node.get("clients")]
+    has_workers = len(front) == 1 or evidence.options.get("read-mode") == "eventual"
+    delegates = all(node.get("stateless") or (has_workers and node.get("calls")) for node in front)
+    return len({*evidence.roles.values()}) > 1 and delegates and not evidence.leaderships
 
 
 def follow_request(kind: str, operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -13,12 +14,12 @@ from raftstorm.results.analysis.cause.account import fault_event
 from raftstorm.results.analysis.cause.disruptions import crash_effect, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time
-from raftstorm.results.analysis.cause.log_messages import log_message
+from raftstorm.results.analysis.cause.log_messages import _NETWORK_ERROR, log_message
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.model.logs.lines import WARNING
-from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
+from raftstorm.results.model.logs.lines import Line
+from raftstorm.results.storage.claims import NOT_KNOWN, UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
-from raftstorm.results.storage.untrusted_values import mappings, whole
+from raftstorm.results.storage.untrusted_values import mappings, plain, whole
 
 _ERROR: Final = re.compile(r"\b(?:ERROR|CRITICAL|FATAL|PANIC)\b|level\W{1,3}(?:error|fatal)")
 
@@ -61,30 +62,40 @@ def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Ca
     replica = node if isinstance(node, str) else None
     fault = _stopping_fault(stopped_ns, replica, evidence)
     if fault is None:
-        return cause(UNKNOWN, [Claim(text="not known: no fault preceded it")], [position])
-    event = _event(fault, replica, evidence)
-    claims = [replace(event, text=event.as_sentence()), *logged_reason(stopped_ns, replica, evidence)]
+        return cause(UNKNOWN, [Claim(text="not known: no fault preceded it", fact=NOT_KNOWN)], [position])
+    event, until_ns = _event(fault, replica, evidence), whole(anomaly.details.get("until")) or evidence.end_ns
+    claims = [replace(event, text=event.as_sentence()), *logged_reason(stopped_ns, until_ns, replica, evidence)]
     return cause(UNKNOWN, claims, [position])
 
 
-def logged_reason(stopped_ns: int, replica: str | None, evidence: Evidence) -> list[Claim]:
-    """Quotes the first error, or else warning, that the replica or a worker logged between the fault and its next one.
+def logged_reason(stopped_ns: int, until_ns: int, replica: str | None, evidence: Evidence) -> list[Claim]:
+    """Quotes the first error that the replica or a worker logged once work had stopped, or else a worker's last line.
 
     A worker is a service that calls others, and that clients do not connect to."""
-    if (fault := _stopping_fault(stopped_ns, replica, evidence)) is None:
-        return []
     nodes = mappings(evidence.run.get("topology"))
     workers = [str(node.get("name")) for node in nodes if node.get("calls") and not node.get("clients")]
-    begin_ns = stopped_ns if replica else fault.from_ns
-    end_ns = min((each.from_ns for each in evidence.disruptions if each.from_ns > fault.until_ns), default=None)
-    for severity in (_ERROR, WARNING):
-        for node in [replica] if replica else workers:
-            for line in evidence.log_lines(node):
-                is_later = line.time is None or begin_ns <= line.time < (end_ns or line.time + 1)
-                if is_later and severity.search(line.text):
-                    text = f". {node} logged: {log_message(line.text)}"
-                    return [Claim(text=text, fact="logged", time=line.time, node=node, log_line=line.number)]
-    return []
+    last_lines = []
+    for node in [replica] if replica else workers:
+        lines = [line for line in evidence.log_lines(node) if line.text.strip()]
+        lines = [line for line in lines if line.time is None or stopped_ns - IN_PROGRESS_NS <= line.time <= until_ns]
+        for position, line in enumerate(lines):
+            if _ERROR.search(line.text) and not _NETWORK_ERROR.search(line.text):
+                return [_quote(node, "logged", line, _exception(lines[position + 1 :]))]
+        if timed := [line for line in lines if line.timestamp]:
+            last_lines.append(_quote(node, "last logged", timed[-1]))
+    return last_lines if len(workers) == 1 and not replica else []
+
+
+def _exception(following: Sequence[Line]) -> str:
+    """Returns the last line of the Python traceback with which these lines begin, if they do."""
+    if not following or not following[0].text.startswith("Traceback"):
+        return ""
+    return next((line.text for line in following[1:] if not line.text.startswith(" ")), "")
+
+
+def _quote(node: str, verb: str, line: Line, exception: str = "") -> Claim:
+    text = f". {node} {verb}: {log_message(line.text)}" + (f" ({plain(exception, 120)})" if exception else "")
+    return Claim(text=text, fact="logged", time=line.time, node=node, log_line=line.number)
 
 
 def _stopping_fault(stopped_ns: int, replica: str | None, evidence: Evidence) -> Fault | None:

@@ -60,6 +60,8 @@ class Clock:
     """True if the clock differs from the harness's by an amount that the status polls measured."""
     foreign: bool = False
     """True if the clock differs from the harness's by an amount that nobody measured."""
+    written: Sequence[tuple[int, int]] = ()
+    """The numbers of lines without a timestamp, and when they were written. Each time holds until the next number."""
 
     @cached_property
     def year(self) -> int:

@@ -1,12 +1,13 @@
 """Gives each line of a log its time on the run's clock, with bounds that say how well that time is known.
 
 Lines are written in order. That settles most of the timestamps that a skewed clock has made ambiguous, and bounds the
-lines that have none.
+lines that have none, unless the backend recorded when they were written.
 """
 
 from __future__ import annotations
 
 import re
+from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from functools import lru_cache
@@ -111,6 +112,10 @@ def place(numbered: Iterable[tuple[int, str]], clock: Clock) -> TimedLog:
     stamps = [_timestamp(text, clock) for _, text in lines]
     zone_ns = _zone(next(filter(None, stamps), None), clock)
     options = [[] if stamp is None else _true_times(stamp, zone_ns, clock) for stamp in stamps]
+    for position, (number, _) in enumerate(lines):
+        if stamps[position] is None and (written := bisect_right(clock.written, (number, UNBOUNDED_NS))):
+            time_ns = clock.written[written - 1][1]
+            stamps[position], options[position] = Timestamp(time_ns, DISORDER_NS, 0), [(time_ns, time_ns + DISORDER_NS)]
     if len(clock.pieces) > 1:
         options = _mirror(_drop_early(_mirror(_drop_early(options))))
     upper_bounds = _upper_bounds(options)

@@ -40,7 +40,7 @@ def log_panel(data: RunData, views: Sequence[AnomalyView], causes: Sequence[Caus
     notes: dict[str, list[str]] = {}
     remaining = BUDGET_BYTES
     for done, (source, log) in enumerate(sorted(enumerate(data.logs), key=lambda each: each[1].size)):
-        clock = data.model.clock(log.node)
+        clock = data.model.clock(log.node, log.name)
         quoted = [claim.log_line for claim in claims if claim.node == log.name and claim.log_line]
         try:
             timed, count = read_excerpt(log.path, clock, remaining // (len(data.logs) - done), moments, quoted)

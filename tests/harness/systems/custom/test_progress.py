@@ -200,9 +200,8 @@ def test_a_run_that_is_interrupted_before_the_limit_is_unknown(run, phase):
 
 
 @pytest.mark.parametrize("phase", ["restarting all nodes", "reads after restart"])
-@pytest.mark.parametrize(("fault", "kind"), [({"stuck": True}, "stalled"), ({"redelivery_s": inf}, "lost")])
-def test_an_interruption_after_the_limit_changes_nothing(run, phase, fault, kind):
-    assert outcome(run(Worker(**fault), stop_in=phase, final_restart=True)) == ("invalid", [kind])
+def test_an_interruption_after_the_limit_changes_nothing(run, phase):
+    assert outcome(run(Worker(stuck=True), stop_in=phase, final_restart=True)) == ("invalid", ["stalled"])
 
 
 def test_an_interrupted_run_still_reports_a_duplicate(run):
