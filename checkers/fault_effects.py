@@ -43,6 +43,10 @@ class Effect(StrEnum):
 
 Effects = frozenset[Effect]
 
+CHILD: Final = "child"
+SILENT: Final = "silent"
+"""The details of a fault that kills only a child process, and of one whose connections die without a reset."""
+
 CRASHES: Final[Effects] = frozenset({Effect.STOPS_PROCESS, Effect.RESTARTS_PROCESS, Effect.IMPAIRS_DISK})
 """A server may exit because of a fault that has any of these effects."""
 ABSENCES: Final[Effects] = frozenset({Effect.PAUSES_PROCESS, Effect.CUTS_LINKS})

@@ -26,7 +26,7 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness import plugins
-from raftstorm.harness.errors import CannotRun, RaftstormError, ServerEnded, StartFailed
+from raftstorm.harness.errors import CannotRun, ControlError, RaftstormError, ServerEnded, StartFailed
 from raftstorm.harness.execution.accidents import AccidentDetector
 from raftstorm.harness.execution.client_paths import client_paths
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
@@ -60,7 +60,9 @@ from raftstorm.harness.run.provenance import describe_run, with_images
 from raftstorm.harness.run.scheduling_delay import measure_delay
 from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.schedules import write_script
+from raftstorm.harness.shell.reachability_probe import peer_host_and_port
 from raftstorm.harness.shell.server import LOG, start_node
+from raftstorm.harness.shell.sockets import read_sockets
 from raftstorm.harness.world.real import RealWorld, start_background
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
@@ -71,6 +73,7 @@ log = logging.getLogger("raftstorm")
 
 INTERRUPT_GRACE_S: Final = 5.0
 """How long a run that is interrupted after its main phase may take to finish by itself."""
+CONNECTION_SAMPLES_S: Final = (0.5, 4.0, 15.0)
 
 
 class Runner:
@@ -316,6 +319,8 @@ class Runner:
         assert self._coordinator is not None
         delay = SchedulingDelay()
         background = [world.spawn(measure_delay(world, delay), name="delay")]
+        if self._plan.backend.provides_servers and self._plan.topology.supporting_nodes:
+            background.append(world.spawn(self._watch_connections(world, cluster), name="connections"))
         try:
             await self._verify_drift(world, cluster)
             if self._experiment.steered and self._coordinator.steering is not None:
@@ -339,6 +344,19 @@ class Runner:
                 self._save_run(states=msgspec.to_builtins(self._coordinator.states))
             if self._coordinator.interrupted is not None:
                 self._save_run(interrupted=msgspec.to_builtins(self._coordinator.interrupted))
+
+    async def _watch_connections(self, world: RealWorld, cluster: Cluster) -> None:
+        """Records which role connects to which. The compose file does not show an address that is in the code."""
+        roles = {node.name: node.role for node in self._plan.topology}
+        at_address = {peer_host_and_port(node)[0]: roles[node.name] for node in cluster.nodes}
+        connections: set[tuple[str, str]] = set()
+        for pause_s in CONNECTION_SAMPLES_S:
+            await world.sleep(pause_s)
+            for node in cluster.nodes:
+                with suppress(ControlError):
+                    called = {at_address.get(host) for host, _ in (await read_sockets(node)).established}
+                    connections.update((roles[node.name], role) for role in called if role and role != roles[node.name])
+            self._save_run(connections=sorted(connections))
 
     async def _end_unattended(self, steering: Controller) -> None:
         """Ends the main phase once no control client has been connected for `--idle-timeout` seconds."""

@@ -143,6 +143,12 @@ def positive_seconds(details: Mapping[str, Any], name: str) -> float:
     return value
 
 
+def flag(details: Mapping[str, Any], name: str) -> bool:
+    if not isinstance(value := details.get(name, False), bool):
+        raise BadInput(f"{name!r} takes true or false, not {value!r}")
+    return value
+
+
 def fraction(details: Mapping[str, Any], name: str) -> float:
     """Parses a probability, which defaults to 0."""
     value = details.get(name, 0.0)

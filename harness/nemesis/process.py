@@ -3,7 +3,7 @@
 A kill (SIGKILL) loses everything in the process's memory, including writes that it has buffered. A terminated process
 (SIGTERM) runs its shutdown code instead, as in every deployment. Healing restarts either. A paused process (SIGSTOP)
 later resumes without knowing that time has passed. All three kinds are exclusive, so a node is never paused while down,
-killed while paused, or started twice.
+killed while paused, or started twice. With `child`, a kill hits only one process that the server has started.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from functools import cached_property
 from random import Random
 from typing import Any, ClassVar, Final
 
-from raftstorm.checkers.fault_effects import Effect, Effects
-from raftstorm.harness.nemesis.fault_arguments import check_names, node_details, node_set, require_free
+from raftstorm.checkers.fault_effects import CHILD, Effect, Effects
+from raftstorm.harness.nemesis.fault_arguments import check_names, flag, node_details, node_set, require_free
 from raftstorm.harness.nemesis.targets import (
     ALL,
     DEPOSED,
@@ -28,7 +28,7 @@ from raftstorm.harness.nemesis.targets import (
     target_variants,
 )
 from raftstorm.harness.plugins.fault import ClusterView, Variant, require
-from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
+from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, KillsChildren
 
 
 @dataclass(frozen=True)
@@ -49,6 +49,20 @@ class Kill:
 class Terminate(Kill):
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
         return await require(capabilities.shutdowns).stop(self.targets)
+
+
+class KillChild(Kill):
+    """The server may exit with its child, and is then started when the fault is healed."""
+
+    effects: ClassVar[Effects] = frozenset({Effect.RESTARTS_PROCESS})
+
+    def describe(self) -> Mapping[str, Any]:
+        return {CHILD: True}
+
+    async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
+        if not isinstance(capabilities.processes, KillsChildren):
+            return Evidence(effective=False, reason="the servers of this backend have no child processes")
+        return await capabilities.processes.kill_child(self.targets)
 
 
 @dataclass(frozen=True)
@@ -88,7 +102,9 @@ class ProcessFault:
         return self.injection(choose_nodes(variant, view, rng))
 
     def from_schedule(self, details: Mapping[str, Any], view: ClusterView) -> Kill | Pause:
-        check_names(details, ["nodes"], f"a {self.name} fault")
+        check_names(details, ["nodes", CHILD] if self.injection is Kill else ["nodes"], f"a {self.name} fault")
+        if flag(details, CHILD):
+            return KillChild(require_free(node_set(details, "nodes", view), view))
         named = details.get("nodes")
         sidecars = tuple(name for name in self.sidecars if isinstance(named, list | tuple) and name in named)
         if sidecars:
@@ -97,7 +113,7 @@ class ProcessFault:
         return self.injection(require_free((*nodes, *sidecars), view))
 
     def to_schedule(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        return node_details(value)
+        return node_details(value, CHILD)
 
 
 # Killing many nodes exposes writes that were acknowledged but not synced. Pausing many reveals little.

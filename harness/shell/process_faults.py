@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 from collections.abc import Collection
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 from raftstorm.checkers.cluster.fault_intervals import FORCED
 from raftstorm.harness.errors import ServerEnded
+from raftstorm.harness.on_nodes import child_killer
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import System, traits
-from raftstorm.harness.shell.execution import Details, FaultError, NodeCapability, run, took_effect
+from raftstorm.harness.shell.execution import Details, FaultError, NodeCapability, python_command, run, took_effect
 from raftstorm.harness.shell.node_status import node_status
 from raftstorm.harness.shell.process_state import GONE, STOPPED, cpu_wait_s, is_ignored_by_pid_1, process_state, signal
 from raftstorm.harness.shell.server import node_pid, start_node
@@ -21,12 +24,16 @@ STARTUP_TIMEOUT_S: Final = 10.0
 """The default time for a server to recover its log and respond. Time spent waiting for a CPU does not count."""
 STATUS_TIMEOUT_S: Final = 1.0
 POLL_INTERVAL_S: Final = 0.1
+_CHILD_KILLER: Final = Path(child_killer.__file__).read_text("utf-8")
 POLICY_DELAY_S: Final = 0.5
 
 
 class ShellProcesses(NodeCapability):
     async def kill(self, names: Collection[str]) -> Evidence:
         return await self._each(names, self._kill, "kill")
+
+    async def kill_child(self, names: Collection[str]) -> Evidence:
+        return await self._each(names, self._kill_child, "kill-child")
 
     async def stop(self, names: Collection[str]) -> Evidence:
         return await self._each(names, self._stop, "stop")
@@ -48,6 +55,11 @@ class ShellProcesses(NodeCapability):
         start_ns = self._world.now()
         await _kill_process(node, pid)
         return {"pid": pid, "state": GONE, **took_effect(self._world, start_ns)}
+
+    async def _kill_child(self, node: Node) -> Details:
+        command = python_command(node, _CHILD_KILLER, str(await running_pid(self._system, node)))
+        start_ns = self._world.now()
+        return {**json.loads(await run(node, command)), "state": GONE, **took_effect(self._world, start_ns)}
 
     async def _stop(self, node: Node) -> Details:
         """Like `docker stop`, signals only the main process, which is responsible for its children."""

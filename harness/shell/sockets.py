@@ -21,6 +21,8 @@ class Sockets(NamedTuple):
     loopback: frozenset[int] = frozenset()
     established: frozenset[tuple[str, int]] = frozenset()
     """The address and port of each server to which it now has a connection."""
+    accepted: frozenset[tuple[str, int, int]] = frozenset()
+    """The address and port of each client that now has a connection to it, and the port that it connected to."""
     dialed: frozenset[str] = frozenset()
     """The addresses to which it has opened a TCP connection. The kernel remembers closed ones for a minute at most."""
     contacted: frozenset[str] = frozenset()
@@ -44,10 +46,12 @@ async def read_sockets(node: Node) -> Sockets:
     loopback = [each for each in listeners if each.host.startswith("127.") or each.host == "::1"]
     own_ports = {each.port for each in listeners}
     outgoing = [each for each in sockets if each.port not in own_ports]
+    incoming = [each for each in sockets if each.port in own_ports and each.state == "ESTAB"]
     return Sockets(
         listening=frozenset(each.port for each in listeners if each not in loopback) - {_SSH_PORT},
         loopback=frozenset(each.port for each in loopback),
         established=frozenset((each.peer_host, int(each.peer_port)) for each in outgoing if each.state == "ESTAB"),
+        accepted=frozenset((each.peer_host, int(each.peer_port), each.port) for each in incoming),
         dialed=frozenset(each.peer_host for each in outgoing),
         contacted=frozenset(line.split()[0] for line in neighbours.splitlines()),
     )

@@ -14,7 +14,7 @@ from raftstorm.harness.plugins.backend import DISK_CAPABILITIES, Backend, Cleanu
 class DockerBackend(Backend):
     name = "docker"
     capabilities = (
-        *("network", "clients", "processes", "clocks", "packets", "power", "disks"),
+        *("network", "clients", "processes", "clocks", "packets", "resets", "power", "disks"),
         *("membership", "replacements", "limits", "shell", "shutdowns", "upgrades", "triggers"),
     )
     accepts: ClassVar[Collection[str]] = ("image", "tcpdump")

@@ -54,6 +54,7 @@ from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.node.layout import IMAGE, DeclaredPorts, Layout
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.shell import capabilities
+from raftstorm.harness.shell.connection_faults import ShellResets
 from raftstorm.harness.shell.disk_faults import wait_for_disk
 from raftstorm.harness.world import World
 
@@ -163,7 +164,8 @@ class DockerCluster(Cluster):
     def capabilities(self, world: World, system: System) -> Capabilities:
         common = capabilities(world, self._nodes, system, faulty_disks=self._faulty_disks)
         assert common.processes is not None
-        return replace(common, limits=ContainerLimits(world, self._nodes, system, common.processes, self._set_limits))
+        limits = ContainerLimits(world, self._nodes, system, common.processes, self._set_limits)
+        return replace(common, limits=limits, resets=ShellResets(world, self._nodes))
 
     async def check_helpers(self) -> None:
         with engine_errors("inspect the run's containers"):

@@ -197,6 +197,8 @@ class Composition(NamedTuple):
     """None stands for at once."""
     action: str
     victim: str
+    replicas: str = ""
+    """Names the roles that "all" stands for, if the cluster has others too."""
 
     @property
     def choices(self) -> tuple[str, ...]:
@@ -252,11 +254,12 @@ class Composition(NamedTuple):
     @property
     def name(self) -> str:
         state, verb = self.state, _action(self.action).verb
+        victims = VICTIMS | ({ALL: f"all nodes of {self.replicas}"} if self.replicas else {})
         if self.moment is None:
-            victim = "the followers" if self.victim == OTHERS else VICTIMS[self.victim]
+            victim = "the followers" if self.victim == OTHERS else victims[self.victim]
             when = f"after {state.subject} was away" if state.watched == ABSENT else state.clause
             return f"{verb} {victim} {when}".strip()
-        victim, subject = (state.subject, "it") if self.victim == NODE else (VICTIMS[self.victim], state.subject)
+        victim, subject = (state.subject, "it") if self.victim == NODE else (victims[self.victim], state.subject)
         return f"{verb} {victim} when {subject} {_predicate(self.moment)} {state.clause}".strip()
 
     def episode(self, scene: Scene) -> Episode:
@@ -365,7 +368,7 @@ def _applies(action: str, victim: str, moment: Moment, state: State) -> bool:
 
 def _states(scene: Scene) -> Iterator[State]:
     """A kind of fault that starts a task in a server, such as a compaction, is a state too."""
-    table = (HEALTHY,) if scene.is_stateless else STATES
+    table = (HEALTHY,) if scene.is_application else STATES
     yield from (state for state in table if scene.followers or not state.needs_leader)
     for kind in scene.space.kinds:
         if kind not in scene.space.staged_kinds:
@@ -399,10 +402,12 @@ def _can_occur(moment: Moment, state: State, scene: Scene) -> bool:
 def compositions(scene: Scene, moments: list[Moment]) -> Iterator[Composition]:
     """Yields the compositions that suit the cluster, in the order of the tables."""
     states, victims = [*_states(scene)], VICTIMS.keys() if scene.followers else {NODE, ALL}
+    roles = dict.fromkeys(scene.space.roles[node] for node in scene.replicas) if scene.space.supporting_roles else ()
+    replicas = " and ".join(roles)
     for state, action in product(states, AT_ONCE_KINDS):
         if STEADY in state.situations and state.watched != LEADER:
             usable = [each for each in ACTIONS[action].victims if each in victims and each != NODE]
-            yield from (Composition(state, None, action, victim) for victim in usable)
+            yield from (Composition(state, None, action, victim, replicas) for victim in usable)
     if scene.followers and any(moment.point and moment.point.call == "write" for moment in moments):
         for action in scene.space.actions:
             during = (Composition(HEALTHY, ANY_WRITE, action, victim) for victim in _action(action).victims)
@@ -414,4 +419,4 @@ def compositions(scene: Scene, moments: list[Moment]) -> Iterator[Composition]:
                     continue
                 for victim in _action(action).victims:
                     if victim in victims and _applies(action, victim, moment, state):
-                        yield Composition(state, moment, action, victim)
+                        yield Composition(state, moment, action, victim, replicas)

@@ -6,7 +6,7 @@ The families share the time equally, so a new row takes time only from its own f
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import permutations
@@ -30,6 +30,8 @@ ARMING_S: Final = 0.2
 BRIEF_S: Final = 0.05
 TIMERS_S: Final = 3.0
 """This outlasts a short lease or session."""
+LAST_STAGE: Final = 9
+UNLIMITED_RATE: Final = 1000.0
 RECOVERY_STRIKES: Final = 2
 NETWORK_EFFECTS: Final = frozenset({Effect.CUTS_LINKS, Effect.IMPAIRS_LINKS, Effect.CUTS_CLIENTS})
 LATENCY_S: Final = (0.01, 0.05)
@@ -81,9 +83,14 @@ class Scene:
         return [f"follower-{number}" for number in range(1, count + 1)]
 
     @property
-    def is_stateless(self) -> bool:
+    def is_application(self) -> bool:
         """True for an application. Its replicas neither lead nor fall behind."""
         return self.space.keeps_data_elsewhere and not self.followers
+
+    @property
+    def rate(self) -> float:
+        """The usual rate of requests in this run."""
+        return self.background.rate or self.space.plan.experiment.rate or UNLIMITED_RATE
 
     def with_background(self, background: Background) -> Scene:
         """Under a trickle, the episodes wait for fewer writes."""
@@ -121,6 +128,8 @@ class Row(NamedTuple):
     name: str
     steps: Callable[[Scene], Steps]
     needs_leader: bool = True
+    stage: int = LAST_STAGE
+    """Until it has been played, a row comes before all of a later stage (connections.py)."""
 
     @property
     def choices(self) -> tuple[str, ...]:
@@ -337,37 +346,22 @@ def _rows_of_kinds(space: SearchSpace) -> Iterator[Row]:
                 yield Row(family, f"inject {name}", steps, needs_leader=False)
 
 
-def _drop_responses(caller: str, dependency: str, scene: Scene) -> Steps:
-    """The dependency acts on a request, and its caller times out."""
-    return _long_outage(exact("partition", links=[[dependency, caller]]), scene)
-
-
-def _delay_requests(caller: str, dependency: str, scene: Scene) -> Steps:
-    """The caller gives up on a connection, whose request arrives after it has been repeated on another."""
-    return _long_outage(exact("packets", links=[[caller, dependency]], connection=1), scene)
-
-
 def _failover_in_role(fault: Fault, scene: Scene) -> Steps:
     """No run measures how long this takes, so it lasts until writes are served again."""
     return [fault, scene.timing.outage_s, replace(scene.timing.served, timeout_s=CALIBRATION_S[-1])]
 
 
 def _rows_of_roles(space: SearchSpace) -> Iterator[Row]:
-    """Yields the rows for each role that calls another, and for each role without clients whose leader is known."""
-    for pair in space.dependencies:
-        caller, dependency = pair
-        row = partial(Row, f"calls from {caller} to {dependency}", needs_leader=False)
-        yield row(f"drop the responses of {dependency} to {caller}", partial(_drop_responses, *pair))
-        yield row(f"hold a connection from {caller} to {dependency}", partial(_delay_requests, *pair))
+    """Yields the rows for each role without clients whose leader is known."""
     for role in dict.fromkeys(node.role for node in space.plan.topology if node.reports_leader):
         for verb, fault in (("kill", KILL_LEADER), ("isolate", ISOLATE_LEADER), ("pause", PAUSE_LEADER)):
             steps = partial(_failover_in_role, Fault(fault.kind, f"{fault.variant}{IN_ROLE}{role}"))
             yield Row(f"failover in {role}", f"{verb} the leader of {role}", steps, needs_leader=False)
 
 
-def applicable_rows(scene: Scene) -> list[Row]:
+def applicable_rows(scene: Scene, further: Iterable[Row] = ()) -> list[Row]:
     """Returns the rows that suit the cluster, and whose faults the search may inject."""
-    table = [row for row in TABLE if not (scene.is_stateless and row.family == LAG)]
-    rows = [*table, *_rows_of_kinds(scene.space), *_rows_of_roles(scene.space)]
+    table = [row for row in TABLE if not (scene.is_application and row.family == LAG)]
+    rows = [*table, *_rows_of_kinds(scene.space), *_rows_of_roles(scene.space), *further]
     rows = [row for row in rows if scene.followers or not row.needs_leader]
     return [row for row in rows if scene.allows(row.episode(scene))]

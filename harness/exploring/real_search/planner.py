@@ -3,6 +3,7 @@
 An experiment from which a system recovers slowly therefore becomes rare, and needs no weight of its own. The time of a
 family that can only repeat itself counts once more for each round, so a long search moves on to what it has not tried.
 Within a family, the episode with the most untried pairs of choices is next, and then the least tried one.
+Only the first episodes of an application have a fixed order (connections.py).
 """
 
 from __future__ import annotations
@@ -16,7 +17,8 @@ from typing import Final
 
 from raftstorm.checkers.fault_effects import CRASHES
 from raftstorm.harness.exploring.real_search.compositions import COINCIDENCES, Composition, compositions
-from raftstorm.harness.exploring.real_search.episodes import Row, Scene, applicable_rows, single_fault
+from raftstorm.harness.exploring.real_search.connections import connection_rows
+from raftstorm.harness.exploring.real_search.episodes import LAST_STAGE, Row, Scene, applicable_rows, single_fault
 from raftstorm.harness.exploring.real_search.items import list_moments
 from raftstorm.harness.exploring.real_search.log_events import LOG
 from raftstorm.harness.exploring.real_search.schedule import Episode, compile_episodes
@@ -41,7 +43,8 @@ class Planner:
     def __init__(self, scene: Scene, runs: Sequence[Observed], changed: frozenset[str], *, is_early: bool) -> None:
         self._scene, space = scene, scene.space
         declared = [LOG + pattern for pattern in traits(space.plan.system).log_events.values()]
-        rows = applicable_rows(scene)
+        observed_calls = {pair for run in runs for pair in run.reach.connections}
+        rows = applicable_rows(scene, connection_rows(scene, observed_calls))
         scene.rng.shuffle(rows)
         composed = sorted(compositions(scene, list_moments(runs, changed, declared)), key=lambda each: each.priority)
         self._families: defaultdict[str, dict[Choices, Entry]] = defaultdict(dict)
@@ -96,8 +99,9 @@ class Planner:
             self.count(episode)
             length_s -= interval_s + self._expected_s(episode)
             episodes.append(episode)
-        # A restart wipes out a wrong state in a server's memory, which needs time to show.
-        episodes.sort(key=self._restarts_servers)
+        if not self._scene.is_application:
+            # A restart wipes out a wrong state in a server's memory, which needs time to show.
+            episodes.sort(key=self._restarts_servers)
         for position, staged in enumerate(self._staged_episodes()):
             episodes.insert(2 * position, staged)
         return episodes[:1] + [episode._replace(steps=[interval_s, *episode.steps]) for episode in episodes[1:]]
@@ -105,7 +109,7 @@ class Planner:
     def _next_episode(self, limit_s: float) -> Episode | None:
         scene = self._scene
         while usable := self.families:
-            family = min(usable, key=self._charged_s)
+            family = min(usable, key=lambda name: (self._first_stage(name), self._charged_s(name)))
             entries = self._families[family]
             for choices in sorted(entries, key=lambda each: self._rank(entries[each], each)):
                 episode = entries[choices].episode(scene)
@@ -116,6 +120,12 @@ class Planner:
                 del entries[choices]
         return None
 
+    def _first_stage(self, family: str) -> int:
+        return min(map(self._stage, self._families[family].values()))
+
+    def _stage(self, entry: Entry) -> int:
+        return entry.stage if isinstance(entry, Row) and not self._tries[entry.choices] else LAST_STAGE
+
     def _charged_s(self, family: str) -> float:
         rounds = min(self._rounds[choices] for choices in self._families[family])
         return self._spent_s[family] * (1 + rounds)
@@ -124,7 +134,7 @@ class Planner:
         tried: Collection[Choices] = self._pairs[entry.family]
         new_pairs = sum(pair not in tried for pair in combinations(choices, 2))
         is_new_kind = isinstance(entry, Row) and not self._used_kinds.issuperset(entry.kinds(self._scene))
-        return self._tries[choices], -new_pairs, not is_new_kind
+        return self._stage(entry), self._tries[choices], -new_pairs, not is_new_kind
 
     def _expected_s(self, episode: Episode) -> float:
         waits = max(1, sum(isinstance(step, Condition) for step in episode.steps))

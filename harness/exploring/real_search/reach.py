@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
 from itertools import pairwise, zip_longest
 from typing import Any, Final, NamedTuple
 
@@ -12,7 +12,7 @@ import msgspec
 from raftstorm.checkers.cluster.node_timelines import NodeTimeline
 from raftstorm.checkers.crash_points import REMOVED, crash_point_of
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_effects import CRASHES, OUTAGES, Effect
+from raftstorm.checkers.fault_effects import CHILD, CRASHES, OUTAGES, SILENT, Effect
 from raftstorm.checkers.invariants.outages import NS, Gap, is_served, is_write
 from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.harness.execution.crash_points import read_crash_points
@@ -31,13 +31,13 @@ from raftstorm.harness.plugins.node.trigger_steps import CHAIN_EVENTS
 from raftstorm.harness.run.driver.conditions import stall_limit_ns
 from raftstorm.harness.run.driver.status_monitor import INTERVAL_S
 from raftstorm.harness.schedules import Script
-from raftstorm.results.analysis.cause.disruptions import victims
+from raftstorm.results.analysis.cause.disruptions import links_of, victims
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.logs.lines import Line
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import Failover
-from raftstorm.results.storage.untrusted_values import mapping, mappings
+from raftstorm.results.storage.stored_verdict import Failover, convert
+from raftstorm.results.storage.untrusted_values import listing, mapping, mappings
 
 AFTERMATH_NS: Final = NS
 """A node that has been away is taken to be catching up for this long."""
@@ -106,6 +106,10 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """For each event, the number of its occurrences in each situation."""
     event_roles: dict[str, tuple[str, ...]] = {}
     """The roles in which each event occurred, if the cluster has several."""
+    connections: tuple[tuple[str, str], ...] = ()
+    """Each role that was seen to have a connection to another, with that other role."""
+    hits: dict[str, tuple[str, ...]] = {}
+    """The faults that took effect on each role and connection, if the cluster has several roles."""
     armed: tuple[tuple[str, str], ...] = ()
     """The event and action of every trigger that waited for one particular event."""
     interrupted: tuple[tuple[str, str], ...] = ()
@@ -145,6 +149,7 @@ def measure(
     # If there are too many, the chance combinations of unsynced things go first, and then the lines that never recur.
     events = sorted(seen, key=lambda event: (_has_several_unsynced(event), -seen[event].total()))[:MAX_EVENTS]
     measured = _undisturbed_failovers_s(failovers)
+    connections = convert(listing(run.run.get("connections")), list[tuple[str, str]])
     return Reach(
         seconds=_seconds(main.length),
         stalled_s=_seconds(service.stalled_ns(main)),
@@ -160,9 +165,33 @@ def measure(
         build=_build(run),
         events={event: dict(seen[event]) for event in events},
         event_roles=_event_roles(occurrences, {*events}, run.roles),
+        connections=tuple(connections),
+        hits=_hits(faults, run.roles, connections),
         armed=tuple(pair for trigger in triggers for pair in awaited_by(trigger.details)),
         interrupted=tuple(pair for trigger in triggers for pair in _fired(trigger)),
     )
+
+
+def _hits(
+    faults: Iterable[Fault], roles: Mapping[str, str], connections: Collection[tuple[str, str]]
+) -> dict[str, tuple[str, ...]]:
+    """A fault on a link counts for the connection along it, whichever end opened that."""
+    hits: defaultdict[str, set[str]] = defaultdict(set)
+    for fault in faults if len({*roles.values()}) > 1 else ():
+        links = [(roles.get(source, source), roles.get(target, target)) for source, target in links_of(fault)]
+        opened = [link[::-1] if link[::-1] in connections and link not in connections else link for link in links]
+        places = [*map(connection_name, opened)] or [roles.get(node, node) for node in fault.names("targets")]
+        for place in places if not fault.is_idle else ():
+            hits[place].add(fault_name(fault.kind, fault.details))
+    return {place: tuple(sorted(names)) for place, names in hits.items()}
+
+
+def connection_name(pair: tuple[str, str]) -> str:
+    return " to ".join(pair)
+
+
+def fault_name(kind: str, details: Mapping[str, Any]) -> str:
+    return "child kill" if details.get(CHILD) else "silent drop" if details.get(SILENT) else kind
 
 
 def _event_roles(

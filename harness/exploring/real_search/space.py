@@ -19,7 +19,7 @@ from raftstorm.harness.nemesis.commands import Begin, check_command
 from raftstorm.harness.nemesis.trigger import is_triggered, parse_steps
 from raftstorm.harness.nemesis.variant_subset import without_effects
 from raftstorm.harness.plugins import session
-from raftstorm.harness.plugins.declarations import setting_text
+from raftstorm.harness.plugins.declarations import Parameter, setting_text
 from raftstorm.harness.plugins.fault import IN_ROLE, FaultKind, declared_by, stage_of
 from raftstorm.harness.plugins.node.trigger_steps import CALL_ACTIONS
 from raftstorm.harness.plugins.system import System, traits
@@ -63,7 +63,8 @@ class SearchSpace:
     actions: Mapping[str, str]
     """The available actions of triggers, each with the kind of fault that it resembles."""
     settings: Mapping[str, Sequence[str]]
-    """The safe NAME=VALUE settings of each parameter that the user has not set, without its default."""
+    """The safe NAME=VALUE settings of each parameter that the user has not set, other than its default,
+    unless that is the first."""
     resizable: bool
 
     @property
@@ -92,8 +93,10 @@ class SearchSpace:
 
     @cached_property
     def keeps_data_elsewhere(self) -> bool:
-        """True if clients connect to stateless nodes, in front of other roles."""
-        return bool(self.supporting_roles) and all(node.stateless for node in self.plan.topology if node.clients)
+        """True if the nodes that clients connect to leave the work to other roles."""
+        front = [node for node in self.plan.topology if node.clients]
+        has_workers = len(front) == 1 or self.plan.experiment.read_mode == "eventual"
+        return bool(self.supporting_roles) and all(node.stateless or (has_workers and node.calls) for node in front)
 
     def can_target(self, kind: str, role: str) -> bool:
         """Returns whether the pool has this kind of fault for a role."""
@@ -120,8 +123,15 @@ class SearchSpace:
             return fault.variant in kind.variants
         if Effect.IMPAIRS_DISK in effects_of_kind(kind) and not self.plan.faulty_disks:
             return False
-        targets_replicas = any(IN_ROLE not in variant for variant in kind.variants)
-        return targets_replicas and _accepts(kind, fault.details, [*replicas, *self.plan.topology.supporting_nodes])
+        nodes = [*replicas, *self.plan.topology.supporting_nodes, *self.roles.values()]
+        return self._may_target(fault.kind, fault.details) and _accepts(kind, fault.details, nodes)
+
+    def _may_target(self, kind: str, details: Mapping[str, Any]) -> bool:
+        """If the pool has a kind only for some roles, a fault must name those, or a link with one of them."""
+        if any(IN_ROLE not in variant for variant in self.kinds[kind].variants):
+            return True
+        places = [*([node] for node in details.get("nodes", ())), *details.get("links", ())]
+        return bool(places) and all(any(self.can_target(kind, role) for role in place) for place in places)
 
 
 def _accepts(kind: FaultKind, details: Mapping[str, Any], nodes: Sequence[str]) -> bool:
@@ -231,8 +241,14 @@ def _safe_settings(system: System, given: Sequence[str]) -> dict[str, list[str]]
     fixed = {setting.partition("=")[0] for setting in given}
     declared = system.parameters() if hasattr(system, "with_parameters") and hasattr(system, "parameters") else {}
     settings = {
-        name: [f"{name}={setting_text(value)}" for value in parameter.safe if value != parameter.default]
+        name: [f"{name}={setting_text(value)}" for value in _safe_values(parameter)]
         for name, parameter in declared.items()
         if name not in fixed
     }
     return {name: each for name, each in settings.items() if each}
+
+
+def _safe_values(parameter: Parameter) -> list[Any]:
+    """Most runs use the first, even if it is the default."""
+    others = [value for value in parameter.safe if value != parameter.default]
+    return [parameter.default, *others] if others and parameter.safe[0] == parameter.default else others

@@ -11,10 +11,11 @@ from typing import Final, NamedTuple
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.real_search.items import count_situations, listed_events
 from raftstorm.harness.exploring.real_search.log_events import LOG, STATUS_EVENTS, crash_point_in
-from raftstorm.harness.exploring.real_search.reach import Reach
+from raftstorm.harness.exploring.real_search.reach import Reach, connection_name
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.timing import calibration_failure, observed
 from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.harness.run.config.plugin_selection import BETWEEN_NODES
 
 MOSTLY_STALLED: Final = 0.85
 SNAPSHOT: Final = "snapshot"
@@ -44,6 +45,7 @@ class Reached:
 
     seconds: float
     stalled_share: float
+    has_leader: bool
     elections: int
     writes: int
     writes_during_faults: int
@@ -62,7 +64,7 @@ class Reached:
         episodes = sum(total.episodes for total in self.families.values())
         return [
             *([plural(episodes, "episode")] if episodes else []),
-            plural(self.elections, "election"),
+            *([plural(self.elections, "election")] if self.has_leader else []),
             plural(self.writes, "write"),
             f"{self.stalled_share:.0%} of the time stalled",
         ]
@@ -89,6 +91,7 @@ def add_up(outcomes: Sequence[Outcome]) -> Reached:
     return Reached(
         seconds=round(seconds, 3),
         stalled_share=round(sum(run.stalled_s for run in runs) / seconds, 3) if seconds else 0.0,
+        has_leader=any(run.followers or run.elections for run in runs),
         elections=sum(run.elections for run in runs),
         writes=sum(run.writes for run in runs),
         writes_during_faults=sum(run.writes_during_faults for run in runs),
@@ -133,6 +136,21 @@ def item_rows(outcomes: Sequence[Outcome]) -> list[ItemRow]:
 def _position(row: ItemRow) -> tuple[bool, bool, str]:
     point = crash_point_in(row.event)
     return point is None, point is not None and bool(point.unsynced), row.event
+
+
+def service_coverage(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
+    """Yields a line for each role and connection of an application: the faults that hit it, and those that did not."""
+    runs = [outcome.reach for outcome in outcomes if outcome.reach]
+    if not space.keeps_data_elsewhere or any(run.followers for run in runs):
+        return
+    calls = sorted({*space.dependencies, *(pair for run in runs for pair in run.connections)})
+    places: dict[str, Sequence[str]] = {role: [role] for role in space.roles.values()}
+    places |= {connection_name(pair): pair for pair in calls}
+    for place, roles in places.items():
+        hit = sorted({name for run in runs for name in run.hits.get(place, ())})
+        kinds = [name for name, kind in space.kinds.items() if (kind.needs in BETWEEN_NODES) == (len(roles) == 2)]
+        missed = [name for name in kinds if name not in hit and any(space.can_target(name, role) for role in roles)]
+        yield f"{place}: {', '.join(hit) or 'no fault'}" + (f" (not: {', '.join(missed)})" if missed else "")
 
 
 def avoided_in(outcomes: Sequence[Outcome]) -> list[str]:
@@ -180,8 +198,7 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
         return
     if failure := calibration_failure(observed(outcomes)):
         yield failure
-    is_application = space.keeps_data_elsewhere and not reached.elections
-    if SNAPSHOT not in reached.events_seen and not is_application:
+    if SNAPSHOT not in reached.events_seen and reached.has_leader:
         varied = f", beside {', '.join(space.settings)}" if space.settings else ""
         yield (
             "no snapshot was seen in the servers' logs. If they take snapshots, lower the threshold: declare it in the "
@@ -190,7 +207,7 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
         )
     if reached.stalled_share > MOSTLY_STALLED:
         yield (
-            f"no write was served for {reached.stalled_share:.0%} of the time. Lower the servers' election timeout, "
+            f"no write was served for {reached.stalled_share:.0%} of the time. Lower the servers' timeouts, "
             "raise --nemesis-interval, or use a less busy machine."
         )
     if space.actions and not any(

@@ -78,6 +78,14 @@ class Processes(Protocol):
         """Verifies that every server is running and not paused."""
 
 
+@runtime_checkable
+class KillsChildren(Protocol):
+    """An optional part of `Processes`."""
+
+    async def kill_child(self, names: Collection[str]) -> Evidence:
+        """Kills one process that each server has started."""
+
+
 class Shutdowns(Protocol):
     async def stop(self, names: Collection[str]) -> Evidence:
         """Sends each server its stop signal, and kills it if it outlasts its grace period."""
@@ -302,6 +310,14 @@ class Resets(Protocol):
         """Stops resetting connections. Idempotent."""
 
     async def verify_healed(self) -> Evidence: ...
+
+
+@runtime_checkable
+class SilencesConnections(Protocol):
+    """An optional part of `Resets`."""
+
+    async def silence(self, fault: str, links: Collection[Link]) -> Evidence:
+        """Drops all further packets of the connections from each link's source to its target. New ones work."""
 
 
 class Limits(Protocol):
