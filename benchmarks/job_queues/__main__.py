@@ -51,6 +51,7 @@ def prepare(name: str, case: dict, folder: Path) -> None:
         "system": "system.py",
         "services": ["api:8000", "worker", case["store"]],
         "nemesis": case["faults"],
+        "rate": 40,
         "param": [f"convergence_timeout_s={case['limit_s']}"],
     }
     (folder / "raftstorm.toml").write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in options.items()))

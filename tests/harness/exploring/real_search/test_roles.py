@@ -7,8 +7,10 @@ import msgspec
 import pytest
 
 from raftstorm.harness.exploring.real_search.compositions import compositions
+from raftstorm.harness.exploring.real_search.connections import connection_rows
 from raftstorm.harness.exploring.real_search.episodes import LAG, Scene, applicable_rows
 from raftstorm.harness.exploring.real_search.items import list_moments
+from raftstorm.harness.exploring.real_search.planner import Planner
 from raftstorm.harness.exploring.real_search.reach import START_UP, STEADY, Reach
 from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.exploring.real_search.timing import Observed, estimate_timing
@@ -75,10 +77,47 @@ def test_a_role_that_the_pool_spares_is_not_struck(nemesis, watched):
 
 def test_dependencies_and_leaders_of_roles_have_rows_and_stateless_replicas_do_not_lag():
     scene = scene_of("kill,partition")
-    rows = applicable_rows(scene)
+    rows = applicable_rows(scene, connection_rows(scene, ()))
     faults = {row.name: row.episode(scene).faults[0] for row in rows}
     assert faults["drop the responses of db to worker"].details == {"links": [["db", "worker"]]}
     assert faults["kill the leader of db"].variant == "leader@db"
     assert faults["isolate the leader of db"].variant == "isolate-leader@db"
     assert "pause the leader of db" not in faults
     assert LAG not in {row.family for row in rows}
+
+
+def planned(nemesis, connections=()):
+    runs = [Observed(frozenset(), Reach(seconds=1, connections=connections))]
+    return [each.name for each in Planner(scene_of(nemesis), runs, frozenset(), is_early=True).plan(200, 1000)]
+
+
+def test_an_application_begins_with_restarts_and_busy_workers_and_then_turns_to_its_connections():
+    names = planned("kill,terminate,partition,clock")
+    assert set(names[:6]) == {
+        "kill db while no requests come",
+        "kill db under load",
+        "shut down db under load",
+        "kill worker during a burst of requests",
+        "shut down worker during a burst of requests",
+        "kill a child process of worker during a burst of requests",
+    }
+    assert set(names[6:8]) == {"drop the responses of db to api", "drop the responses of db to worker"}
+    assert set(names[8:11]) == {
+        "kill db while worker works off its backlog",
+        "shut down worker while db is down",
+        "kill all services",
+    }
+    assert "kill all nodes" not in names
+    assert "kill all nodes of api" in names
+
+
+def test_a_pool_for_one_role_keeps_the_episodes_of_that_role():
+    assert set(planned("terminate@worker")) == {
+        "shut down worker during a burst of requests",
+        "inject terminate in worker",
+    }
+
+
+def test_a_connection_that_a_run_has_seen_gets_episodes():
+    assert "drop the responses of api to worker" not in planned("partition")
+    assert "drop the responses of api to worker" in planned("partition", [("worker", "api")])

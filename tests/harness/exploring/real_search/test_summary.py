@@ -82,11 +82,11 @@ def test_each_listed_event_has_a_row_with_the_actions_that_fired_and_those_that_
     [
         ({}, "no faults, size=2", "valid"),
         ({"faults": {"kill": 2, "pause": 1}}, "3 faults, size=2", "valid"),
-        ({"reach": {}}, "no faults, size=2", "valid; 0 elections, 0 writes, 0% of the time stalled"),
+        ({"reach": {"followers": 2}}, "no faults, size=2", "valid; 0 elections, 0 writes, 0% of the time stalled"),
         (
             {"reach": {"background": "idle"}},
             "no faults, size=2, idle",
-            "valid; 0 elections, 0 writes, 0% of the time stalled",
+            "valid; 0 writes, 0% of the time stalled",
         ),
         ({"expected": LOST}, "no faults, size=2", "expected failure"),
         (

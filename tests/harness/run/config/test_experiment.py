@@ -19,6 +19,7 @@ EVERY_KIND = {
     "clock",
     "cpu",
     "disk",
+    "reset",
     "kill",
     "membership",
     "packets",
