@@ -34,6 +34,7 @@ def read_cases() -> dict[str, dict]:
 
 
 def prepare(name: str, case: dict, folder: Path) -> None:
+    """Writes the test, and builds its image in advance, so that the time of the search leaves that out."""
     shutil.copytree(HERE / "app", folder / "app", dirs_exist_ok=True)
     for file in ("docker-compose.yml", f"{case['store']}.yml", "system.py"):
         shutil.copy(HERE / file, folder)
@@ -45,6 +46,8 @@ def prepare(name: str, case: dict, folder: Path) -> None:
         installed.write_text(case["packages"])
     variables = {"CASE": name, "LIBRARY": case["library"], "WORKER": case["worker"]} | case.get("variables", {})
     (folder / ".env").write_text("".join(f"{variable}={value}\n" for variable, value in variables.items()))
+    arguments = [f"--build-arg={name}" for name in ("BASE", f"LIBRARY={case['library']}")]
+    subprocess.run(["docker", "build", "--quiet", *arguments, folder / "app"], check=True, stdout=subprocess.DEVNULL)
     options = {
         "compose": "docker-compose.yml",
         "compose-override": [f"{case['store']}.yml"],

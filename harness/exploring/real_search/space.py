@@ -123,7 +123,7 @@ class SearchSpace:
             return fault.variant in kind.variants
         if Effect.IMPAIRS_DISK in effects_of_kind(kind) and not self.plan.faulty_disks:
             return False
-        nodes = [*replicas, *self.plan.topology.supporting_nodes, *self.roles.values()]
+        nodes = [*replicas, *self.plan.topology.supporting_nodes]
         return self._may_target(fault.kind, fault.details) and _accepts(kind, fault.details, nodes)
 
     def _may_target(self, kind: str, details: Mapping[str, Any]) -> bool:

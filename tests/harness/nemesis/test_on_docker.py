@@ -6,6 +6,7 @@ cases, such as restarts and overlapping faults, are in tests/end_to_end/conforma
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Iterator
 from random import Random
 from uuid import uuid4
@@ -15,12 +16,15 @@ import pytest
 from raftstorm.harness.backends.docker.cluster import DockerCluster
 from raftstorm.harness.nemesis import partition_shapes
 from raftstorm.harness.nemesis.clock import DRIFT_STEP_S, Jump
+from raftstorm.harness.nemesis.connection_reset import FAULT as RESET
 from raftstorm.harness.nemesis.membership import FAULT as MEMBERSHIP
 from raftstorm.harness.nemesis.membership import LeadershipTransfer
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import KILL, PAUSE
 from raftstorm.harness.plugins.fault import Injection
 from raftstorm.harness.plugins.node.capabilities import Evidence
+from raftstorm.harness.shell.connection_faults import SILENT_CHAIN
+from raftstorm.harness.shell.firewall import INPUT_CHAIN
 from tests.end_to_end.conformance.checks import off_by_s
 from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, verified
 
@@ -63,6 +67,59 @@ async def partitions(site: Site) -> None:
     assert not (await network.verify_healed()).effective
     verified(await network.heal("f1.2"))
     assert await site.shell("n2", "iptables -w 5 -S") == before
+    await site.verify()
+
+
+ECHO_SERVER = """
+import socketserver
+class Echo(socketserver.StreamRequestHandler):
+    def handle(self):
+        for line in self.rfile:
+            self.wfile.write(line)
+server = socketserver.ThreadingTCPServer(("", 7777), Echo)
+open("/tmp/listening", "w").close()
+server.serve_forever()
+"""
+ECHO_CLIENT = """
+import os, socket, sys, time
+def echo(connection):
+    try:
+        connection.sendall(b"hello\\n")
+        return "works" if connection.recv(9) else "closed"
+    except OSError as error:
+        return type(error).__name__
+old = socket.create_connection((sys.argv[1], 7777), 1)
+while not os.path.exists("/tmp/go"):
+    time.sleep(0.02)
+print(echo(old), echo(socket.create_connection((sys.argv[1], 7777), 10)))
+"""
+
+
+def test_connections_are_reset_or_die_silently(on_site: Callable[[Check], None]) -> None:
+    on_site(connections)
+
+
+async def connections(site: Site) -> None:
+    address = next(node for node in site.nodes if node.name == "n2").peer_address.rpartition(":")[0]
+    server = await site.shell("n2", f"python3 -c {shlex.quote(ECHO_SERVER)} > /dev/null 2>&1 < /dev/null & echo $!")
+    await site.shell("n2", "until [ -e /tmp/listening ]; do sleep 0.02; done")
+    client = f"python3 -c {shlex.quote(ECHO_CLIENT)} {address} > /tmp/seen 2>&1 < /dev/null &"
+    cases = [
+        ({"links": [["n3", "n2"]], "every_s": 60}, "works works"),
+        ({"links": [["n1", "n2"]], "every_s": 60}, "ConnectionResetError works"),
+        ({"links": [["n1", "n2"]], "silent": True}, "TimeoutError works"),
+    ]
+    for number, (details, expected) in enumerate(cases):
+        await site.shell("n1", f"rm -f /tmp/go /tmp/seen; {client}")
+        await site.shell("n1", "until ss -Htn state established 'dport = 7777' | grep -q .; do sleep 0.02; done")
+        injection = RESET.from_schedule(details, site.view)
+        verified(await injection.begin(f"r{number}", site.capabilities))
+        verified(await injection.end(f"r{number}", site.capabilities))
+        seen = await site.shell("n1", "touch /tmp/go; until [ -s /tmp/seen ]; do sleep 0.02; done; cat /tmp/seen")
+        assert seen.strip() == expected
+    await site.shell("n2", f"kill {server.strip()}")
+    for node in ("n1", "n2"):  # the other tests share the cluster, whose own connections have died too
+        await site.shell(node, INPUT_CHAIN.removal(SILENT_CHAIN.format(fault="r2")))
     await site.verify()
 
 

@@ -2,18 +2,23 @@
 
 from dataclasses import replace
 from random import Random
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.client import parameter
 from raftstorm.harness.exploring.real_search.compositions import compositions
 from raftstorm.harness.exploring.real_search.connections import connection_rows
 from raftstorm.harness.exploring.real_search.episodes import LAG, Scene, applicable_rows
 from raftstorm.harness.exploring.real_search.items import list_moments
 from raftstorm.harness.exploring.real_search.planner import Planner
 from raftstorm.harness.exploring.real_search.reach import START_UP, STEADY, Reach
-from raftstorm.harness.exploring.real_search.space import read_space
+from raftstorm.harness.exploring.real_search.space import _safe_settings, read_space
+from raftstorm.harness.exploring.real_search.summary import service_coverage
 from raftstorm.harness.exploring.real_search.timing import Observed, estimate_timing
+from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.run.config.loading import normalize
 from raftstorm.harness.systems.raft.system import RaftSystem
 
@@ -112,12 +117,30 @@ def test_an_application_begins_with_restarts_and_busy_workers_and_then_turns_to_
 
 
 def test_a_pool_for_one_role_keeps_the_episodes_of_that_role():
-    assert set(planned("terminate@worker")) == {
-        "shut down worker during a burst of requests",
-        "inject terminate in worker",
-    }
+    names = set(planned("terminate@worker"))
+    assert names == {"shut down worker during a burst of requests", "inject terminate in worker"}
 
 
 def test_a_connection_that_a_run_has_seen_gets_episodes():
     assert "drop the responses of api to worker" not in planned("partition")
     assert "drop the responses of api to worker" in planned("partition", [("worker", "api")])
+
+
+@pytest.mark.parametrize(
+    ("safe", "settings"), [((300, 500), ["tick=300", "tick=500"]), ((500, 300), ["tick=500"]), ((300,), None)]
+)
+def test_most_runs_use_the_first_safe_value_even_if_it_is_the_default(safe, settings):
+    system = SimpleNamespace(with_parameters=None, parameters=lambda: {"tick": parameter(300, safe=safe)})
+    assert _safe_settings(system, ()).get("tick") == settings
+
+
+def test_the_summary_says_which_faults_hit_each_service_and_connection():
+    hits = {"worker": ("child kill", "kill"), "worker to db": ("partition",)}
+    outcome = Outcome(seed=1, verdict=Verdict.VALID, reach=Reach(seconds=1, hits=hits))
+    assert [*service_coverage([outcome], scene_of("kill,pause,partition").space)] == [
+        "api: no fault (not: kill, pause)",
+        "worker: child kill, kill (not: pause)",
+        "db: no fault (not: kill, pause)",
+        "api to db: no fault (not: partition)",
+        "worker to db: partition",
+    ]

@@ -140,6 +140,7 @@ SNAPSHOT = {"log took a snapshot": {STEADY: 1}}
 )
 def test_a_search_warns_of_what_it_has_not_tested(reach, fields, limits, subjects):
     space = replace(space_of(workload="set,lock", nemesis="kill,pause"), **limits)
+    reach = reach if reach is None else {"followers": 2, **reach}
     warnings = [*summary.warnings([outcome(reach, **{"faults": {"kill": 1, "pause": 1}, **fields})] * 2, space)]
     assert len(warnings) == len(subjects)
     assert all(map(str.startswith, warnings, subjects))

@@ -42,7 +42,7 @@ def test_defaults(monkeypatch: pytest.MonkeyPatch) -> None:
     simulated = build_experiment({"cluster": "sim"})
     assert simulated.swarm
     assert simulated.nemesis == build_experiment({"cluster": "sim", "nemesis": "all"}).nemesis
-    assert set(simulated.nemesis) == EVERY_KIND - {"cpu", "memory", "terminate"} | {"trigger"}
+    assert set(simulated.nemesis) == EVERY_KIND - {"cpu", "memory", "reset", "terminate"} | {"trigger"}
     assert (experiment.nodes, experiment.processes, experiment.time_limit) == (5, 10, 30.0)
 
 
