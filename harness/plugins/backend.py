@@ -167,7 +167,7 @@ class Backend:
     capabilities: ClassVar[Sequence[str]]
     """The fields of `Capabilities` that its clusters can provide."""
     accepts: ClassVar[Collection[str]] = ()
-    """Which of the options compose, image, inventory, services and tcpdump it understands. The others are refused."""
+    """Which of the backends' options, such as compose, image and tcpdump, it understands. The others are refused."""
     shares_clock: ClassVar[bool] = False
     """True if all nodes read the harness's clocks, so that times in their logs can be compared with the history."""
     provides_servers: ClassVar[bool] = False

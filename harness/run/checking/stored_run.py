@@ -27,7 +27,7 @@ from raftstorm.checkers.invariants.final_recovery import check_final_recovery, e
 from raftstorm.checkers.replica_agreement import ReplicaAgreement
 from raftstorm.checkers.servers.assertions import check_assertions
 from raftstorm.checkers.servers.server_exits import NAME as EXITS
-from raftstorm.checkers.servers.server_exits import check_exits
+from raftstorm.checkers.servers.server_exits import check_exits, exit_advice
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
@@ -177,6 +177,8 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
     if any(result.anomalies for result in results):
         # An anomaly may show long after the upgrade that caused it, and the summary then omits what was tested.
         remarks += describe_changes(version_changes(recording.history.nemesis))
+        if experiment.compose is not None:
+            remarks += exit_advice(results)
         further_logs = unchecked_logs(stored.folder.path)
         if "abandon-delivery" in recording.history.functions:
             remarks.append(
