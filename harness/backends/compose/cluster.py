@@ -119,12 +119,16 @@ class ComposeCluster(DockerCluster):
         return used | ({"--upgrade-to": image_record(self._upgrade.tag, self._upgrade.image)} if self._upgrade else {})
 
     async def container_logs(self) -> dict[str, bytes]:
-        if self._failed_logs is not None:
-            return self._failed_logs
+        return await self._read_logs(stamped=False) if self._failed_logs is None else self._failed_logs
+
+    async def stamped_logs(self) -> dict[str, bytes]:
+        return await self._read_logs(stamped=True) if self._failed_logs is None else {}
+
+    async def _read_logs(self, *, stamped: bool) -> dict[str, bytes]:
         logs = {}
         for name, container in self._containers.items():
             try:
-                logs[name] = await container.log()
+                logs[name] = await container.log(stamped=stamped)
             except CannotRun as error:
                 log.warning("%s", error)
         return logs

@@ -79,8 +79,8 @@ class ServiceContainer:
         self._api = client.api
         self.image = image
         self.log_mirror: Thread | None = None
-        self._earlier_log = b""
-        """The output of the containers that this one has replaced."""
+        self._earlier_logs = {False: b"", True: b""}
+        """The output of the containers that this one has replaced, without and with timestamps."""
 
     @property
     def _health(self) -> dict[str, Any]:
@@ -115,7 +115,7 @@ class ServiceContainer:
 
     async def remove(self) -> None:
         """Removes the stopped container, so that it can be created again. Its log and named volumes are kept."""
-        self._earlier_log = await self.log()
+        self._earlier_logs = {stamped: await self.log(stamped=stamped) for stamped in (False, True)}
         await self.call("remove", partial(self._api.remove_container, self.name, v=True))
 
     async def start(self) -> None:
@@ -143,9 +143,10 @@ class ServiceContainer:
             return bool(commands) and all(map(_IDLE.fullmatch, commands))
         return False
 
-    async def log(self) -> bytes:
-        """Returns stdout and stderr, across all restarts."""
-        return self._earlier_log + await self.call("read the log of", lambda: self._api.logs(self.name))
+    async def log(self, *, stamped: bool = False) -> bytes:
+        """Returns stdout and stderr, across all restarts. If `stamped`, each line begins with the engine's time."""
+        current = await self.call("read the log of", lambda: self._api.logs(self.name, timestamps=stamped))
+        return self._earlier_logs[stamped] + current
 
     async def start_log_mirror(self) -> None:
         if self.log_mirror is None:
