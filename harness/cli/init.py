@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shlex
 import shutil
 from pathlib import Path
@@ -11,7 +12,7 @@ from typing import Final
 import click
 
 from raftstorm.harness.backends.compose import Project, read_project
-from raftstorm.harness.backends.compose.cli import ALL_PROFILES, resolve
+from raftstorm.harness.backends.compose.cli import ALL_PROFILES, default_override, resolve
 from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.topology import infer_topology
 from raftstorm.harness.cli.manual import examples_directory
@@ -21,7 +22,7 @@ from raftstorm.harness.cli.topology_table import format_topology
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.plugins.node.layout import DeclaredPorts
-from raftstorm.harness.plugins.topology import Topology
+from raftstorm.harness.plugins.topology import Selector, Topology
 
 CLIENT: Final = '''\
 """The client that raftstorm uses to test this system. See `raftstorm docs test-your-system`."""
@@ -112,6 +113,43 @@ class MySystem(Client):
     #             yield "the balance is negative", op
 '''
 
+APPLICATION_CLIENT: Final = '''\
+"""The client that raftstorm uses to test this application. See `raftstorm docs applications`.
+
+It checks that whatever the application accepts takes effect exactly once. Edit the two requests.
+"""
+
+import json
+from urllib.request import ProxyHandler, Request, build_opener
+
+from raftstorm.client import Client
+
+
+class MyApplication(Client):
+    read_modes = ("eventual",)  # the work may finish after the response
+    convergence_timeout_s = 30  # how long it may pause, until workers have reconnected and jobs are redelivered
+    # idempotent = True  # if the application recognises a repeated request, raftstorm repeats some
+
+    def connect(self):
+        self.opener = build_opener(ProxyHandler({{}}))
+
+    def set_add(self, key, element):
+        """Create something, such as an order, for the customer `key` and with the unique number `element`."""
+        self.call("POST", "/orders", {{"customer": key, "number": element}})
+
+    def set_read(self, key):
+        """Return the numbers that have taken effect for `key`, with any duplicates."""
+        return [order["number"] for order in json.loads(self.call("GET", f"/orders?customer={{key}}"))]
+
+    def call(self, method, path, body=None):
+        """An error status raises an exception, which leaves the outcome unknown."""
+        data = None if body is None else json.dumps(body).encode()
+        url = f"http://{{self.host}}:{{self.port}}{{path}}"
+        request = Request(url, data, {{"Content-Type": "application/json"}}, method=method)
+        with self.opener.open(request, timeout=self.timeout) as response:
+            return response.read()
+'''
+
 PROGRAM_CLIENT: Final = '''\
 """The settings of the client program. `raftstorm docs client-programs` has its protocol, and examples."""
 
@@ -121,15 +159,13 @@ from raftstorm.client import ProgramClient
 class MySystem(ProgramClient):
     {program}
     client_ports = {ports}
-    operations = ("read", "write")  # also "cas", "status", "set_add" with "set_read", and others
+    {operations}
     # A broker has "enqueue", "receive" and "acknowledge", or "publish" and "poll". See `raftstorm docs brokers`.
 '''
 
 EXPERIMENT: Final = """\
 # Any option of `raftstorm run` can go here. Run the commands from this directory.
-compose = {compose}
-{services}
-system = "system.py"
+{system}
 
 # nemesis = ["partition", "kill", "pause", "packets", "power"]
 # time-limit = 120
@@ -156,10 +192,23 @@ Fill in system.py, then run:
 To test every night on GitHub, copy the recipe. `raftstorm docs nightly` has its settings, and other CI systems:
   mkdir -p .github/workflows && cp {recipe} .github/workflows/nightly.yml"""
 NO_SERVICES: Final = "# services = []  # the nodes; `raftstorm doctor` prints this line if they must be stated"
+COMMENTS: Final = {
+    "services": "  # these get faults, and clients call the one with a port",
+    "block-outbound": "  # remove this line if the services must reach anything outside the test",
+}
+CLUSTER_OPERATIONS: Final = (
+    'operations = ("read", "write")  # also "cas", "status", "set_add" with "set_read", and others'
+)
+APPLICATION_OPERATIONS: Final = 'operations = ("set_add", "set_read")\n    read_modes = ("eventual",)'
 
 
 @click.command()
-@click.option("--compose", required=True, help="The compose file that starts your cluster.")
+@click.option(
+    "--compose",
+    required=True,
+    multiple=True,
+    help="The compose file that starts your system. Repeat it to merge others.",
+)
 @click.option(
     "--services",
     default="",
@@ -167,32 +216,47 @@ NO_SERVICES: Final = "# services = []  # the nodes; `raftstorm doctor` prints th
 )
 @click.option("--client", help="A service or a command that is the client, in any language.  [default: a Python class]")
 @debug_option
-def init(compose: str, services: str, client: str | None, debug: bool) -> None:
+def init(compose: tuple[str, ...], services: str, client: str | None, debug: bool) -> None:
     """Write system.py, raftstorm.toml and night.toml, to test your own system. Existing files are never overwritten."""
-    entries = services.replace(",", " ").split()
-    service = client if client and _is_service(client, compose) else None
-    program = f"{'service' if service else 'command'} = {json.dumps(client, ensure_ascii=False)}"
-    project = read_project(compose, entries, client=service)
+    entries, path = services.replace(",", " ").split(), compose[0]
+    overrides = [os.path.relpath(file, os.path.dirname(path) or ".") for file in compose[1:]]
+    if not overrides and (usual := default_override(path)):
+        overrides = [usual]
+    service = client if client and _is_service(client, path, overrides) else None
+    project = read_project(path, entries, client=service, overrides=overrides)
     topology = infer_topology(project, DeclaredPorts())
-    ports = tuple(dict.fromkeys(port for node in topology for port in node.client_ports))
-    system = {"compose": compose, **({"services": entries} if entries else {}), "system": "system.py"}
+    is_application = project.application is not None and not any(map(project.is_store, topology.client_nodes))
+    if is_application and not project.selected:
+        entries = [*_role_entries(topology), *entries]
+    options = {
+        "compose": path,
+        "compose-override": overrides,
+        "services": entries,
+        "system": "system.py",
+        "block-outbound": True,
+    }
+    settings = {key: f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in options.items() if value}
+    commented = [line + COMMENTS.get(key, "") for key, line in settings.items()]
     files = {
-        "system.py": (PROGRAM_CLIENT if client else CLIENT).format(
-            program=program, ports=_ports_line(ports, project, topology)
+        "system.py": (PROGRAM_CLIENT if client else APPLICATION_CLIENT if is_application else CLIENT).format(
+            program=f"{'service' if service else 'command'} = {json.dumps(client, ensure_ascii=False)}",
+            ports="()  # `services` in raftstorm.toml has the port"
+            if is_application
+            else _ports_line(project, topology),
+            operations=APPLICATION_OPERATIONS if is_application else CLUSTER_OPERATIONS,
         ),
-        "raftstorm.toml": EXPERIMENT.format(
-            compose=json.dumps(compose, ensure_ascii=False),
-            services=f"services = {json.dumps(entries)}" if entries else NO_SERVICES,
-        ),
+        "raftstorm.toml": EXPERIMENT.format(system="\n".join(commented if entries else [*commented, NO_SERVICES])),
         "night.toml": NIGHT.format(
-            system="\n".join(f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in system.items()),
-            partition='"partition", ' if len(topology.names) > 1 else "",
+            system="\n".join(settings.values()), partition='"partition", ' if len(topology.names) > 1 else ""
         ),
     }
     missing = [name for name in files if not Path(name).exists()]
     if not missing:
         raise BadInput("system.py, raftstorm.toml and night.toml already exist: remove them to start again.")
-    echo(format_topology(topology, project.others) + "\n")
+    advice = {"advice": "Correct any wrong guess in the `services` lines of the TOML files."} if is_application else {}
+    echo(format_topology(topology, project.others, **advice) + "\n")
+    if overrides:
+        echo(f"Merged {', '.join(overrides)} into {path}.")
     if client:
         echo(f"The client is the {'service' if service else 'local command'} {client!r}.")
     for name, text in files.items():
@@ -202,9 +266,19 @@ def init(compose: str, services: str, client: str | None, debug: bool) -> None:
     echo(NEXT_STEPS.format(recipe=shlex.quote(str(examples_directory() / "ci" / "github-actions.yml"))))
 
 
-def _is_service(client: str, compose: str) -> bool:
+def _role_entries(topology: Topology) -> list[str]:
+    """Returns a `services` entry for each role, beginning with the one that clients call."""
+    entries: dict[str, str] = {}
+    for node in sorted(topology, key=lambda node: not node.clients):
+        name = node.role if [other.role for other in topology].count(node.role) > 1 else node.name
+        port = next(iter(node.client_ports), None)
+        entries.setdefault(name, str(Selector(name, clients=node.clients, port=port)))
+    return list(entries.values())
+
+
+def _is_service(client: str, compose: str, overrides: list[str]) -> bool:
     """Returns False for a command. Raises BadInput if it is neither. A path need not have been built yet."""
-    services = list(resolve(compose, ALL_PROFILES)[0]["services"])
+    services = list(resolve(compose, ALL_PROFILES, overrides)[0]["services"])
     if client in services:
         return True
     try:
@@ -216,7 +290,8 @@ def _is_service(client: str, compose: str) -> bool:
     return False
 
 
-def _ports_line(ports: tuple[int, ...], project: Project, topology: Topology) -> str:
+def _ports_line(project: Project, topology: Topology) -> str:
+    ports = tuple(dict.fromkeys(port for node in topology for port in node.client_ports))
     if not ports:
         return "()  # fill in, for example (8500,)"
     # Once it is written down, no other port is tried.

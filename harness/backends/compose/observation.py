@@ -68,7 +68,7 @@ class Observer:
         findings = dict.fromkeys(self._doubtful.intersection(jobs), "a job, which exited with code 0")
         working = self._working()
         ports = self._choose_ports(working) or {n: port for n, port in self._guess.items() if n not in findings}
-        if working:
+        if working and self.project.application is None:  # an application's services may talk only under load
             findings = await self._find_outsiders(ports) | findings
         joining = await self._find_members() if working else []
         # A server may log what it was sent on the wrong port as an error, which must not count against it.
@@ -144,6 +144,7 @@ class Observer:
     async def _may_be_job(self, waited_s: float) -> bool:
         """Returns True while a node that listens on no port may yet start to, or finish."""
         quiet = [name for name in self._doubtful if self._exits[name] is None and not self._sockets[name].listening]
+        quiet = [name for name in quiet if not self.project.services[name].restart_policy.on_success]
         return waited_s < LONG_TIMEOUT_S and not all([await self.containers[name].is_idle() for name in quiet])
 
     def _choose_ports(self, working: Mapping[str, int]) -> dict[str, int]:

@@ -12,8 +12,15 @@ from typing import Any, Final
 
 import docker
 
+from raftstorm.harness.backends.compose.application import Stack
 from raftstorm.harness.backends.compose.cli import ALL_PROFILES, default_override, resolve
-from raftstorm.harness.backends.compose.roles import UNREFERENCED, find_outsiders, group_services, needs
+from raftstorm.harness.backends.compose.roles import (
+    UNREFERENCED,
+    find_outsiders,
+    group_services,
+    needs,
+    settle_outsiders,
+)
 from raftstorm.harness.backends.compose.service_definition import (
     Config,
     Service,
@@ -121,6 +128,8 @@ class Project:
     subnet: Subnet | None = None
     client: str | None = None
     """The service that is the client program. It is in `services`, but starts only when a run asks for it."""
+    application: Stack | None = field(default=None, compare=False)
+    """The structure of an application's file. It is None for a cluster's."""
     unread_override: str | None = None
     """The name of a file that `docker compose up` would merge, but that the user has not named."""
 
@@ -179,6 +188,8 @@ class Project:
 
     def is_store(self, name: str) -> bool:
         """Returns True for a well-known server that keeps data, and for a node that lists others of its role."""
+        if self.application is not None:
+            return name in self.application.stores
         software = identify(self.services[name])
         peers = [
             other for other in needs(self.services[name], self.services) if self.roles.get(other) == self.roles[name]
@@ -262,7 +273,10 @@ def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_va
     left_out = _left_out(file, excluded)
     selected = {name: entry._replace(name=name) for entry in selectors for name in file.members(entry.name)}
     candidates = _without(file.services, left_out)
-    outsiders = find_outsiders(candidates, file.roles)
+    stack = Stack(candidates) if file.is_application else None
+    outsiders = settle_outsiders(
+        candidates, stack.outsiders(file.problems) if stack else find_outsiders(candidates, file.roles)
+    )
     chosen = list(selected) if selectors else [name for name in candidates if name not in outsiders]
     if not chosen:
         raise BadInput(f"The compose file {path} has no services{' to run' if file.replicas else ''}.")
@@ -288,6 +302,7 @@ def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_va
         excluded=tuple(excluded),
         others=others,
         subnet=plan_subnet(path, config, running),
+        application=Stack(running) if file.is_application else None,
     )
 
 
@@ -302,6 +317,7 @@ class _ComposeFile:
     """The containers of each service in the file."""
     roles: Mapping[str, list[str]]
     """The containers of each inferred role."""
+    is_application: bool
 
     def members(self, name: str) -> list[str]:
         """Returns the containers that a name in `--services` stands for. Raises BadInput."""
@@ -320,7 +336,11 @@ def _parse_file(path: str, config: Config) -> _ComposeFile:
             services[name] = parse_service(name, config)
         except BadInput as error:
             services[name], problems[name] = outline_service(name, config), str(error)
-    return _ComposeFile(services, problems, replicas, group_services(services))
+    stack = Stack(services)
+    is_application = stack.is_application()
+    return _ComposeFile(
+        services, problems, replicas, stack.roles() if is_application else group_services(services), is_application
+    )
 
 
 def _left_out(file: _ComposeFile, excluded: Sequence[str]) -> dict[str, str]:

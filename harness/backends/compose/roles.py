@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
 from raftstorm.harness.backends.compose.service_definition import COMPLETED, Service
@@ -20,7 +20,7 @@ from raftstorm.harness.backends.compose.software import (
     words,
 )
 
-_JOB_NAME: Final = re.compile(r"\b(init\w*|setup|migrate|migrations?|create|configure)\b")
+JOB_NAME: Final = re.compile(r"\b(init(db|iali[sz]\w+|iate)?|setup|migrate|migrations?|create|configure)\b")
 UNREFERENCED: Final = "it has no port, and no service refers to it (guess)"
 _REPLICA_WORDS: Final = frozenset(
     "master primary leader main source seed slave secondary replica follower standby node bootstrap "  # noqa: SIM905
@@ -41,15 +41,23 @@ def needs(service: Service, services: Mapping[str, Service]) -> set[str]:
     return (mentioned | set(service.depends_on)) - {service.name}
 
 
-def group_services(services: Mapping[str, Service]) -> dict[str, list[str]]:
-    """Returns the services by role. Services with one stem are alike, and so are those that run the same program."""
+def has_same_name(one: str, other: str) -> bool:
+    """Returns True if two names differ only in numbers, and in words such as "primary" and "replica"."""
+    return set(words(stem(one))) - _REPLICA_WORDS == set(words(stem(other))) - _REPLICA_WORDS
+
+
+def group_services(
+    services: Mapping[str, Service], is_pair: Callable[[Service, Service], bool] | None = None
+) -> dict[str, list[str]]:
+    """Returns the services by role. `is_pair` tells whether two belong together, by default as in a cluster."""
+    is_pair = is_pair or are_alike
     groups: list[list[Service]] = []
     jobs = find_jobs(services)
     for service in services.values():
         alike = [
             group
             for group in groups
-            if (group[0].name in jobs) == (service.name in jobs) and any(_alike(service, other) for other in group)
+            if (group[0].name in jobs) == (service.name in jobs) and any(is_pair(service, other) for other in group)
         ]
         groups = [group for group in groups if group not in alike]
         groups.append([*(other for group in alike for other in group), service])
@@ -69,7 +77,8 @@ def _role_names(group: list[Service]) -> list[str]:
     return [*(name for name in names if len(name) > 1 and name != "node"), identify(group[0]).name, "server"]
 
 
-def _alike(one: Service, other: Service) -> bool:
+def are_alike(one: Service, other: Service) -> bool:
+    """Services with one stem are alike, and so are those that run the same program."""
     # A variable that only says which node leads at first does not make a role.
     configured = set(configured_roles(one)) ^ set(configured_roles(other))
     if bool(one.network_of) != bool(other.network_of) or configured - _REPLICA_WORDS:
@@ -82,7 +91,7 @@ def _alike(one: Service, other: Service) -> bool:
     if _naming(one, other) & _naming(other, one) and program(one)[1:] == program(other)[1:]:  # they are peers
         return True
     same_image = repository(one) == repository(other)
-    if set(words(stem(one.name))) - _REPLICA_WORDS == set(words(stem(other.name))) - _REPLICA_WORDS:
+    if has_same_name(one.name, other.name):
         return same_image or software.port == other_software.port
     return same_image and software == other_software and program(one) == program(other)
 
@@ -97,10 +106,14 @@ def _runs_known_program(service: Service) -> bool:
     return not KNOWN.keys().isdisjoint(words(" ".join(program(service))))
 
 
+def awaited_jobs(services: Mapping[str, Service]) -> set[str]:
+    return {name for service in services.values() for name, when in service.depends_on.items() if when == COMPLETED}
+
+
 def find_jobs(services: Mapping[str, Service]) -> set[str]:
     """Returns the services that another waits to complete, and those without ports whose name says that they set up."""
-    jobs = {name for service in services.values() for name, when in service.depends_on.items() if when == COMPLETED}
-    return jobs | {name for name, s in services.items() if not s.ports and _JOB_NAME.search(" ".join(words(name)))}
+    named = {name for name, each in services.items() if not each.ports and JOB_NAME.search(" ".join(words(name)))}
+    return awaited_jobs(services) | named
 
 
 def may_be_job(name: str, services: Mapping[str, Service], nodes: Collection[str]) -> bool:
@@ -113,7 +126,7 @@ def may_be_job(name: str, services: Mapping[str, Service], nodes: Collection[str
 
 
 def find_outsiders(services: Mapping[str, Service], roles: Mapping[str, list[str]]) -> dict[str, str]:
-    """Returns the services that get no faults by default, each with the reason."""
+    """Returns the services of a cluster that get no faults by default, each with the reason."""
     reasons = dict.fromkeys(find_jobs(services), "a job")
     reasons |= {name: "a tool" for name, service in services.items() if identify(service).tier == Tier.TOOL}
     needed = {name for service in services.values() for name in needs(service, services)}
@@ -123,9 +136,14 @@ def find_outsiders(services: Mapping[str, Service], roles: Mapping[str, list[str
         software = identify(services[name])
         if not software.name or (program(services[name]) and software.tier in (Tier.STORE, Tier.BACKING)):
             reasons.setdefault(name, UNREFERENCED)
+    return reasons
+
+
+def settle_outsiders(services: Mapping[str, Service], reasons: dict[str, str]) -> dict[str, str]:
+    """Adds the services that cannot be nodes, and drops the guesses if they would leave none."""
     certain = {name: f"shares the network of {s.network_of}" for name, s in services.items() if s.network_of}
     certain |= {name: "it has no network" for name, service in services.items() if service.offline}
     if set(services) <= {*reasons, *certain}:  # the guesses cannot all be right
         jobs = find_jobs(services)
-        reasons = {name: reasons[name] for name in jobs} if set(services) - jobs - set(certain) else {}
+        reasons = dict.fromkeys(jobs, "a job") if set(services) - jobs - set(certain) else {}
     return reasons | certain

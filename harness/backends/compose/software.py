@@ -47,7 +47,9 @@ _PROGRAMS: Final = {
     "mysql:3306 mysqld:3306 mariadb:3306 galera:3306 xtradb:3306 mongo:27017 mongod:27017 mongodb:27017 redis:6379 "
     "valkey:6379 keydb:6379 kafka:9092 redpanda:9092 pulsar:6650 rabbitmq:5672 nats:4222 emqx:1883 cassandra:9042 "
     "scylla:9042 cockroach:26257 yugabyte:5433 clickhouse:8123 elasticsearch:9200 opensearch:9200 solr:8983 "
-    "couchdb:5984 couchbase:11210 vault:8200 rqlite:4001 neo4j:7687 hazelcast:5701 qdrant:6333 aerospike:3000",
+    "couchdb:5984 couchbase:11210 vault:8200 rqlite:4001 neo4j:7687 hazelcast:5701 qdrant:6333 aerospike:3000 "
+    "postgis:5432 pgvector:5432 mssql:1433 memcached:11211 dragonfly:6379 influxdb:8086 meilisearch:7700 "
+    "mosquitto:1883 activemq:61616 dynamodb:8000",
 }
 KNOWN: Final = {
     name: Software(name, tier, int(port) if port else None)
@@ -57,9 +59,11 @@ KNOWN: Final = {
 _TOOL: Final = re.compile(
     r"\b(\w*ui|gui|console|dashboard|\w*exporter|monitoring|\w+admin|adminer|grafana|prometheus|pushgateway|"
     r"alertmanager|cadvisor|jaeger|zipkin|kibana|dashboards|cerebro|kafdrop|akhq|kowl|portainer|dozzle|\w*insight|"
-    r"commander|express|zoonavigator|vision|tispark|schema registry|kafka (connect|rest|manager)|ksql\w*|"
-    r"control center|logstash|\w+beat|promtail|telegraf|workbench|studio)\b"
+    r"commander|mongo express|zoonavigator|vision|tispark|schema registry|kafka (connect|rest|manager)|ksql\w*|"
+    r"control center|logstash|(file|metric|heart|packet|audit)beat|promtail|telegraf|workbench|studio|"
+    r"flower)\b"
 )
+_TOOL_VENDORS: Final = ("grafana", "prom", "jaegertracing", "otel", "openzipkin")
 _TIER_NAME: Final = re.compile(
     r"\b(controller|arbiter|witness|config|cfg|configsvr|keeper|sentinel|work(?:er)?|monitor|\w*storage|datanode)\b"
 )
@@ -78,6 +82,11 @@ def words(text: str) -> list[str]:
 def repository(service: Service) -> str:
     """Returns the image without its version, or a description of the build."""
     return re.sub(r"(:[^/@]*)?(@.*)?$", "", service.image) if service.image else repr(service.build)
+
+
+def vendor(service: Service) -> str:
+    """Returns "grafana" for the image grafana/loki, and nothing for an official image."""
+    return repository(service).rpartition("/")[0].rpartition("/")[2] if service.image else ""
 
 
 def arguments(service: Service) -> list[str]:
@@ -137,19 +146,31 @@ def configured_roles(service: Service) -> list[str]:
     return sorted({word for value in values for word in words(value)})
 
 
-def identify(service: Service) -> Software:
-    """Returns what a service runs. One image often holds several programs, so the command and name count too."""
-    name, image = words(service.name), words(repository(service).rpartition("/")[2] if service.image else "")
-    if _TOOL.search(" ".join(image)) or _TOOL.search(" ".join(name)):
-        return Software("tool", Tier.TOOL)
+def _image_words(service: Service) -> list[str]:
+    return words(repository(service).rpartition("/")[2] if service.image else "")
+
+
+def is_tool_image(service: Service) -> bool:
+    """Returns True for a well-known tool, whatever the service's name. Celery's dashboard runs from any image."""
+    is_known = vendor(service) in _TOOL_VENDORS or bool(_TOOL.search(" ".join(_image_words(service))))
+    return (is_known and not service.build) or "flower" in arguments(service)
+
+
+def recognise(service: Service) -> Software:
+    """Returns the well-known server that a service runs. One image often holds several, so the command counts too."""
     flags = [word.lstrip("-") for word in arguments(service) if word in ("--sentinel", "--configsvr", "--shardsvr")]
-    for source in (flags, words(" ".join(program(service)[:2])), image, name):
+    for source in (flags, words(" ".join(program(service)[:2])), _image_words(service), words(service.name)):
         if found := [KNOWN[word] for word in source if word in KNOWN]:
             # "redis-sentinel" is a sentinel, and "clickhouse-keeper" a keeper.
-            software = min(found, key=lambda candidate: (candidate.tier == Tier.STORE, candidate.tier))
-            break
-    else:
-        software = Software()
+            return min(found, key=lambda candidate: (candidate.tier == Tier.STORE, candidate.tier))
+    return Software()
+
+
+def identify(service: Service) -> Software:
+    """Returns what a service of a cluster runs. There, its name often tells its tier."""
+    name, software = words(service.name), recognise(service)
+    if _TOOL.search(" ".join(_image_words(service))) or _TOOL.search(" ".join(name)):
+        return Software("tool", Tier.TOOL)
     if software.tier in (Tier.STORE, Tier.UNKNOWN):
         if match := _TIER_NAME.search(" ".join(name)) or _TIER_NAME.fullmatch(" ".join(configured_roles(service))):
             return KNOWN.get(match[1], Software(match[1], Tier.INTERNAL))

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from raftstorm.harness.backends.compose.ports import Ports, find_ports
 from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.roles import needs, stem
-from raftstorm.harness.backends.compose.software import Software, Tier, exposed_ports, identify, repository
+from raftstorm.harness.backends.compose.software import Software, Tier, identify, repository
 from raftstorm.harness.plugins.node.layout import DeclaredPorts
 from raftstorm.harness.plugins.topology import Selector, Topology, TopologyNode
 
@@ -66,6 +66,8 @@ def _describe_node(
         guessed.append("role")
     if serves and not is_certain:
         guessed.append("clients")
+    if project.application and not (project.selected or serves) and project.application.may_be_outsider(name):
+        guessed.append("faults")
     # Even without clients of its own, the node's status is polled through the client port of its role.
     if any(project.roles[other] == role for other in serving):
         port, is_known = _node_port(layout, name, serves, declared.client)
@@ -162,6 +164,9 @@ def _serving_roles(layout: _Layout, declared: Sequence[int]) -> tuple[list[str],
 
 def _best_ranked_roles(layout: _Layout, roles: Sequence[str], declared: Sequence[int]) -> tuple[list[str], bool]:
     """Returns the best role and its equals. Only a well-known server that outranks every other role is certain."""
+    application, nodes = layout.project.application, [name for role in roles for name in layout.members[role]]
+    if application is not None and (choice := application.client_service(nodes)):
+        return [layout.project.roles[choice[0]]], choice[1] and not declared
     ranks = {role: layout.rank(role, bool(declared)) for role in roles}
     best = max(roles, key=lambda role: (ranks[role], len(layout.members[role])))
     port = layout.best_port(best)
@@ -169,7 +174,9 @@ def _best_ranked_roles(layout: _Layout, roles: Sequence[str], declared: Sequence
     usual_port = layout.software(best).port
     is_well_known = usual_port in declared if declared else usual_port == port
     outranks_others = all(layout.tier(role) < layout.tier(best) for role in roles if role != best)
-    return serving, is_well_known and bool(port) and outranks_others
+    others = [layout.project.services[name] for name in nodes if layout.project.roles[name] not in serving]
+    may_be_application = any(each.build and each.published and not identify(each).name for each in others)
+    return serving, is_well_known and bool(port) and outranks_others and not may_be_application
 
 
 def _tier(project: Project, names: Sequence[str]) -> Tier:
@@ -184,17 +191,7 @@ def _tier(project: Project, names: Sequence[str]) -> Tier:
     ]
     if tier == Tier.STORE and len(sharing.union(names)) == 1 and len(same_name) > 2:
         return Tier.UNKNOWN  # its image is only named after the cluster's software
-    is_backing = tier == Tier.BACKING or (tier == Tier.STORE and _serves_application(project, names[0]))
-    return Tier.INTERNAL if is_backing and len(names) == 1 else tier
-
-
-def _serves_application(project: Project, store: str) -> bool:
-    """Returns True if a node that is built from the user's own code has a port, and calls this store."""
-    own = (project.services[name] for name in project.nodes if not identify(project.services[name]).name)
-    return any(
-        service.build and (service.ports or exposed_ports(service)) and store in needs(service, project.services)
-        for service in own
-    )
+    return Tier.INTERNAL if tier == Tier.BACKING and len(names) == 1 else tier
 
 
 def _evidence(ports: Ports, port: int) -> int:
