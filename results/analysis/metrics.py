@@ -10,11 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftstorm.results.storage.stored_verdict import (
-    AnyVerdict,
-    StoredVerdict,
-    decode_verdict,
-)
+from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 
 THROUGHPUT: Final = "throughput"

@@ -14,10 +14,7 @@ from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import READS
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.model.run_model import RunModel
-from raftstorm.results.storage.stored_verdict import (
-    StoredVerdict,
-    convert,
-)
+from raftstorm.results.storage.stored_verdict import StoredVerdict, convert
 from raftstorm.results.storage.untrusted_values import listing, plain
 
 MARKS: Final = {"yes": "✓", "no": "✗", "unknown": "?"}

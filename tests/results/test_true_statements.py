@@ -114,7 +114,7 @@ def stale_run():
 def test_all_stale_reads_are_counted_and_not_only_the_counterexamples():
     evidence, verdict = stale_run()
     assert stale_reads(decode_verdict(verdict), evidence) == {op.invoked for op in evidence.operations[3:]}
-    assert verdict["cause"]["text"].endswith("All 30 stale reads on n3 completed between 1.5 s and 4.4 s")
+    assert verdict["cause"]["text"].endswith("30 stale reads were served on n3 between 1.5 s and 4.4 s")
 
 
 def test_replicas_that_disagree_are_named():

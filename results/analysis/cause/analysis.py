@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from enum import IntEnum
 from typing import Final, NamedTuple
 
@@ -69,9 +69,7 @@ from raftstorm.results.analysis.cause.suspects import Suspects, find_suspects
 from raftstorm.results.analysis.cause.ties import explanation, with_account
 from raftstorm.results.analysis.failure_signature import crash_sites
 from raftstorm.results.storage.claims import CAVEAT, MAX_SENTENCES, NOT_KNOWN, REDUCED, UNKNOWN, Cause, Claim, cause
-from raftstorm.results.storage.stored_verdict import (
-    StoredAnomaly,
-)
+from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import mapping, plain
 
 Rule = Callable[[Operation, Evidence], Cause | None]
@@ -113,7 +111,10 @@ def causes(records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
     outages = [position for position, each in enumerate(records) if each.kind in OUTAGE_CAUSES]
     remaining: Sequence[int] = [position for position in range(len(records)) if position not in outages]
     for explain in (from_simulator, search.why, from_node_checkers):
-        remaining = _attribute_remaining(_explain_each(remaining, explain, records, found), records, found)
+        explained = {position: each for position in remaining if (each := explain(records[position]))}
+        for position, each in explained.items():
+            found.setdefault(each.rule, []).append((position, each))
+        remaining = _attribute_remaining([each for each in remaining if each not in explained], records, found)
     ranks = _ranks(records, evidence)
     ordered = sorted(found, key=lambda rule: (ranks.get(rule, _Rank.INFERRED), -len(found[rule])))
     violations = [each for rule in ordered for each in _violations(found[rule], records, evidence)]
@@ -214,24 +215,6 @@ def _odd_member(held: Mapping[str, object]) -> str | None:
     """Returns the only member whose state no other member shares."""
     odd = [node for node, state in held.items() if [*held.values()].count(state) == 1]
     return odd[0] if len(odd) == 1 else None
-
-
-def _explain_each(
-    positions: Iterable[int],
-    explain: Callable[[StoredAnomaly], Cause | None],
-    records: Sequence[StoredAnomaly],
-    found: Found,
-) -> list[int]:
-    """Adds the causes that `explain` finds to `found`, and returns the positions of the anomalies that remain
-    unexplained.
-    """
-    remaining = []
-    for position in positions:
-        if (cause := explain(records[position])) is None:
-            remaining.append(position)
-        else:
-            found.setdefault(cause.rule, []).append((position, cause))
-    return remaining
 
 
 def _attribute_remaining(remaining: Sequence[int], records: Sequence[StoredAnomaly], found: Found) -> Sequence[int]:
@@ -346,7 +329,7 @@ def _describe(
         shared = _shared(example, lost_additions(example, evidence), "lost-writes", "lost writes", "were acknowledged")
     else:
         own = [read for read in evidence.operations_at(stale) if read.node == example.node]
-        shared = _shared(example, own, "stale-reads", f"stale reads on {example.node}", "completed")
+        shared = _shared(example, own, "stale-reads", "stale reads", "were served")
     found = cause(UNKNOWN, [*clearest.claims, *shared], [position for position, _ in ordered])
     operations = evidence.operations_at(records[ordered[0][0]].operations)
     model = evidence.about(operations)
@@ -362,22 +345,12 @@ def _describe(
 
 
 def _shared(example: Operation, operations: Sequence[Operation], fact: str, noun: str, verb: str) -> list[Claim]:
-    """Returns a claim about the operations that completed in one burst with the example, if it is one of them."""
-    bursts: list[list[Operation]] = []
-    for operation in sorted(operations, key=lambda each: each.done_ns):
-        if not bursts or operation.done_ns - bursts[-1][-1].done_ns > NEAR_NS:
-            bursts.append([])
-        bursts[-1].append(operation)
-    burst = next((each for each in bursts if example in each), [])
-    if len(burst) < 2:
+    """Counts the operations that share the example's fate."""
+    if example not in operations or len(operations) < 2:
         return []
-    begin, end = burst[0].done_ns, burst[-1].done_ns
-    count = f"{len(burst):,} of {len(operations):,}"
-    if len(bursts) == 1:
-        count = "Both" if len(burst) == 2 else f"All {len(burst):,}"
-    node = example.node if len({op.node for op in burst}) == 1 else None
-    where = f" on {node}" if node and fact == "lost-writes" else ""
+    begin, end = min(op.done_ns for op in operations), max(op.done_ns for op in operations)
+    node = example.node if all(op.node == example.node for op in operations) else None
     first, last = format_time(begin), format_time(end)
     when = f"at {first}" if first == last else f"between {first} and {last}"
-    text = f". {count} {noun} {verb}{where} {when}"
-    return [Claim(text=text, fact=fact, count=len(burst), node=node, time=begin, until=end)]
+    text = f". {len(operations):,} {noun} {verb}{f' on {node}' if node else ''} {when}"
+    return [Claim(text=text, fact=fact, count=len(operations), node=node, time=begin, until=end)]

@@ -131,10 +131,7 @@ def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
         return None
     if _outlasted_outage(state, new, miss, evidence):
         return None
-    action = f"{old.node} {_outcome(write)} {describe_operation(write)} at {format_time(written)}"
-    claims = [operation_claim(action, write, "served-by-leader"), *state]
-    if write.node != old.node:
-        claims = [_written(write, "through"), leader_claim(f" under the leader {old.node}", old, write), *state]
+    claims = [*_written(write, old), *state]
     if new.begin > written:
         claims.append(_succeeded_by(new, evidence))
     return Circumstance(DEPOSED_LEADER, write, [*claims, _gone(miss)], [old.node, new.node], miss.is_lost)
@@ -148,18 +145,17 @@ def _outlasted_outage(state: Sequence[Claim], new: Leadership, miss: Miss, evide
 
 
 def _succeeded_by(new: Leadership, evidence: Evidence) -> Claim:
-    if (election := election_of(new, evidence)).log_line:
-        return replace(election, text=f". {new.node} became leader at {format_time(election.span_ns[0])}")
-    return trace_claim(f". {new.node} was leader by {format_time(new.begin)}", new.elected)
+    election = election_of(new, evidence)
+    return replace(election, text=f". {new.node} {election.text} {election.moment}")
 
 
-def _outcome(write: Operation) -> str:
-    return "acknowledged" if write.outcome is EventType.OK else "left unanswered"
-
-
-def _written(write: Operation, via: str) -> Claim:
-    text = f"{describe_operation(write)} was {_outcome(write)} {via} {write.node} at {format_time(write.done_ns)}"
-    return operation_claim(text, write)
+def _written(write: Operation, leader: Leadership | None) -> list[Claim]:
+    verb = "acknowledged" if write.outcome is EventType.OK else "left unanswered"
+    what, when = describe_operation(write), format_time(write.done_ns)
+    if leader is not None and leader.node == write.node:
+        return [operation_claim(f"{write.node} {verb} {what} at {when}", write, "served-by-leader")]
+    under = [leader_claim(f" under the leader {leader.node}", leader, write)] if leader else []
+    return [operation_claim(f"{what} was {verb} through {write.node} at {when}", write), *under]
 
 
 def _lost_while_isolated(miss: Miss, evidence: Evidence) -> Circumstance | None:
@@ -168,7 +164,7 @@ def _lost_while_isolated(miss: Miss, evidence: Evidence) -> Circumstance | None:
     cut = evidence.isolation_at(node, write.done_ns)
     if cut is None or evidence.leaderships or not miss.is_lost or any(read.node != node for read in miss.sightings):
         return None
-    claims = [_written(write, "through"), _isolation_claim(node, cut, write.done_ns), _gone(miss)]
+    claims = [*_written(write, None), isolation_claim(node, cut, write.done_ns), _gone(miss)]
     return Circumstance(ISOLATED_NODE, write, claims, [node], is_loss=True)
 
 
@@ -178,7 +174,7 @@ def _state_of_leader(old: Leadership, new: Leadership, miss: Miss, evidence: Evi
     replaced = [trace_claim(f", when {new.node} was already leader", new.elected)] if new.begin <= written else []
     soon = min(written + NEAR_NS, max(written, new.begin), miss.reader.done_ns)
     if (cut := first_isolation(old.node, sent, soon, evidence)) is not None:
-        return [_isolation_claim(old.node, cut, written), *replaced]
+        return [isolation_claim(old.node, cut, written), *replaced]
     for pause in evidence.during(sent, soon, pauses(old.node, evidence))[:1]:
         when = _before(pause.onset(old.node), written)
         return [fault_claim(f", {when} it was paused", pause, evidence, old.node), *replaced]
@@ -190,7 +186,7 @@ def _before(onset: Moment, time: int) -> str:
     return f"{format_delay(onset, time)} before" if time < onset.earliest else "around the time"
 
 
-def _isolation_claim(node: str, cut: Isolation, time: int) -> Claim:
+def isolation_claim(node: str, cut: Isolation, time: int) -> Claim:
     text = f", while it was cut off from {cut.majority} (since {format_time(cut.onset.latest)})"
     if time < cut.onset.latest:
         text = f", {_before(cut.onset, time)} it was cut off from {cut.majority}"
@@ -234,8 +230,7 @@ def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
         return None  # any of several kinds of fault may have lost it
     if _may_have_diverged(crash, miss, first, evidence):
         return None
-    via = "by" if leader is not None and leader.node == write.node else "through"
-    claims = [_written(write, via), _crash_claim(crash, written, evidence), _gone(miss)]
+    claims = [*_written(write, leader), _crash_claim(crash, written, evidence), _gone(miss)]
     if others:
         claims.append(fault_claim(f" ({plural(len(others), 'other fault')} meanwhile)", others[0], evidence))
     name = _LOSSES.get(crash_effect(crash) or Effect.STOPS_PROCESS, "lost-in-crash")
@@ -255,23 +250,19 @@ def _may_have_diverged(crash: Fault, miss: Miss, read: Operation, evidence: Evid
 
 
 def _crash_claim(fault: Fault, time: int, evidence: Evidence) -> Claim:
-    nodes = fault.names("targets")
-    return fault_claim(
-        f", {_before(fault.onset(), time)} {join_and(nodes)} {crash_verb(fault, nodes)}", fault, evidence
-    )
+    nodes, when = fault.names("targets"), _before(fault.onset(), time)
+    return fault_claim(f", {when} {join_and(nodes)} {crash_verb(fault, nodes)}", fault, evidence)
 
 
 def _isolated_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a read on a node that has been cut off since the write that it missed, or was until just before."""
     node, end = miss.reader.node or "", miss.reader.done_ns
-    leaders = [each.node for each in last_leaders(miss.written, evidence)][-1:]
-    if node == miss.write.node or any(
-        are_connected(one, node, miss.written, evidence) for one in leaders if one != node
-    ):
+    leaders = [each.node for each in last_leaders(miss.written, evidence)[-1:] if each.node != node]
+    if node == miss.write.node or any(are_connected(each, node, miss.written, evidence) for each in leaders):
         return None
     cut = evidence.isolation_at(node, end)
     if cut is not None and cut.since <= miss.written + REPLICATION_NS:
-        return _behind(ISOLATED_NODE, _isolation_claim(node, cut, end), miss, evidence)
+        return _behind(ISOLATED_NODE, isolation_claim(node, cut, end), miss)
     cut = evidence.isolation_at(node, miss.written)
     healed = [fault for fault in evidence.faults if cut is not None and fault.id == cut.fault]
     return _after_fault(ISOLATED_NODE, "was reconnected", healed, miss, evidence)
@@ -300,16 +291,12 @@ def _after_fault(name: str, verb: str, faults: Sequence[Fault], miss: Miss, evid
         if release.earliest <= end and begin <= healed + NEAR_NS and miss.write.invoke.time <= healed + REPLICATION_NS:
             when = "around the time" if end < release.latest else f"{format_delay(release, end)} after"
             text = f", {when} it {verb}"
-            return _behind(name, fault_claim(text, fault, evidence), miss, evidence)
+            return _behind(name, fault_claim(text, fault, evidence), miss)
     return None
 
 
-def _behind(name: str, state: Claim, miss: Miss, evidence: Evidence) -> Circumstance:
-    node = miss.reader.node or ""
-    leaders = [*confirmed_leaders(miss.reader.done_ns, evidence)]
-    rivals = [each for each in leaders[1:2] if leaders[0].node == node]
-    rivalry = [leader_claim(f", still as leader though {each.node} led too", each, miss.reader) for each in rivals]
-    return Circumstance(name, miss.reader, [_served(miss.reader), state, *rivalry, _missed(miss)], [node])
+def _behind(name: str, state: Claim, miss: Miss) -> Circumstance:
+    return Circumstance(name, miss.reader, [_served(miss.reader), state, _missed(miss)], [miss.reader.node or ""])
 
 
 def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
@@ -331,10 +318,8 @@ def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
         lag = operation_claim(f" (index {written:,}; {node} was at {own:,})", miss.reader)
     else:
         return None
-    confirmed = [each for each in confirmed_leaders(end, evidence) if each == leader]
-    role = [leader_claim(f", lagging behind the leader {each.node}", each, miss.reader) for each in confirmed]
     calm = no_fault(miss.write.invoke.time - NEAR_NS, end, evidence)
-    return Circumstance(LAGGING_NODE, miss.reader, [_served(miss.reader), *role, _missed(miss), lag, *calm], [node])
+    return Circumstance(LAGGING_NODE, miss.reader, [_served(miss.reader), _missed(miss), lag, *calm], [node])
 
 
 def disagreement(miss: Miss, evidence: Evidence) -> list[Claim]:
@@ -371,7 +356,7 @@ def _served_in_split(operations: Sequence[Operation], evidence: Evidence) -> Cir
             cut = evidence.isolation_at(node, end)
             fault = next((fault for fault in evidence.faults if cut is not None and fault.id == cut.fault), None)
             if cut is not None and fault is not None and fault.surely_ns(end)[0] <= begin:
-                claims, nodes = [_served(operation), _isolation_claim(node, cut, end)], [node]
+                claims, nodes = [_served(operation), isolation_claim(node, cut, end)], [node]
                 old = serving_leader(node, begin, evidence)
                 last = max(other.done_ns for other in served)
                 if old is not None and old.node == node and (new := successor(old, begin, last, evidence)) is not None:

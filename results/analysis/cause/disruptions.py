@@ -49,7 +49,7 @@ def crash_verb(fault: Fault, nodes: Sequence[str]) -> str:
             verb = "{was} shut down gracefully"
         elif all(each.get(FORCED) for each in seen):
             verb = "{was} told to shut down, and killed after the grace period"
-        elif all(each.get("state") == "gone" for each in seen):
+        elif all("pid" in each for each in seen):  # a plug-in may have stopped it in any way
             verb = "{was} killed"
     words = {"was": "was", "its": "its"} if len(nodes) == 1 else {"was": "were", "its": "their"}
     return verb.format(**words) + ("" if fault.id else " in the final restart")

@@ -39,9 +39,7 @@ class Elections:
         self.found = sorted(found, key=lambda election: election.time)
 
     def explain(self, operations: Sequence[Operation]) -> Cause | None:
-        """Returns the cause for the first invalid election that happened before the anomaly's operations ended,
-        if any.
-        """
+        """Returns the cause for the first invalid election before the anomaly's operations ended, if any."""
         end = end_of(operations, self._evidence)
         return next((election.why for election in self.found if election.time <= end), None)
 
@@ -113,44 +111,24 @@ def _may_have_voted(timeline: NodeTimeline, leadership: Leadership) -> bool:
 
 
 def _outdated_winner_cause(leadership: Leadership, candidate: NodeState, vote: NodeState) -> Cause:
-    own = f"up to entry {vote.last_index:,} of term {vote.last_term}"
-    its = f"{leadership.node}'s only up to entry {candidate.last_index:,} of term {candidate.last_term}"
-    return cause(
-        COMPLETE,
-        [
-            trace_claim(
-                f"{vote.node} voted for {leadership.node} in term {leadership.term}, though its own log went {own}",
-                vote,
-            ),
-            trace_claim(f" and {its}", candidate),
-            trace_claim(f", and {leadership.node} was elected", leadership.elected),
-        ],
-    )
+    winner = leadership.node
+    voted = f"{vote.node} voted for {winner} in term {leadership.term}"
+    own = f"{voted}, though its own log went up to entry {vote.last_index:,} of term {vote.last_term}"
+    its = f" and {winner}'s only up to entry {candidate.last_index:,} of term {candidate.last_term}"
+    elected = trace_claim(f", and {winner} was elected", leadership.elected)
+    return cause(COMPLETE, [trace_claim(own, vote), trace_claim(its, candidate), elected])
 
 
 def _double_vote_cause(first: NodeState, second: NodeState) -> Cause:
     first, second = sorted((first, second), key=lambda vote: vote.time)
     restarted = first.pid != second.pid
     then = ", and when it had started again" if restarted else ", and then"
-    return cause(
-        KEPT if restarted else ONE_VOTE,
-        [
-            trace_claim(f"{first.node} voted for {first.vote} in term {first.term}", first),
-            trace_claim(f"{then} for {second.vote} too, so both became leader", second),
-        ],
-    )
+    voted = trace_claim(f"{first.node} voted for {first.vote} in term {first.term}", first)
+    again = trace_claim(f"{then} for {second.vote} too, so both became leader", second)
+    return cause(KEPT if restarted else ONE_VOTE, [voted, again])
 
 
 def _minority_cause(leadership: Leadership, possible_voters: Sequence[str], voters: int) -> Cause:
-    who = (
-        f"nobody but {possible_voters[0]} itself" if len(possible_voters) == 1 else f"only {join_and(possible_voters)}"
-    )
-    return cause(
-        QUORUM,
-        [
-            trace_claim(
-                f"{leadership.node} led term {leadership.term}, though of {voters} voters {who} voted for it",
-                leadership.elected,
-            )
-        ],
-    )
+    who = f"only {join_and(possible_voters)}"
+    text = f"{leadership.node} led term {leadership.term}, though of {voters} voters {who} voted for it"
+    return cause(QUORUM, [trace_claim(text, leadership.elected)])

@@ -63,19 +63,10 @@ class Evidence(RunModel):
         """Returns the commands that were acknowledged with the given log index."""
         return self._at_index.get(index, ())
 
-    @cached_property
-    def _hashes(self) -> Mapping[int, set[str]]:
-        """The running hashes that nodes reported, by applied index."""
-        found: dict[int, set[str]] = {}
-        for timeline in self.timelines.values():
-            for state in timeline.states:
-                if state.hash is not None:
-                    found.setdefault(state.applied, set()).add(state.hash)
-        return found
-
     def agreed_on(self, index: int) -> bool:
         """Returns True if all nodes applied the same entries, including the entry at the given index."""
-        one_log = bool(self._hashes) and all(len(hashes) == 1 for hashes in self._hashes.values())
+        hashes = {(state.applied, state.hash) for state in self.group.states if state.hash is not None}
+        one_log = bool(hashes) and len(hashes) == len(dict(hashes))
         return one_log and all(timeline.applied >= index for timeline in self.timelines.values())
 
     def serving_leadership(self, operation: Operation) -> Leadership | None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from raftstorm.checkers.cluster.fault_intervals import Moment
 from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership, NodeState
 from raftstorm.checkers.history import Operation
-from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.untrusted_values import plain, show
 
@@ -65,12 +64,3 @@ def trace_claim(text: str, state: NodeState) -> Claim:
 
 def leader_claim(text: str, leadership: Leadership, during: Operation) -> Claim:
     return Claim(text=text, fact="leader", node=leadership.node, time=during.invoke.time, until=during.done_ns)
-
-
-def isolation_claims(node: str, time: int, evidence: Evidence) -> list[Claim]:
-    """Returns a claim such as ", cut off since 58.1 s," if the node was isolated."""
-    cut = evidence.isolation_at(node, time)
-    if cut is None:
-        return []
-    text = f", cut off since {format_time(cut.onset.latest)},"
-    return [Claim(text=text, fact="cut-off", node=node, time=cut.since, until=time, fault=cut.fault or None)]

@@ -13,11 +13,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
 from raftstorm.checkers.operations.operation import OBSERVING
 from raftstorm.results.analysis.cause.disruptions import may_be_lost_unseen
-from raftstorm.results.analysis.cause.evidence import (
-    Evidence,
-    last_write,
-    writes,
-)
+from raftstorm.results.analysis.cause.evidence import Evidence, last_write, writes
 from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, operation_claim, trace_claim
 from raftstorm.results.storage.claims import Cause, cause
 

@@ -20,21 +20,14 @@ from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import ADDITIONS, READS, is_read_only
 from raftstorm.results.analysis.cause.account import fault_event
 from raftstorm.results.analysis.cause.circumstances import DUPLICATES, Circumstance, repeated_requests
-from raftstorm.results.analysis.cause.disruptions import (
-    NEAR_NS,
-    OUTAGES,
-    REPLICATION_NS,
-    crash_effect,
-    links_of,
-    no_fault,
-    victims,
-)
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, OUTAGES, REPLICATION_NS, links_of, no_fault, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, operation_claim
+from raftstorm.results.analysis.cause.hypotheses import describe_response
 from raftstorm.results.analysis.cause.missed_writes import find_miss
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import Claim
-from raftstorm.results.storage.untrusted_values import mappings, plain
+from raftstorm.results.storage.untrusted_values import mappings
 
 INTERRUPTED_REQUEST: Final = "interrupted-request"
 CONCURRENT_REQUESTS: Final = "concurrent-requests"
@@ -59,9 +52,7 @@ def follow_request(kind: str, operations: Sequence[Operation], evidence: Evidenc
     if miss is not None and miss.is_lost:
         found = _follow(_attempts(miss.write, evidence), ", but no read ever showed it", evidence)
         return found and found._replace(subject=miss.write, is_loss=True)
-    if updates := [*filter(_is_update, operations)]:
-        return _follow(updates, "", evidence)
-    return _follow_key(operations[-1], evidence)
+    return _follow([op for op in operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)], "", evidence)
 
 
 def _follow(updates: Sequence[Operation], outcome: str, evidence: Evidence) -> Circumstance | None:
@@ -80,44 +71,18 @@ def _follow(updates: Sequence[Operation], outcome: str, evidence: Evidence) -> C
     return found._replace(claims=[*claims, *no_fault(begin, end, evidence)])
 
 
-def _follow_key(read: Operation, evidence: Evidence) -> Circumstance | None:
-    """An anomaly that consists of reads may come from any earlier update of their key."""
-    updates = [op for op in evidence.on_key(read.key) if _is_update(op) and op.invoked < read.returned]
-    if not updates or read.key is None:
-        return None
-    begin, end = updates[0].invoke.time, max(op.done_ns for op in updates)
-    text = f"{plain(read.key)} had {plural(len(updates), 'update')} from {format_time(begin)} to {format_time(end)}"
-    claim = Claim(text=text, key=read.key, time=begin, until=end)
-    found = Circumstance(INTERRUPTED_REQUEST, updates[0], [claim], _servers(updates), explanations=0)
-    return _with_faults(found, begin, min(end + NEAR_NS, read.done_ns), evidence)
-
-
 def _with_faults(
-    found: Circumstance, begin: int, end: int, evidence: Evidence, bystanders: Set[str] = frozenset()
+    found: Circumstance, begin: int, end: int, evidence: Evidence, bystanders: Set[str]
 ) -> Circumstance | None:
     """Adds the faults of a period that hit more than bystanders, or returns None if there was none."""
     faults = [fault for fault in evidence.during(begin, end, evidence.faults) if {*victims(fault)} - bystanders]
     if not faults:
         return None
-    if found.subject.f in ADDITIONS:  # an outage keeps later requests back too, so the next fault is often chance
-        faults.sort(key=lambda fault: not fault.effects & OUTAGES)
-    else:
-        unanswered = [op for op in evidence.on_key(found.subject.key) if op.outcome is EventType.INFO]
-        faults.sort(key=lambda fault: _rank(fault, unanswered))
+    faults.sort(key=lambda fault: not fault.effects & OUTAGES)  # a slow link rarely leaves work half done
     events = [fault_event(fault, _victim(fault, found.nodes), evidence) for fault in faults]
     nodes = [*dict.fromkeys([*(str(event.node) for event in events), *found.nodes])]
     claims, explanations = [*found.claims, *_describe_faults(events)], found.explanations + len(faults)
     return found._replace(id=INTERRUPTED_REQUEST, claims=claims, nodes=nodes, explanations=explanations)
-
-
-def _rank(fault: Fault, unanswered: Sequence[Operation]) -> tuple[bool, ...]:
-    """A crash leaves work half done, above all if it met an update without a response. A slow link rarely does."""
-    met_update = any(fault.overlaps(*op.span_ns) for op in unanswered)
-    return crash_effect(fault) is None, not fault.effects & OUTAGES, not met_update
-
-
-def _is_update(op: Operation) -> bool:
-    return not is_read_only(op.f, op.invoke.value, op.invoke.read)
 
 
 def _servers(updates: Sequence[Operation]) -> list[str]:
@@ -165,17 +130,11 @@ def _describe_rivals(one: Operation, other: Operation) -> list[Claim]:
 
 def _describe_updates(updates: Sequence[Operation]) -> list[Claim]:
     first, last = updates[0], updates[-1]
-    claims = [operation_claim(_describe_response(first, describe_operation(first)), first)]
+    claims = [operation_claim(f"{describe_operation(first)} {describe_response(first, False)}", first)]
     if last is not first:
         what = "a repetition" if describe_operation(last) == describe_operation(first) else describe_operation(last)
-        claims.append(operation_claim(f", {_describe_response(last, what)}", last))
+        claims.append(operation_claim(f", {what} {describe_response(last, False)}", last))
     return claims
-
-
-def _describe_response(update: Operation, what: str) -> str:
-    verb = {EventType.OK: "acknowledged", EventType.FAIL: "refused"}.get(update.outcome, "gave no definite response to")
-    error = update.completion and update.completion.error
-    return f"{update.node} {verb} {what} at {format_time(update.done_ns)}" + (f" ({plain(error, 60)})" if error else "")
 
 
 def _describe_faults(events: Sequence[Claim]) -> list[Claim]:

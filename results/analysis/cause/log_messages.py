@@ -27,7 +27,7 @@ MAX_CHARACTERS: Final = 120
 MAX_UNCERTAINTY_NS: Final = 1_000_000_000
 MIN_REPEATS: Final = 3
 _LEVEL: Final = re.compile(
-    r"^(?:<\d+\.\d+\.\d+>|\d+\|\w+\|[A-Z]+\||(?![-+][a-z])\W|UTC\b|\d+\]|INFO\b"
+    r"^(?:/[\w-]+]|<\d+\.\d+\.\d+>|\d+\|\w+\|[A-Z]+\||(?![-+][a-z])\W|UTC\b|\d+\]|INFO\b"
     r"|(?i:INFO?|LOG|NOTICE|DEBUG|WRN|ERR|FTL|WARN(?:ING)?|ERROR|FATAL)\b(?=[]:]))*"
 )
 REPLACED_DATA: Final = re.compile(
@@ -47,7 +47,7 @@ _ELECTED: Final = re.compile(
 )
 _ERROR: Final = re.compile(r"\b(?:err|error|fatal|ftl)\b", re.I)
 _VARIABLE: Final = re.compile(r"\w*\d\w*")
-_NETWORK_ERROR: Final = re.compile(
+NETWORK_ERROR: Final = re.compile(
     r"connection (?:refused|reset)|broken pipe|i/o timeout|deadline exceeded|no route|\bEOF\b|dial tcp|closed network",
     re.I,
 )
@@ -90,7 +90,7 @@ def warning_about(events: Sequence[Claim], evidence: Evidence) -> Claim | None:
         line for line in lines if line.time <= end and mention.search(line.text) and WARNING.search(line.text)
     )
     if mention.search(evidence.group_name):
-        found = [line for line in found if not _NETWORK_ERROR.search(line.text)]
+        found = [line for line in found if not NETWORK_ERROR.search(line.text)]
         found = [line for line in found if _ERROR.search(line.text)][:1] or found
     else:
         found = [line for line in found if line.log == node and line.time >= begin - BEFORE_NS]
@@ -100,7 +100,7 @@ def warning_about(events: Sequence[Claim], evidence: Evidence) -> Claim | None:
 def lines_between(log: str, topic: re.Pattern[str], begin: int, end: int, evidence: Evidence) -> list[LogLine]:
     """Returns the lines on a topic in a period, without network errors, which every fault causes."""
     lines = (line for line in _timed_lines(log, evidence) if begin <= line.time <= end)
-    return [line for line in lines if topic.search(line.text) and not _NETWORK_ERROR.search(line.text)]
+    return [line for line in lines if topic.search(line.text) and not NETWORK_ERROR.search(line.text)]
 
 
 def lasting_error(node: str, begin: int, end: int, evidence: Evidence) -> Claim | None:

@@ -15,19 +15,14 @@ from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import OBSERVING
+from raftstorm.results.analysis.cause.disruptions import crash_verb, crashes, fault_claim
 from raftstorm.results.analysis.cause.evidence import Evidence, end_of
-from raftstorm.results.analysis.cause.formatting import (
-    describe_operation,
-    format_time,
-    operation_claim,
-    trace_claim,
-)
+from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, operation_claim, trace_claim
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import Cause, Claim, cause
 
 KEPT: Final = "entries-are-kept"
 _ON_PURPOSE: Final = frozenset({Effect.DAMAGES_FILES, Effect.REPLACES_NODE})
-_KILLS: Final = frozenset({Effect.STOPS_PROCESS, Effect.RESTARTS_PROCESS})
 
 
 class Loss(NamedTuple):
@@ -84,14 +79,10 @@ class Losses:
 
     def _exit_claim(self, loss: Loss, before: str) -> Claim:
         """Describes how the process ended, naming the responsible fault if there is one."""
-        for fault in self._evidence.faults:
-            overlaps = (
-                fault.effective and fault.from_ns <= loss.back.time and fault.to_ns(loss.back.time) >= loss.last.time
-            )
-            if overlaps and fault.effects & _KILLS and loss.last.node in fault.names("targets"):
-                how = "lost its power" if Effect.LOSES_UNSYNCED_DATA in fault.effects else "was killed"
-                text = f"{before}{how} at {format_time(loss.last.time)}"
-                return Claim(text=text, time=loss.last.time, fault=fault.id, node=loss.last.node)
+        node, evidence = loss.last.node, self._evidence
+        for fault in evidence.during(loss.last.time, loss.back.time, crashes(evidence)):
+            if node in fault.names("targets"):
+                return fault_claim(f"{before}{crash_verb(fault, [node])} {fault.onset(node)}", fault, evidence, node)
         return trace_claim(f"{before}ended at {format_time(loss.last.time)}", loss.last)
 
 

@@ -143,10 +143,7 @@ class _Life:
         if self._failed_to_start:
             verb = "failed to start"
         if len(self.loop) > 1:
-            # The log may have the error once more, from a start that the end of the run cut short.
-            error, lines = str(self._anomaly.details.get("error") or ""), self._evidence.log_lines(self.node)
-            recurs = bool(error) and any(line.earliest > self.loop[-1].time and error in line.text for line in lines)
-            verb += f", the first of at least {len(self.loop) + recurs} times"
+            verb += f", the first of at least {len(self.loop)} times"
         return Claim(text=verb, fact=FAILURE, node=self.node, time=self.failed_ns)
 
 

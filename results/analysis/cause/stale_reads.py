@@ -13,13 +13,9 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import OBSERVING
+from raftstorm.results.analysis.cause.circumstances import isolation_claim
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.formatting import (
-    format_duration,
-    isolation_claims,
-    operation_claim,
-    trace_claim,
-)
+from raftstorm.results.analysis.cause.formatting import format_duration, operation_claim, trace_claim
 from raftstorm.results.storage.claims import Cause, Claim, cause
 
 CONFIRMED: Final = "reads-are-confirmed"
@@ -57,12 +53,13 @@ def deposed_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     newer.sort(key=lambda leadership: leadership.term)
     if not newer or not (lease or _may_be_unconfirmed(old, end, evidence)):
         return None
+    cut = evidence.isolation_at(old.node, begin)
     action = "still answered" if stale.node == old.node else f"still let {stale.node} answer a read"
     return cause(
         LEASE if lease else CONFIRMED,
         [
             trace_claim(old.node, old.elected),
-            *isolation_claims(old.node, begin, evidence),
+            *([isolation_claim(old.node, cut, begin), Claim(text=",")] if cut else []),
             operation_claim(f" {action}{' by its lease' if lease else ''}", operation),
             trace_claim(f" as the leader of term {old.term}", old.elected),
             trace_claim(f" while {newer[-1].node} led term {newer[-1].term}", newer[-1].elected),
@@ -97,7 +94,7 @@ def new_leader(operation: Operation, evidence: Evidence) -> Cause | None:
         operation_claim(f"{elected.node} {answered}", operation),
         trace_claim(f" {format_duration(end - elected.time)} after it was elected", elected),
         *([trace_claim(", without asking anybody", unconfirmed)] if unconfirmed else []),
-        trace_claim(f"{lacked} that {_were(count)} committed", known),
+        trace_claim(f"{lacked} that had been committed", known),
     ]
     return cause((CONFIRMED if unconfirmed else OWN_COMMIT) if holds else HOLDS_ALL, claims)
 
@@ -109,10 +106,6 @@ def _unconfirmed_read(leadership: Leadership, begin: int, end: int, evidence: Ev
         return None
     counted_before = before.unconfirmed or 0 if before.pid == later.pid else 0
     return later if later.unconfirmed > counted_before else None
-
-
-def _were(count: int) -> str:
-    return "was" if count == 1 else "were"
 
 
 def _stale_read(operation: Operation, evidence: Evidence) -> StaleRead | None:

@@ -14,7 +14,7 @@ from raftstorm.results.analysis.cause.account import fault_event
 from raftstorm.results.analysis.cause.disruptions import crash_effect, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time
-from raftstorm.results.analysis.cause.log_messages import _NETWORK_ERROR, log_message
+from raftstorm.results.analysis.cause.log_messages import NETWORK_ERROR, log_message
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.logs.lines import Line
 from raftstorm.results.storage.claims import NOT_KNOWN, UNKNOWN, Cause, Claim, cause
@@ -37,12 +37,12 @@ def describe_pause(pause: Pause, evidence: Evidence) -> str:
         return f"{waiting} still waiting {waited}"
     if pause.advanced == (0, 0):
         return f"no read had shown any work by {format_time(pause.until_ns)}; {waiting} waiting"
-    stopped = format_time(pause.advanced[0])
+    stopped = f"at {format_time(pause.advanced[0])}"
     if (fault := _stopping_fault(pause.advanced[0], pause.node, evidence)) is not None:
-        event = _event(fault, pause.node, evidence)
+        event = fault_event(fault, victims(fault)[0], evidence)
         if pause.advanced[0] < event.moment_ns + IN_PROGRESS_NS:
-            stopped = f"{format_time(event.moment_ns)}, when {event.node} {event.text}"
-    return f"work stopped at {stopped}, and had not resumed {waited}; {waiting} waiting"
+            stopped = f"{event.moment}, when {event.node} {event.text}"
+    return f"work stopped {stopped}, and had not resumed {waited}; {waiting} waiting"
 
 
 def describe_resumption(pause: Pause, seen_ns: int, evidence: Evidence) -> str:
@@ -53,8 +53,8 @@ def describe_resumption(pause: Pause, seen_ns: int, evidence: Evidence) -> str:
     fault = ([*filter(crash_effect, faults)] or faults)[-1]
     if not fault.id:
         return "Work resumed only after the final restart"
-    event = _event(fault, None, evidence)
-    return f"Work resumed only after {event.node} {event.text} at {format_time(event.moment_ns)}"
+    event = fault_event(fault, victims(fault)[0], evidence)
+    return f"Work resumed only after {event.node} {event.text} {event.moment}"
 
 
 def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
@@ -63,7 +63,8 @@ def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Ca
     fault = _stopping_fault(stopped_ns, replica, evidence)
     if fault is None:
         return cause(UNKNOWN, [Claim(text="not known: no fault preceded it", fact=NOT_KNOWN)], [position])
-    event, until_ns = _event(fault, replica, evidence), whole(anomaly.details.get("until")) or evidence.end_ns
+    event = fault_event(fault, replica or victims(fault)[0], evidence)
+    until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
     claims = [replace(event, text=event.as_sentence()), *logged_reason(stopped_ns, until_ns, replica, evidence)]
     return cause(UNKNOWN, claims, [position])
 
@@ -79,7 +80,7 @@ def logged_reason(stopped_ns: int, until_ns: int, replica: str | None, evidence:
         lines = [line for line in evidence.log_lines(node) if line.text.strip()]
         lines = [line for line in lines if line.time is None or stopped_ns - IN_PROGRESS_NS <= line.time <= until_ns]
         for position, line in enumerate(lines):
-            if _ERROR.search(line.text) and not _NETWORK_ERROR.search(line.text):
+            if _ERROR.search(line.text) and not NETWORK_ERROR.search(line.text):
                 return [_quote(node, "logged", line, _exception(lines[position + 1 :]))]
         if timed := [line for line in lines if line.timestamp]:
             last_lines.append(_quote(node, "last logged", timed[-1]))
@@ -115,7 +116,3 @@ def _last_end(pause: Pause, evidence: Evidence) -> str:
     if last is not None and crash_effect(last) and len(victims(last)) == 1 and last.until_ns == pause.quiet_ns:
         return f"{victims(last)[0]} returned"
     return "the last fault ended"
-
-
-def _event(fault: Fault, replica: str | None, evidence: Evidence) -> Claim:
-    return fault_event(fault, replica or victims(fault)[0], evidence)

@@ -19,10 +19,7 @@ from raftstorm.results.analysis.cause.missed_writes import find_miss
 from raftstorm.results.analysis.failure_signature import failure_groups, signatures
 from raftstorm.results.analysis.read_consistency import stale_reads
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
-from raftstorm.results.storage.stored_verdict import (
-    AnyVerdict,
-    decode_verdict,
-)
+from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import mapping, plain
 
 AROUND_NS: Final = 50_000_000

@@ -59,7 +59,7 @@ RESTART = [
 CAUGHT_UP = done(2100, 2110, "read", 7, node="n3", index=None)
 SURVIVED = done(6000, 6010, "read", [7], node="n2", index=None)
 CASES = [
-    ("lost", [ADD, MISSED, isolated("n1", 1000, 5000)], FAILOVER, "deposed-leader", "n2 was leader by 3.5 s"),
+    ("lost", [ADD, MISSED, isolated("n1", 1000, 5000)], FAILOVER, "deposed-leader", "n2 was first seen as leader"),
     ("lost", [ADD, MISSED, isolated("n1", 1095, 5000)], FAILOVER, "deposed-leader", "around the time it was cut"),
     ("lost", [ADD, MISSED, hit("pause", 1200, 5000, "n1")], FAILOVER, "deposed-leader", "110 ms before it was paused"),
     ("lost", [ADD, MISSED], {"n1": (0, 3000), "n2": (500, 99_000)}, "deposed-leader", "n2 was already leader"),
@@ -153,7 +153,7 @@ def test_one_circumstance_is_one_failure_that_matches_its_old_signatures():
     assert all(map(group.matches, old))
     assert {*group.symptoms} == {each.primary for each in old}
     assert group.brief.endswith("(at least 3 lost writes)")
-    assert after["cause"]["text"].endswith("All 3 lost writes were acknowledged on n1 between 1.1 s and 2.5 s")
+    assert after["cause"]["text"].endswith(". 3 lost writes were acknowledged on n1 between 1.1 s and 2.5 s")
     assert "5.00 s n1 logged: Starting rollback" in summary(after, width=200)
     assert "pinged" not in summary(after, width=200), "it also logs that without faults"
 

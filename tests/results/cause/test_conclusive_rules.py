@@ -120,11 +120,11 @@ KILL = fault("kill", 400, 850, targets=["n2"])
 @pytest.mark.parametrize(
     ("events", "words"),
     [
-        ([op(100, "write", 51, 9, node="n2"), KILL], "at index 9, was killed"),
-        ([op(100, "write", 51, 9, "fail", node="n2"), KILL], "n2 was killed"),
-        ([op(100, "read", 51, 9, node="n2"), KILL], "n2 was killed"),
-        ([op(100, "write", 51, node="n2"), KILL], "n2 was killed"),
-        ([op(100, "write", 51, 9, node="n3"), KILL], "n2 was killed"),
+        ([op(100, "write", 51, 9, node="n2"), KILL], "at index 9, was stopped"),
+        ([op(100, "write", 51, 9, "fail", node="n2"), KILL], "n2 was stopped"),
+        ([op(100, "read", 51, 9, node="n2"), KILL], "n2 was stopped"),
+        ([op(100, "write", 51, node="n2"), KILL], "n2 was stopped"),
+        ([op(100, "write", 51, 9, node="n3"), KILL], "n2 was stopped"),
         ([fault("kill", 400, 850, targets=["n3"])], "n2 ended"),
         ([fault("pause", 400, 850, targets=["n2"])], "n2 ended"),
         ([fault("kill", 100, 200, targets=["n2"])], "n2 ended"),

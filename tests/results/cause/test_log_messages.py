@@ -8,7 +8,7 @@ import pytest
 
 from raftstorm.checkers.events import Event
 from raftstorm.results.analysis.cause.analysis import causes
-from raftstorm.results.analysis.cause.log_messages import ROLE_CHANGE, last_line, logs_of
+from raftstorm.results.analysis.cause.log_messages import ROLE_CHANGE, last_line, log_message, logs_of
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from tests.results.cause.story import done, fault, story
@@ -100,3 +100,8 @@ def test_an_undecided_key_gets_the_error_that_names_it() -> None:
     evidence = replace(evidence, run={**evidence.run, "wall_base_ns": BASE_NS}, logs={"n1": log})
     verdict = {"verdict": "unknown", "checkers": [{"reason": "it may remain", "details": {"undecided_key": "r1"}}]}
     assert with_causes(verdict, evidence)["checkers"][0]["reason"].endswith("n1 logged: r1 failed to start")
+
+
+@pytest.mark.parametrize("level", ["ERROR", "INFO"])
+def test_a_message_has_no_name_of_a_process(level: str) -> None:
+    assert log_message(f"[2026-12-31 02:33:10,486: {level}/MainProcess] job failed") == "job failed"

@@ -302,13 +302,35 @@ def test_what_a_crash_is_traced_to(events, lines, words, caveat):
     assert [caveat in text for text in found.caveats] == ([True] if caveat else [])
 
 
+def test_the_last_fault_on_a_service_that_the_node_calls_is_named():
+    evidence = story(
+        [read(8000), fault("pause", 1000, 1100, targets=["n1"]), fault("kill", 2000, 2100, "f2", targets=["n2"])]
+    )
+    topology = [{"name": "n1", "role": "worker", "calls": ["db"]}, {"name": "n2", "role": "db"}]
+    exited = ServerExit(node="n1", code=1, started=0, earliest=9000 * MS, time=9000 * MS)
+    verdict = verdict_object([check_exits([exited], [])], History([]), ())
+    assert with_causes(verdict, evidence)["cause"]["text"].startswith("At 1.0 s, n1 was paused")
+    evidence = replace(evidence, run={**evidence.run, "topology": topology})
+    assert with_causes(verdict, evidence)["cause"]["text"].startswith("At 2.0 s, n2 was stopped")
+
+
 @pytest.mark.parametrize(
-    ("lines", "count"),
-    [([(8900, "ERROR no log")], 2), ([(9900, "ERROR no log")], 3), ([(9900, "INFO starting")], 2)],
+    ("seen", "words"),
+    [
+        ({"pid": 7, "state": "gone"}, "At 3.0 s, n1 was killed."),
+        ({"pid": 7, "forced": False}, "At 3.0 s, n1 was shut down gracefully."),
+        ({"pid": 7, "forced": True}, "n1 was told to shut down, and killed after the grace period."),
+        ({"returned": None}, "At 3.0 s, n1 was stopped."),
+    ],
 )
-def test_a_start_that_only_the_log_shows_is_counted(lines, count):
-    found = crash_story([read(500)], lines, "ERROR no log", [(0, 1000, 137), (5000, 6000, 1), (8000, 9000, 1)])
-    assert found.events[-1].text == f"failed to start, the first of at least {count} times"
+def test_a_shutdown_is_told_from_a_kill(seen, words):
+    assert words in crash_story([with_evidence(fault("kill", 3000, 3100, targets=["n1"]), **seen)], []).cause_text
+
+
+def test_a_fault_that_was_never_confirmed_is_no_fact():
+    found = crash_story([read(2000), fault("pause", 8000, None, targets=["n1"])[:1]], [])
+    assert found.cause_text.startswith("At 8.0 s, n1 was the target of a pause that was never confirmed.")
+    assert [event.fact for event in found.events] == ["unconfirmed-fault", "failure"]
 
 
 def test_kills_are_no_crash_loop():

@@ -32,12 +32,12 @@ READ = done(1000, 1010, "read", 50, node="n2", index=8, key="r8")
 @pytest.mark.parametrize(
     ("last", "faults", "text"),
     [
-        (8, ["kill"], "n2 acknowledged write 51 of r8 at index 9, was killed at 0.4 s and came back without it"),
+        (8, ["kill"], "n2 acknowledged write 51 of r8 at index 9, was stopped at 0.4 s and came back without it"),
         (8, [], "n2 acknowledged write 51 of r8 at index 9, ended at 0.4 s and came back without it"),
         (
             10,
             ["power"],
-            "n2 lost its power at 0.4 s and came back without 2 entries that had been committed and on its disk",
+            "n2 lost power at 0.4 s and came back without 2 entries that had been committed and on its disk",
         ),
         (12, ["kill"], None),
         (8, ["disk", "kill"], None),

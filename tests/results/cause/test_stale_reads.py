@@ -26,7 +26,7 @@ def output(rule: Any, evidence: Evidence) -> tuple[str, str] | None:
 
 def test_deposed_leader_cause_names_both_terms() -> None:
     evidence = story([WRITE, READ, isolated("n1", 40, None)], {"n1": OLD, "n2": NEW})
-    text = "n1, cut off since 0.1 s, still answered as the leader of term 4 while n2 led term 5"
+    text = "n1, while it was cut off from the majority (since 0.1 s), still answered as the leader of term 4 while n2 led term 5"
     assert output(deposed_leader, evidence) == ("reads-are-confirmed", text)
 
 
@@ -62,7 +62,7 @@ def test_a_new_leader_may_not_know_what_is_committed(last: int, rule: str, how: 
     elected = [ELECTED[0] | {"last_index": last}, ELECTED[1] | {"last_index": last}, ELECTED[2]]
     evidence = story([WRITE, READ], {"n1": elected, "n2": BEFORE})
     assert output(deposed_leader, evidence) is None
-    text = f"n1 answered a read 60 ms after it was elected, {how} 3 entries that were committed"
+    text = f"n1 answered a read 60 ms after it was elected, {how} 3 entries that had been committed"
     assert output(new_leader, evidence) == (rule, text)
 
 
