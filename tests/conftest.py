@@ -24,7 +24,7 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.run.runtime_tuning import tune_process
 from tests.scheduling import TwoEndedScheduling, lower_priority, sort_tests, worker_count
 
-pytest_plugins = ["tests.browser"]
+pytest_plugins = ["tests.browser", "tests.audit.plugin"]
 
 # No deadline, because timing depends on the machine's load. Examples are fixed so that failures are reproducible;
 # `--hypothesis-seed=N` tries others.

@@ -6,6 +6,7 @@ is only stated. Any other gap makes the verdict unknown. Checkers add their own 
 
 from __future__ import annotations
 
+import math
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
@@ -30,12 +31,13 @@ LONG_OUTAGE_S: Final = 5.0
 LONG_OUTAGE_SHARE: Final = 1 / 4
 FATAL_OUTAGE_S: Final = 10.0
 FATAL_OUTAGE_SHARE: Final = 2 / 3
+FINAL_READS: Final = "final reads"
 NOT_CONNECTED: Final = ("connect", "connection-refused", "no-hello")
 """The errors of requests that never left the client."""
 
 
 def assess_run(recording: Recording, run: RunOutline) -> Iterator[Finding]:
-    yield from _planned_steps(run)
+    yield from _planned_steps(recording.history, run)
     if not run.simulated:
         yield from _read_back(recording.history, run)
         yield from _nodes_reached(recording, run)
@@ -56,13 +58,33 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[Finding]:
         )
 
 
-def _planned_steps(run: RunOutline) -> Iterator[Finding]:
+def _planned_steps(history: History, run: RunOutline) -> Iterator[Finding]:
     skipped: dict[tuple[str, bool], list[str]] = defaultdict(list)
     for step in run.steps:
-        if not step.done:
-            skipped[step.skipped or "no reason was recorded", step.harmless].append(step.name)
+        reason = step.skipped or "no reason was recorded"
+        if step.done:
+            continue
+        if step.name == FINAL_READS and (progress := _describe_final_reads(history, run)):
+            yield Gap("skipped-steps", f"The final reads did not finish ({reason}): {progress}.", step.harmless, 1)
+        else:
+            skipped[reason, step.harmless].append(step.name)
     for (reason, harmless), names in skipped.items():
         yield Gap("skipped-steps", f"Not done: {', '.join(names)} ({reason}).", harmless, len(names))
+
+
+def _describe_final_reads(history: History, run: RunOutline) -> str:
+    """Says who answered the final reads and who did not, or returns "" if none had been sent."""
+    begin_ns = math.inf if run.final_reads_ns is None else run.final_reads_ns
+    by_node: dict[str, list[Operation]] = defaultdict(list)
+    for op in history.operations:
+        if op.invoke.time >= begin_ns and _error_code(op) != NOT_LEADER:
+            by_node[op.node or "a node"].append(op)
+    parts = []
+    for node, reads in sorted(by_node.items()):
+        served = sum(map(is_served, reads))
+        error = "" if served else f" ({_commonest_error(reads)})"
+        parts.append(f"{node} answered {served or 'none'} of {len(reads)}{error}")
+    return ", ".join(parts)
 
 
 def _read_back(history: History, run: RunOutline) -> Iterator[Finding]:
@@ -111,7 +133,7 @@ def _nodes_reached(recording: Recording, run: RunOutline) -> Iterator[Finding]:
     yield from lapsed
     if run.client_nodes and not unreached and not unused and not lapsed:
         errors = ", ".join(dict.fromkeys(_commonest_error(by_node[node]) for node in idle))
-        rejecting = f"; {', '.join(idle)} rejected every request ({errors})" if idle else ""
+        rejecting = f"; {', '.join(idle)} served no request ({errors})" if idle else ""
         yield f"Clients reached every node{rejecting}."
 
 

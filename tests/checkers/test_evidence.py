@@ -170,3 +170,14 @@ def test_a_leader_that_is_elected_again_is_no_change_of_leader():
     findings = [*assess(FAULT, statuses=[poll(1, "n1", "leader"), poll(20, "n1", "leader", term=2)])]
     assert "n1 was elected again, and no other node was seen to lead." in findings
     assert "Faults caused a change of leader." not in findings
+
+
+def test_interrupted_final_reads_say_who_answered():
+    steps = [PlannedStep(name, skipped="the run ended early", harmless=True) for name in ("final reads", "restarting")]
+    reads = [op(32, "read"), op(33, "read", "fail", node="n2", error="timeout")]
+    reads.append(op(34, "read", "fail", node="n3", error="not-leader"))
+    assert [gap.text for gap in assess(op(1, "write"), *reads, steps=steps) if isinstance(gap, Gap)] == [
+        "The final reads did not finish (the run ended early): n1 answered 1 of 1, n2 answered none of 1 (timeout).",
+        "Not done: restarting (the run ended early).",
+    ]
+    assert assess(op(1, "write"), steps=steps)[0].text == "Not done: final reads, restarting (the run ended early)."

@@ -1,0 +1,1 @@
+"""An independent check of what raftstorm says about a run. It imports nothing from raftstorm."""

@@ -1,0 +1,67 @@
+"""Today's statements about stored runs pass the audit, and some of release 0.7's do not."""
+
+import shutil
+
+import msgspec
+import pytest
+
+from raftstorm.harness.run.checking.stored_run import check_run
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.views.summary import summary
+from tests.audit.auditor import audit
+from tests.paths import ROOT
+
+pytestmark = pytest.mark.heavy
+
+SHARED = ROOT.parent / "shared" / "inputs" / "runs"
+needs_shared = pytest.mark.skipif(not SHARED.is_dir(), reason="the recorded runs are not part of the repository")
+
+
+def runs_in(directory, pattern):
+    found = sorted(path.parent for path in directory.glob(pattern) if path.with_name("run.json").exists())
+    return [pytest.param(path, id=str(path.relative_to(directory))) for path in found]
+
+
+def checked_again(source, tmp_path):
+    copy = shutil.copytree(source, tmp_path / "run", copy_function=shutil.copyfile)
+    copy.chmod(0o700)
+    return copy, msgspec.json.decode(msgspec.json.encode(check_run(RunFolder(copy))))
+
+
+@pytest.mark.parametrize("source", [*runs_in(ROOT / "tests", "**/history.jsonl"), *runs_in(SHARED, "*/history.jsonl")])
+def test_no_statement_is_contradicted(source, tmp_path):
+    assert audit(*checked_again(source, tmp_path)) == []
+
+
+@needs_shared
+@pytest.mark.parametrize(
+    ("name", "problem"),
+    [
+        ("openraft-power-dated-early", "kv1 served a request that was sent at 4.77 s"),
+        ("openraft-unconfirmed-pause", "the fault was never confirmed"),
+        ("openraft-unconfirmed-pause", "it still responded at 8.9 s"),
+        ("saq-stuck-worker", "856 ms earlier is not the difference of two times that the sentence names"),
+        ("openraft-interrupted", "another line says that every written key was read"),
+    ],
+)
+def test_false_statements_of_release_0_7_are_found(name, problem):
+    assert any(each.endswith(problem) for each in audit(SHARED / name))
+
+
+@needs_shared
+@pytest.mark.parametrize(
+    ("name", "said", "not_said"),
+    [
+        ("openraft-power-dated-early", "4.77-5.16 s kv1 lost power", "3.96"),
+        ("openraft-unconfirmed-pause", "kv1 last responded at 8.9 s", "paused for the rest"),
+        ("saq-stuck-worker", "14 s after db returned", "856 ms"),
+        ("openraft-interrupted", "kv2 answered none", "Not done"),
+        ("openraft-crash-after-trigger", "Done received snapshot chunk", "not known"),
+        ("openraft-crash-text", "cannot restart: Log id is not consecutive when append", "StorageError"),
+        ("huey-lost-job", "worker was shut down gracefully", "was stopped"),
+    ],
+)
+def test_what_is_said_instead(name, said, not_said, tmp_path):
+    text = summary(checked_again(SHARED / name, tmp_path)[1], width=400)
+    assert said in text
+    assert not_said not in text
