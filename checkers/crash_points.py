@@ -16,11 +16,13 @@ from typing import Any, Final
 import msgspec
 
 SEMANTICS: Final = "semantics"
-"""The key in schedules and in a power failure's evidence that says which changes of names it may undo."""
+"""The key in schedules and in a power failure's evidence that says what it may lose."""
 LINUX: Final = "linux"
-"""Only those that ext4 or XFS can lose."""
+"""Only what ext4 or XFS can lose."""
+LINUX_ANY_BYTE: Final = "linux-any-byte"
+"""The same, but an append may end at any byte. Release 0.7 called this "linux", so its runs are replayed with it."""
 POSIX: Final = "posix"
-"""All whose directory was not synced. This is the strict variant, and the only one that earlier releases had."""
+"""Also any name whose directory was not synced. This is the strict variant, and the only one before 0.7."""
 
 NEW_DATA: Final = "new data"
 TRUNCATION: Final = "truncation"
@@ -116,7 +118,7 @@ def lost_only_under_posix(evidence: Mapping[str, Any]) -> tuple[Unsynced, ...]:
 
 def was_strict(evidence: Mapping[str, Any]) -> bool:
     """Returns whether a power failure on a real node had POSIX's semantics, from its evidence there or its value."""
-    return evidence.get(SEMANTICS) != LINUX
+    return evidence.get(SEMANTICS) not in (LINUX, LINUX_ANY_BYTE)
 
 
 def _read_all(stored: Any) -> tuple[Unsynced, ...]:

@@ -32,6 +32,7 @@ from raftstorm.harness.shell.execution import (
     evidence,
     reason,
     run,
+    took_effect,
 )
 from raftstorm.harness.shell.node_status import node_status
 from raftstorm.harness.shell.process_faults import POLL_INTERVAL_S, STATUS_TIMEOUT_S, ShellProcesses, running_pid
@@ -232,7 +233,9 @@ class ShellPower(DiskCapability):
             await self._check_disk_used(node)
         pid = await running_pid(self._system, node)
         command = {"do": "cut", "pid": pid, "seed": self._seed(), "after": after_effects, "tear": torn}
+        start_ns = self._world.now()
         outage = await self._request_cut(node, {**command, "within_s": OPERATION_WAIT_S})
+        outage |= took_effect(self._world, start_ns)
         state = await signal(node, pid, "KILL", "''|Z|X")
         if state != GONE:
             raise FaultError(f"{node.name}: process {pid} still runs without power, in state {state}")
@@ -247,10 +250,11 @@ class ShellPower(DiskCapability):
         return {"pid": pid, "state": state, **outage}
 
     async def _request_cut(self, node: Node, command: dict[str, Any]) -> Details:
-        """An --image may have the disk of an earlier release, which is always strict and does not know the word."""
-        if self.semantics == POSIX:
+        """An --image may have the disk of an earlier release, which does not know the word, but behaves so anyway."""
+        if self.semantics != LINUX:
             with suppress(FaultError):
-                return (await request_disk(node, {**command, "strict": True}))[0]
+                variant = "strict" if self.semantics == POSIX else "any_byte"
+                return (await request_disk(node, {**command, variant: True}))[0]
         return {SEMANTICS: POSIX} | (await request_disk(node, command))[0]
 
     async def _switch_on(self, node: Node) -> Details:

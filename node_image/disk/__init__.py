@@ -6,8 +6,8 @@ they take too much memory. A power failure discards some or all of the rest.
 
 **What a power failure loses.**
 
-- A prefix of each file's unsynced changes (writes, truncations) survives, plus any part of the next write. Some sectors
-  of the surviving writes may never have reached the disk.
+- A prefix of each file's unsynced changes (writes, truncations) survives, plus part of the next write. An append ends
+  at a page, unless the failure is strict. Some sectors of the surviving writes may never have reached the disk.
 - A prefix of the unsynced creations, renames and removals survives. As on ext4 and XFS, it includes those before any
   sync that had to store metadata. A *strict* failure respects only the syncs of directories, as POSIX allows.
 

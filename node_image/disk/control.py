@@ -2,8 +2,8 @@
 
     {"do": "status"}                                       reports the active faults
     {"do": "set", "sync_s": 0.2, "no_space": true, ...}    replaces the active faults
-    {"do": "cut", "pid": 17, "seed": 1, "after": null, "tear": false, "within_s": 5, "strict": false}
-                                                           cuts the power, now or after more disk operations
+    {"do": "cut", "pid": 17, "seed": 1, "after": null, "tear": false, "within_s": 5, "strict": false,
+     "any_byte": false}                                    cuts the power, now or after more disk operations
     {"do": "power"}                                        restores the power, and cancels a pending cut
     {"do": "files"}                                        lists each file's path, its durable size, and its size
                                                            before the last sync that extended it
@@ -141,15 +141,23 @@ class Control:
         return _describe(await self._disk.calls.watch(watch, within_s))
 
     async def _cut(
-        self, pid: int, seed: int, after: int | None, tear: Tear, within_s: float, strict: bool = False
+        self,
+        pid: int,
+        seed: int,
+        after: int | None,
+        tear: Tear,
+        within_s: float,
+        strict: bool = False,
+        any_byte: bool = False,
     ) -> dict[str, Any]:
         rng, held = Random(seed), self._disk.calls.held
         if after is not None or tear:
-            outage, at_work = await self._cut_later(PowerCutTrigger(pid, rng, after or 0, tear, strict), within_s)
+            trigger = PowerCutTrigger(pid, rng, after or 0, tear, strict, any_byte)
+            outage, at_work = await self._cut_later(trigger, within_s)
             timing = {"at_work": at_work}
         else:
             tear = held is not None and held.name == "sync" and rng.random() < TORN_SYNC_PROBABILITY
-            outage, timing = self._disk.lose_power(pid, rng, tear=tear, strict=strict), {}
+            outage, timing = self._disk.lose_power(pid, rng, tear=tear, strict=strict, any_byte=any_byte), {}
         return {
             "semantics": "posix" if strict else "linux",
             "lost_bytes": outage.lost_bytes,
@@ -171,7 +179,7 @@ class Control:
         if trigger.fired.is_set:
             raise ValueError("the power failure was cancelled, or the server had ended")
         self._disk.end_trigger()
-        return self._disk.lose_power(trigger.pid, trigger.rng, tear=trigger.tear, strict=trigger.strict), False
+        return self._disk.fire(trigger), False
 
     def _repair(self) -> dict[str, Any]:
         """Undoes the damage in reverse order and reports which files were repaired."""

@@ -63,6 +63,7 @@ class PowerCutTrigger:
     left: int
     tear: Tear
     strict: bool
+    any_byte: bool = False
     outage: Outage | None = None
     """It stays None if the trigger is cancelled."""
     fired: Event = field(default_factory=Event)
@@ -110,14 +111,17 @@ class FileSystem:
         self._unreported: dict[Inode, int] = {}
         """The errors that no descriptor has received yet, and that new descriptors therefore inherit."""
 
-    def lose_power(self, pid: int, rng: Random, *, tear: Tear, strict: bool) -> Outage:
+    def fire(self, cut: PowerCutTrigger) -> Outage:
+        return self.lose_power(cut.pid, cut.rng, tear=cut.tear, strict=cut.strict, any_byte=cut.any_byte)
+
+    def lose_power(self, pid: int, rng: Random, *, tear: Tear, strict: bool, any_byte: bool = False) -> Outage:
         """Kills the server, discards unsynced data and switches the disk off."""
         kill_server(pid)
         self.faults.off = True
         self.calls.release_all()
         self._handles.clear()
         self._unreported.clear()
-        self.outage = self.volume.lose_power(rng, tear=tear, strict=strict)
+        self.outage = self.volume.lose_power(rng, tear=tear, strict=strict, any_byte=any_byte)
         self.end_trigger(self.outage)
         return self.outage
 
@@ -404,7 +408,7 @@ class FileSystem:
             return
         if trigger.left == 0:
             try:
-                self.lose_power(trigger.pid, trigger.rng, tear=trigger.tear, strict=trigger.strict)
+                self.fire(trigger)
             except ProcessLookupError:  # this error is not for the caller
                 self.end_trigger()
         trigger.left -= 1

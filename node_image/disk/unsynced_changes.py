@@ -9,6 +9,7 @@ from random import Random
 from typing import Final, Literal
 
 SECTOR_BYTES: Final = 512
+PAGE_BYTES: Final = 4096
 EMPTY_FILE_PROBABILITY: Final = 0.5
 """The probability that a file without synced content stays empty, as is usual with delayed allocation."""
 TORN_WRITE_PROBABILITY: Final = 0.7
@@ -118,16 +119,16 @@ def overlay(content: bytearray, offset: int, changes: Iterable[Change]) -> None:
                 content[begin - offset : end - offset] = change.data[begin - change.offset : end - change.offset]
 
 
-def survivors(changes: Sequence[Change], size: int, rng: Random) -> list[Change]:
+def survivors(changes: Sequence[Change], size: int, rng: Random, *, any_byte: bool = False) -> list[Change]:
     """Returns the changes that survive a power failure, for a file whose durable size is `size`.
 
     The result is a prefix of the changes, possibly followed by part of the next write, and possibly with sectors
-    missing.
+    missing. With `any_byte`, a file that grows may end anywhere.
     """
     if not size and rng.random() < EMPTY_FILE_PROBABILITY:
         return []
     kept = list(changes[: rng.randint(0, len(changes))])
-    points = _tear_points_of_all(changes, size)[len(kept)] if len(kept) < len(changes) else None
+    points = _tear_points_of_all(changes, size, any_byte)[len(kept)] if len(kept) < len(changes) else None
     if points and rng.random() < TORN_WRITE_PROBABILITY:
         kept.append(points.part(rng))
     if rng.random() >= SECTOR_LOSS_PROBABILITY:
@@ -135,13 +136,17 @@ def survivors(changes: Sequence[Change], size: int, rng: Random) -> list[Change]
     return _without_some_sectors(kept, size, rng)
 
 
-def torn(changes: Sequence[Change], size: int, rng: Random, tear: Tear = True) -> list[Change]:
+def torn(
+    changes: Sequence[Change], size: int, rng: Random, tear: Tear = True, *, any_byte: bool = False
+) -> list[Change]:
     """Returns the changes before the last tearable write, followed by part of that write. Requires `can_tear`.
 
-    The write either ends early, or has its full length without one sector, which a check of lengths cannot detect."""
-    tearable = [(number, points) for number, points in enumerate(_tear_points_of_all(changes, size)) if points]
-    number, points = tearable[-1]
-    if tear != "sector" and rng.random() >= GAP_PROBABILITY:
+    The write either ends early, or has its full length without one sector, which a check of lengths cannot detect.
+    A short append cannot end early, so it always lacks a sector."""
+    number = max(number for number, points in enumerate(_tear_points_of_all(changes, size, True)) if points)
+    points = _tear_points_of_all(changes, size, any_byte)[number]
+    assert points is not None
+    if tear != "sector" and rng.random() >= GAP_PROBABILITY and points:
         return [*changes[:number], points.part(rng)]
     pieces = [piece for _, piece in split(points.write)]
     del pieces[rng.randrange(len(pieces))]
@@ -149,21 +154,21 @@ def torn(changes: Sequence[Change], size: int, rng: Random, tear: Tear = True) -
 
 
 def can_tear(changes: Sequence[Change], size: int) -> bool:
-    return any(_tear_points_of_all(changes, size))
+    return any(_tear_points_of_all(changes, size, True))
 
 
 @dataclass(frozen=True, slots=True)
 class _TearPoints:
     """The lengths to which a write can be torn.
 
-    Existing content is overwritten in whole sectors. A growing file can end at any byte, since its size is stored
-    separately.
+    Existing content is overwritten in whole sectors. The stored size of a growing file moves to the end of a page
+    or of a write: see ext4's `mpage_map_and_submit_extent` and XFS's `xfs_new_eof`. POSIX allows any size.
     """
 
     write: Write
     sectors: range
     """Lengths that end at a sector boundary within existing content."""
-    grown: range
+    grown: Sequence[int]
     """Lengths that end within newly appended content."""
 
     def __bool__(self) -> bool:
@@ -175,21 +180,23 @@ class _TearPoints:
         return Write(self.write.offset, self.write.data[:kept], self.write.at)
 
 
-def _tear_points_of_all(changes: Sequence[Change], size: int) -> list[_TearPoints | None]:
+def _tear_points_of_all(changes: Sequence[Change], size: int, any_byte: bool) -> list[_TearPoints | None]:
     """Returns each change's tear points, or None if it is no write. `size` is the file's size before the changes."""
     all_points: list[_TearPoints | None] = []
     for change in changes:
-        all_points.append(_tear_points(change, size) if isinstance(change, Write) else None)
+        all_points.append(_tear_points(change, size, any_byte) if isinstance(change, Write) else None)
         size = size_after(size, [change])
     return all_points
 
 
-def _tear_points(write: Write, size: int) -> _TearPoints:
+def _tear_points(write: Write, size: int, any_byte: bool) -> _TearPoints:
     overwritten = min(max(size - write.offset, 0), len(write.data))
-    to_next_sector = SECTOR_BYTES - write.offset % SECTOR_BYTES
-    return _TearPoints(
-        write, range(to_next_sector, overwritten, SECTOR_BYTES), range(max(overwritten, 1), len(write.data))
-    )
+    sectors = range(SECTOR_BYTES - write.offset % SECTOR_BYTES, overwritten, SECTOR_BYTES)
+    if any_byte:
+        return _TearPoints(write, sectors, range(max(overwritten, 1), len(write.data)))
+    old_size = [overwritten] if 0 < overwritten < len(write.data) else []
+    pages = range(PAGE_BYTES - write.offset % PAGE_BYTES, len(write.data), PAGE_BYTES)
+    return _TearPoints(write, sectors, [*old_size, *(length for length in pages if length > overwritten)])
 
 
 def _without_some_sectors(changes: Sequence[Change], size: int, rng: Random) -> list[Change]:

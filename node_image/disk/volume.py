@@ -395,14 +395,15 @@ class Volume:
         """Returns True if some unsynced write can be torn."""
         return any(can_tear(self._nodes[inode].changes, self._nodes[inode].stored_size) for inode in self._dirty)
 
-    def lose_power(self, rng: Random, *, tear: Tear = False, strict: bool = False) -> Outage:
+    def lose_power(self, rng: Random, *, tear: Tear = False, strict: bool = False, any_byte: bool = False) -> Outage:
         """Discards a random part of what is unsynced. With `tear`, each file's last write is torn where possible.
 
         Unless it is `strict`, metadata survives in the order of the journal: whatever change of a size, a block or a
-        name survives, so do all changes of names, truncations and holes before it."""
+        name survives, so do all changes of names, truncations and holes before it. If it is, or with `any_byte`, an
+        append may end anywhere."""
         paths, journal = self.paths(), self._names.journal
         unsynced = {inode: node for inode, node in self._nodes.items() if node.changes or node.cached_only}
-        kept = {inode: _choose_survivors(node, rng, tear) for inode, node in unsynced.items()}
+        kept = {inode: _choose_survivors(node, rng, tear, strict or any_byte) for inode, node in unsynced.items()}
         with_zeros = {inode for inode, node in unsynced.items() if _leaves_zeros(node, kept[inode])}
         layout_changes = [
             change for inode, node in unsynced.items() for change in self._store(inode, node, kept[inode])
@@ -522,10 +523,10 @@ def _check_size(size: int) -> None:
         raise _error(errno.EFBIG)
 
 
-def _choose_survivors(node: Node, rng: Random, tear: Tear) -> list[Change]:
+def _choose_survivors(node: Node, rng: Random, tear: Tear, any_byte: bool) -> list[Change]:
     if tear and can_tear(node.changes, node.stored_size):
-        return torn(node.changes, node.stored_size, rng, tear)
-    return survivors(node.changes, node.stored_size, rng)
+        return torn(node.changes, node.stored_size, rng, tear, any_byte=any_byte)
+    return survivors(node.changes, node.stored_size, rng, any_byte=any_byte)
 
 
 def _leaves_zeros(node: Node, surviving: Sequence[Change]) -> bool:

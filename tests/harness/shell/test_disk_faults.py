@@ -172,6 +172,7 @@ def test_power_is_cut_and_comes_back() -> None:
         cut = verified(await power(capability_set).cut(["n2", "n3"], after_effects=4))
         assert "sync(2)" in cut["n2"].pop("caveat")
         assert cut["n2"].pop("semantics") == "linux"
+        assert cut["n2"].pop("took_effect_ns") == [0, 0]
         assert cut["n2"] == {"pid": 100, "state": "gone", "lost_bytes": 30, "kept_bytes": 4, "at_work": True}
         assert (await power(capability_set).verify_healed()).reason == "n2 has no power; n3 has no power"
         assert verified(await power(capability_set).restore(["n2", "n3"]))["n3"]["pid"] == 200

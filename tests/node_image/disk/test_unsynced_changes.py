@@ -60,7 +60,7 @@ def test_power_failure_invents_no_data(content: bytes, changes: list[Change], rn
 
 def test_power_failure_can_lose_or_keep_everything() -> None:
     changes: list[Change] = [Write(0, b"a" * 700), Write(700, b"b" * 700)]
-    surviving = {changed(b"", survivors(changes, 0, Random(seed))) for seed in range(300)}
+    surviving = {changed(b"", survivors(changes, 0, Random(seed), any_byte=True)) for seed in range(300)}
     assert b"" in surviving
     assert b"a" * 700 + b"b" * 700 in surviving
     assert any(0 < len(content) < 700 for content in surviving), "a torn first write"
@@ -81,7 +81,9 @@ def test_torn_write_survives_partially(changes: list[Change], rng: Random) -> No
 
 def test_a_torn_write_ends_early_or_lacks_one_sector() -> None:
     old = b"o" * 600
-    outcomes = {changed(old, torn([Write(500, b"n" * 600)], len(old), Random(seed))) for seed in range(200)}
+    outcomes = {
+        changed(old, torn([Write(500, b"n" * 600)], len(old), Random(seed), any_byte=True)) for seed in range(200)
+    }
     whole = b"o" * 500 + b"n" * 600
     shortened = {each for each in outcomes if len(each) < len(whole)}
     assert len(shortened) > 10
@@ -91,6 +93,27 @@ def test_a_torn_write_ends_early_or_lacks_one_sector() -> None:
         whole[:512] + old[512:] + bytes(1024 - len(old)) + whole[1024:],
         whole[:1024] + bytes(len(whole) - 1024),
     }
+
+
+@pytest.mark.parametrize(
+    ("size", "writes", "sizes"),
+    [
+        (100, [(100, 40)], {100, 140}),
+        (100, [(100, 40), (140, 3000)], {100, 140, 3140}),
+        (4000, [(4000, 5000)], {4000, 4096, 8192, 9000}),
+        (600, [(500, 600)], {600, 1100}),
+    ],
+)
+def test_a_file_ends_at_a_page_or_at_the_end_of_a_write(
+    size: int, writes: list[tuple[int, int]], sizes: set[int]
+) -> None:
+    changes: list[Change] = [Write(offset, b"n" * length) for offset, length in writes]
+    outcomes = [lose(changes, size, Random(seed)) for lose in (survivors, torn) for seed in range(300)]
+    assert {len(changed(b"o" * size, each)) for each in outcomes} == sizes
+
+
+def test_a_short_append_is_torn_by_leaving_zeros() -> None:
+    assert changed(b"old", torn([Write(3, b"new")], 3, Random(1))) == b"old\0\0\0"
 
 
 def test_untearable_writes() -> None:
