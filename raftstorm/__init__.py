@@ -49,19 +49,21 @@ def check(history: str | PathLike[str] | bytes, model: AnyModel | Path | None = 
     return check_bytes(source.data, source.workload if model is None else load_model(model), **options)
 
 
-def run(**options: Any) -> RunFolder:
+def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> RunFolder:
     """Runs a test and checks its history, like `raftstorm run`.
 
-    The options are those of the command, with underscores for dashes and Python lists for lists. With several
-    `runs`, it returns the first one with the worst verdict."""
+    The options are those of the command, with underscores for dashes and Python lists for lists. They override
+    those of the `experiment` file. With several `runs`, it returns the first one with the worst verdict."""
     from rich.console import Console
 
     from raftstorm.checkers.verdict import Verdict, merge
     from raftstorm.harness.errors import CannotRun
     from raftstorm.harness.execution import dispatch
+    from raftstorm.harness.run.config.loading import load_file, normalize, override
     from raftstorm.harness.run.progress import PlainDisplay, Progress
 
-    plan, _ = dispatch.prepare_plan({name.replace("_", "-"): value for name, value in options.items()})
+    options = {name.replace("_", "-"): value for name, value in options.items()}
+    plan, _ = dispatch.prepare_plan(override(load_file(str(experiment)), normalize(options)) if experiment else options)
     first_with: dict[Verdict, RunFolder] = {}
     for number in range(plan.experiment.runs):
         seeded, folder = dispatch.create_run(plan, number)

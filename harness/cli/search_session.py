@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
 import msgspec
@@ -26,7 +25,7 @@ from raftstorm.harness.exploring.real_search.reduction import Reducer
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
 from raftstorm.harness.exploring.real_search.summary import add_up, avoided_in, warnings
-from raftstorm.harness.exploring.real_search.trials import RealTrials
+from raftstorm.harness.exploring.real_search.trials import RealTrials, open_trials
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.strategy import with_choices
 from raftstorm.harness.exploring.trial import Outcome, Trial, store_simulation, trial_runner
@@ -89,12 +88,8 @@ class Session(ABC):
                     "of_runs": max_runs,
                 }
 
-    def _stored_path(self, outcome: Outcome) -> Path | None:
-        path = self.store.run_path(outcome)
-        return path if (path / "verdict.json").exists() else None
-
     def _first_stored(self, outcomes: Iterable[Outcome]) -> Path | None:
-        return next(filter(None, map(self._stored_path, outcomes)), None)
+        return next(filter(None, (self.store.kept_run(self.store.run_name(each)) for each in outcomes)), None)
 
     def _statistics(self) -> list[str]:
         totals = self.explorer.totals
@@ -136,7 +131,7 @@ class Session(ABC):
 
     def _entries(self) -> list[BugEntry]:
         totals = self.explorer.totals
-        return [each._replace(search_runs=totals.runs) for each in bug_entries(self.store, totals.failures)]
+        return bug_entries(self.store, totals.failures, totals.runs, save=True)
 
     def _unknown_summary(self, text: str) -> str:
         return text
@@ -170,14 +165,14 @@ class Session(ABC):
             "seconds": self.seconds,
             "interrupted": self.interrupted,
             "faults": dict(sorted(totals.faults.items())),
-            "bugs": [entry.to_json() for entry in self._entries()],
+            "bugs": [entry.to_json(self.store) for entry in self._entries()],
             "findings": [
                 {
                     "seed": outcome.seed,
                     "fork": outcome.fork,
                     "digest": outcome.digest,
                     "anomalies": msgspec.to_builtins(outcome.findings),
-                    "run": str(path) if (path := self._stored_path(outcome)) else None,
+                    "run": str(path) if (path := self._first_stored([outcome])) else None,
                     "command": self._run_command(outcome),
                 }
                 for outcome in totals.failures
@@ -214,9 +209,9 @@ class SimulatedSession(Session):
 
     def _failure_summary(self, entries: Sequence[BugEntry], conclusive: str) -> Iterator[str]:
         for entry in entries:
-            outcomes, group = entry.bug.outcomes, entry.bug.group  # the title of a simulated failure is its cause
-            yield f"  {group.title}, in {len(outcomes)} of {conclusive}: {group.brief}"
-            yield f"    {entry.command or self._run_command(outcomes[0])}"
+            first = next(each for each in self.explorer.totals.failures if each.seed == entry.seeds[0])
+            yield f"  {entry.group.title}, in {len(entry.seeds)} of {conclusive}: {entry.group.brief}"
+            yield f"    {entry.command(self.store) or self._run_command(first)}"
 
     def _to_shrink(self) -> Path | None:
         # A run without faults may have no operations.
@@ -275,19 +270,9 @@ class RealSession(Session):
 
     def _explore(self, progress: BatchProgress, max_runs: int | None) -> None:
         progress.line_every_s *= 3  # each run prints its own lines
-        with TemporaryDirectory(prefix="raftstorm-explore-") as mailbox:
-            trials = RealTrials(
-                self.store, progress, self.executor, self.jobs, None if self.is_remote else Path(mailbox)
-            )
+        with open_trials(self.store, progress, self.executor, self.jobs, is_remote=self.is_remote) as trials:
             progress.status = lambda: [*trials.status(), *self._statistics()[:1]]
-            try:
-                self._search(trials, progress, max_runs)
-            except KeyboardInterrupt:
-                trials.stop(abort=True)
-                raise
-            finally:
-                trials.stop()
-                self.executor.close(abort=self.is_remote)  # runs on this machine remove their clusters first
+            self._search(trials, progress, max_runs)
         self.tested = trials.tested
 
     def _search(self, trials: RealTrials, progress: BatchProgress, max_runs: int | None) -> None:
@@ -314,7 +299,7 @@ class RealSession(Session):
 
     def _failure_summary(self, entries: Sequence[BugEntry], conclusive: str) -> Iterator[str]:
         for entry in entries:
-            yield from entry.lines()
+            yield from entry.lines(self.store)
         yield from (f"to pass over {entry.number}: {entry.expected_flags}" for entry in entries)
 
     def _hints(self) -> Iterator[str]:
@@ -350,12 +335,14 @@ class RealSession(Session):
 
     def _to_shrink(self) -> Path | None:
         """Returns a run of the worst bug that has no schedule. `shrink` keeps the failure that a run names first."""
-        unreduced = (entry.bug for entry in self._entries() if entry.bug.schedule is None)
-        leading = (each for bug in unreduced for each in bug.occurrences if each.group == each.outcome.groups[0])
-        return self._first_stored(each.outcome for each in leading)
+        for entry in self._entries():
+            runs = (each for each in self.explorer.totals.failures if each.seed in entry.seeds and not entry.schedule)
+            if path := self._first_stored(each for each in runs if each.groups[0].includes(entry.group.primary)):
+                return path
+        return None
 
     def _run_command(self, outcome: Outcome) -> str | None:
-        return replay_command(path) if (path := self._stored_path(outcome)) else None
+        return replay_command(path) if (path := self._first_stored([outcome])) else None
 
     def to_json(self) -> dict[str, Any]:
         reached = msgspec.to_builtins(add_up(self.explorer.totals.real))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator, Mapping
 from itertools import count
 from pathlib import Path
@@ -22,11 +23,12 @@ from raftstorm.harness.execution.batch.local_executors import ProcessExecutor, l
 from raftstorm.harness.execution.batch.progress import show_progress
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.candidate_runner import candidate_runner
+from raftstorm.harness.exploring.real_search.trials import open_trials
+from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.real_shrink.candidate import Schedule
-from raftstorm.harness.exploring.real_shrink.episode_search import EpisodeShrinker
 from raftstorm.harness.exploring.real_shrink.recording import main_failure, read_recording
 from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, RealShrinker, Shrunk
-from raftstorm.harness.exploring.real_shrink.trials import TRIALS, RealTrials
+from raftstorm.harness.exploring.real_shrink.trials import Target, keep_as_test
 from raftstorm.harness.exploring.scenario import Scenario
 from raftstorm.harness.exploring.shrink import FailingRun, Shrinker, capture_failing_run
 from raftstorm.harness.exploring.stored_plan import load_plan
@@ -39,12 +41,14 @@ from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.writing import toml
 from raftstorm.results.analysis.failure_signature import failure_title
-from raftstorm.results.nightly.artifacts import portable_path
+from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import RunFolder, create, find
 from raftstorm.results.storage.untrusted_values import plain
 
 MAX_LISTED_FAULTS: Final = 8
+TRIALS: Final = "trials"
+"""The directory within the result that holds the trials until the search ends."""
 _OVERRIDES: Final = OPTIONS.keys() - {
     *BOOKKEEPING_OPTIONS,
     *("nemesis", "nemesis-interval", "schedule", "schedule-shape", "time-limit"),
@@ -84,7 +88,7 @@ def shrink(
 
     Removes faults and time for as long as the same failure occurs. It also removes operations and nodes in the
     simulator, and workloads and settings on real nodes. The result is stored as a new run, with the schedule that
-    reproduces it. On real nodes, that schedule prefers roles to node names, and fresh runs measure how often it fails.
+    reproduces it. On real nodes, one file has that schedule and the options, and says how often it fails.
 
     As with `raftstorm replay`, a run from elsewhere needs the options that name code again, such as --system.
 
@@ -117,20 +121,20 @@ def shrink(
                 scenario = shrinker.reproduce(original)
                 if scenario is not None:
                     scenario = shrinker.shrink(scenario, original.failed_after_s)
+        if not shrinker.totals.runs:
+            why = "was not shrunk: the search stopped before its first replay. Allow more --minutes"
+            _exit_not_reproduced(source, why, None, as_json)
         if scenario is None:
-            _exit_not_reproduced(source, shrinker, as_json)
+            attempts = plural(shrinker.totals.runs, "attempt")
+            why = f"cannot be shrunk: replaying it from a schedule did not reproduce the failure in {attempts}"
+            _exit_not_reproduced(source, why, shrinker.caveat, as_json)
         folder = create(results, name or _unused_name(results, f"{source.name}-small"))
         verdict = _store(scenario, source, folder)
     _report(source, folder, verdict, original, shrinker, scenario, as_json)
 
 
-def _exit_not_reproduced(source: RunFolder, shrinker: Shrinker, as_json: bool) -> NoReturn:
-    reason = (
-        f"{source.name} cannot be shrunk: replaying it from a schedule did not reproduce the failure in "
-        f"{plural(shrinker.totals.runs, 'attempt')}" + (f"; {shrinker.caveat}." if shrinker.caveat else ".")
-    )
-    if not shrinker.totals.runs:
-        reason = f"{source.name} was not shrunk: the search stopped before its first replay. Allow more --minutes."
+def _exit_not_reproduced(source: RunFolder, attempts: str, caveat: str | None, as_json: bool) -> NoReturn:
+    reason = f"{source.name} {attempts}" + (f"; {caveat}." if caveat else ".")
     echo(reason, err=True)
     if as_json:
         echo_json({"verdict": "unknown", "source": str(source.path), "reason": reason})
@@ -204,60 +208,47 @@ def shrink_real(
     source: RunFolder, replay: Plan, results: Path, name: str, minutes: float, as_json: bool, jobs: int | None = None
 ) -> None:
     """Shrinks `source`, which `replay` repeats, into a new run."""
-    target = main_failure(source)
-    recording, experiment = read_recording(source, replay, target), replay.experiment
+    failure = main_failure(source)
+    recording = read_recording(source, replay, failure)
     script = Script(tuple(fault.by_name for fault in recording.faults))
     before = Schedule(script, round(recording.length_s, 1), recording.final_restart)
-    folder = create(results, name)
+    experiment = msgspec.structs.replace(replay.experiment, schedule=None, nemesis_interval=None)
+    options = {key: value for key, value in msgspec.to_builtins(experiment).items() if key != "schedule-shape"}
+    template, folder = RealTrial(experiment, options, 0, {}, Script()), create(results, name)
     if experiment.inventory or replay.backend.has_fixed_addresses:  # there is room for one cluster
         jobs = 1
-    with show_progress("reproducing", minutes * 60) as progress, ProcessExecutor(jobs) as executor:
-        progress.echo(f"shrinking {source.path} ({before}), keeping the failure: {failure_title(target)}")
-        trials = RealTrials(source.run(), target, folder, progress)
-
-        def save(schedule: Schedule, rate: str = "") -> None:
-            title = f"Run {source.name} ({failure_title(target)}), shrunk to {schedule}.{rate}"
-            trials.save_schedule(experiment, schedule, title)
-
-        parallel = trials.parallel_runner(executor)
-        strategy = EpisodeShrinker if recording.episodes else RealShrinker
-        shrinker = strategy(trials.runner(), recording, experiment, progress, save, parallel, jobs)
-        shrunk = shrinker.shrink()
-        if shrunk is not None:
+    with (
+        show_progress("reproducing", minutes * 60) as progress,
+        open_trials(None, progress, ProcessExecutor(jobs), jobs) as trials,
+    ):
+        progress.echo(f"shrinking {source.path} ({before}), keeping the failure: {failure_title(failure)}")
+        progress.status = trials.status
+        target = Target([msgspec.structs.replace(failure, system="")])
+        shrinker = RealShrinker(trials, template, folder.path / TRIALS, recording, target, progress)
+        if shrunk := shrinker.shrink():
             progress.begin("storing")
-            save(shrunk.schedule, f" It {shrunk.rate}.")
-            verdict = trials.keep(
-                shrunk.example, trials.command(experiment, shrunk.schedule), f"{shrunk.schedule.recipe}: {shrunk.rate}"
-            )
+            for path in shrunk.example.path.iterdir():
+                path.replace(folder.path / path.name)
+            keep_as_test(folder, shrunk.example, shrunk.rate)
+            verdict = check_run(folder)  # the verdict and the report contain the run's path
     if shrunk is None:
-        _exit_not_reproduced_on_nodes(source, folder, shrinker, as_json)
+        could_not_run = bool(shrinker.errors) and len(shrinker.errors) == len(shrinker.trials)
+        if not (could_not_run and any((folder.path / TRIALS).glob("*/nodes/*"))):  # the logs may say why
+            folder.discard()
+        if could_not_run:
+            raise CannotRun(shrinker.errors[-1])
+        _exit_not_reproduced(source, f"was not shrunk: {shrinker.attempts}", shrinker.caveat, as_json)
+    shutil.rmtree(folder.path / TRIALS, ignore_errors=True)
     echo("\n".join(_summary(before, shrunk, shrinker, folder)), err=as_json)
     if as_json:
         echo_json(_as_json(source, before, shrunk, shrinker, folder, verdict))
 
 
-def _exit_not_reproduced_on_nodes(
-    source: RunFolder, folder: RunFolder, shrinker: RealShrinker, as_json: bool
-) -> NoReturn:
-    if shrinker.errors and len(shrinker.errors) == shrinker.runs:
-        if not any((folder.path / TRIALS).glob("*/*/nodes/*")):  # a cluster that did not start may have left logs
-            folder.discard()
-        raise CannotRun(str(shrinker.errors[-1].error))
-    folder.discard()
-    reason = f"{source.name} was not shrunk: {shrinker.attempts}" + (
-        f"; {shrinker.caveat}." if shrinker.caveat else "."
-    )
-    echo(reason, err=True)
-    if as_json:
-        echo_json({"verdict": Verdict.UNKNOWN.value, "source": str(source.path), "reason": reason})
-    raise click.exceptions.Exit(EXIT_CODES[Verdict.UNKNOWN])
-
-
 def _summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: RunFolder) -> Iterator[str]:
     yield str(before)
-    yield f"  -> {shrunk.schedule}, in {plural(shrinker.runs, 'run')}"
+    yield f"  -> {shrunk.schedule}, in {plural(len(shrinker.trials), 'run')}"
     script = shrunk.schedule.script
-    if shrunk.schedule.has_episodes or len(script.faults) > MAX_LISTED_FAULTS:
+    if shrunk.schedule.episodes or len(script.faults) > MAX_LISTED_FAULTS:
         yield f"     {plain(shrunk.schedule.recipe, 2000)}: {shrunk.rate}"
     else:
         for fault in script.faults:
@@ -272,7 +263,8 @@ def _summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: R
         yield f"     {STRICT_ONLY}"
     if shrinker.caveat:
         yield f"  may not be minimal: {shrinker.caveat}"
-    yield f"{shrunk.example.title}: {shrunk.example.text}"
+    failure = shrunk.example.reproductions[0].group
+    yield f"{failure.title}: {failure.text}"
     yield f"  {portable_path(folder.report_path)}"
     yield f"This {shrunk.rate}:"
     yield f"  {folder.run()['command']}"
@@ -294,7 +286,7 @@ def _as_json(
     verdict: Mapping[str, Any],
 ) -> dict[str, Any]:
     def size(schedule: Schedule) -> dict[str, float]:
-        faults, nodes = len(schedule.script.faults), shrinker.experiment.nodes
+        faults, nodes = len(schedule.script.faults), shrinker.template.experiment.nodes
         return {"faults": faults, "nodes": nodes, "time_limit_s": schedule.time_limit_s}
 
     return {
@@ -303,8 +295,9 @@ def _as_json(
         "run": str(folder.path),
         "command": folder.run()["command"],
         "schedule": None if shrunk.schedule.script == Script() else str(folder.path / SCHEDULE),
-        "seed": shrinker.experiment.seed,
-        "runs": shrinker.runs,
+        "experiment": str(folder.path / REPRODUCER),
+        "seed": shrinker.template.experiment.seed,
+        "runs": len(shrinker.trials),
         "incomplete": shrinker.caveat,
         "before": size(before),
         "after": size(shrunk.schedule),

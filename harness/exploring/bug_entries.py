@@ -1,4 +1,4 @@
-"""Describes the bugs of a search, for the terminal, its page, `--json`, a night and `serve` alike."""
+"""The list of bugs as a search stores it. The terminal, the page, `--json`, a night and `serve` only show it."""
 
 from __future__ import annotations
 
@@ -6,156 +6,217 @@ import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.execution.replay.planning import SCHEDULE
-from raftstorm.harness.exploring.bugs import Bug, bugs_to_report
+from raftstorm.harness.exploring.bugs import CARRIED_OVER, Bug, Reduction, list_bugs
 from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, Rate
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.results.analysis import triggers
-from raftstorm.results.analysis.failure_signature import FailureGroup, combine_groups, failure_groups
+from raftstorm.results.analysis.expected_patterns import matching_pattern, narrowest_pattern
+from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure, failure_groups, failure_title
+from raftstorm.results.nightly.artifacts import REPRODUCER, repeat_command
+from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.replay_command import replay_command
-from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.store import RunFolder, write_atomically
 from raftstorm.results.storage.untrusted_values import plain
 
+FILE: Final = "bugs.json"
 
-class BugEntry(NamedTuple):
+
+class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
+    """Its runs are relative to the search's directory."""
+
     number: int
-    bug: Bug
-    group: FailureGroup
-    """All its symptoms. The first has the text, the cause and the events of a stored run."""
-    found_in: Path | None
-    """Its first run of the search that is still stored."""
-    reduced_run: Path | None
-    """A failing run of its reduced schedule."""
-    possibly_same_as: int | None
+    evidence: tuple[ObservedFailure, ...]
+    """One failure for each symptom, with the class of its trigger. The first names the entry, and has its cause."""
+    symptoms: list[str]
+    """The ids of these failures, and of the anomalies that their runs report as part of them."""
+    seeds: list[int]
     search_runs: int
+    schedule: ShortSchedule | None
+    trials: int
+    """How many trials were spent on its failures."""
+    patterns: list[str]
+    also_covers: list[int]
+    """The other entries with a failure that the patterns match."""
+    possibly_same_as: int | None
+    """For an entry without a schedule: the first entry whose schedule has shown its symptom."""
+    found_in: str
+    reduced_run: str
+    other_schedules: dict[str, str]
+    """What its other schedules do, each with its run. Two bugs that share a symptom may still differ in those."""
 
     @property
-    def path(self) -> Path | None:
-        return self.reduced_run or self.found_in
-
-    @property
-    def other_titles(self) -> list[str]:
-        """The titles under which other runs have shown it."""
-        titles = dict.fromkeys(each.group.title for each in self.bug.occurrences)
-        own = next((each.group.title for each in self.bug.occurrences if each.failure == self.bug.group.primary), "")
-        return [title for title in titles if title != own]
+    def group(self) -> FailureGroup:
+        return FailureGroup(self.evidence)
 
     @property
     def also_as(self) -> str:
-        is_undecided = self.possibly_same_as and not self.bug.schedule
-        return f"{'possibly also' if is_undecided else 'also'} as {', '.join(self.other_titles)}"
+        titles = dict.fromkeys(failure_title(replace(each, trigger="")) for each in self.group.symptoms)
+        return f"also as {', '.join([*titles][1:])}" if len(titles) > 1 else ""
 
     @property
     def trigger(self) -> str:
-        if schedule := self.bug.schedule:
+        if schedule := self.schedule:
             return plain(schedule.recipe, 600) + (f" ({STRICT_ONLY})" if schedule.needs_strict_power else "")
-        circumstance = self.bug.circumstance
-        is_telling = circumstance not in ("", triggers.FAULT)
-        return "not established" + (f"; seen {triggers.describe(circumstance)}" if is_telling else "")
+        return "not established"
 
     @property
     def rate(self) -> str:
-        seen = len(self.bug.outcomes)
-        parts = [f"seen {'once in' if seen == 1 else f'in {seen} of'} the search's {plural(self.search_runs, 'run')}"]
-        if schedule := self.bug.schedule:
-            parts.insert(0, f"the schedule {Rate(schedule.failed, schedule.runs)}")
-        elif trials := sum(each.trials for each in self.bug.reductions):
-            parts.append(f"{plural(trials, 'trial')} found no schedule for it")
-        if self.other_titles:
-            parts.append(self.also_as)
+        parts = [f"seen in {len(self.seeds)} of the search's {plural(self.search_runs, 'run')}", self.also_as]
+        if self.schedule:
+            parts.insert(0, f"the schedule {Rate(self.schedule.failed, self.schedule.runs)}")
+        elif self.trials:
+            parts.append(f"{plural(self.trials, 'trial')} found no schedule for it")
         if self.possibly_same_as:
-            parts.append(f"possibly the same as {self.possibly_same_as}")
-        return "; ".join(parts)
+            parts.append(f"the schedule of {self.possibly_same_as} has shown this symptom too")
+        return "; ".join(filter(None, parts))
 
     @property
     def cause(self) -> str:
         return "" if self.group.cause == self.group.text else self.group.cause
 
     @property
-    def command(self) -> str | None:
-        """A replay ends where the run did, so a reduced schedule is run as a whole."""
-        if self.reduced_run is not None:
-            with suppress(StoreError):
-                return plain(RunFolder(self.reduced_run).run().get("command"), 4000)
-        return replay_command(self.found_in) if self.found_in else None
-
-    @property
     def expected_flags(self) -> str:
-        return shlex.join(word for pattern in self.bug.patterns for word in ("--expected", pattern))
+        flags = shlex.join(word for pattern in self.patterns for word in ("--expected", pattern))
+        return flags + (f"  # also covers {', '.join(map(str, self.also_covers))}" if self.also_covers else "")
 
-    def lines(self) -> Iterator[str]:
+    def path(self, store: SearchStore) -> Path | None:
+        return store.kept_run(self.reduced_run) or store.kept_run(self.found_in)
+
+    def command(self, store: SearchStore) -> str | None:
+        return _command(path) if (path := self.path(store)) else None
+
+    def alternatives(self, store: SearchStore) -> dict[str, str]:
+        paths = {plain(recipe, 600): store.kept_run(run) for recipe, run in self.other_schedules.items()}
+        return {recipe: _command(path) for recipe, path in paths.items() if path}
+
+    def lines(self, store: SearchStore) -> Iterator[str]:
         is_crash = bool(self.group.primary.site)  # its title has its error
         yield f"{self.number}. {self.group.title}" + ("" if is_crash else f": {self.group.brief}")
-        yield f"   trigger: {self.trigger}"
+        if self.schedule:
+            yield f"   trigger: {self.trigger}"
         yield f"   rate: {self.rate}"
         if self.cause:
             yield f"   cause: {self.cause}"
-        yield f"   {self.command or 'its run is gone'}"
+        yield f"   {self.command(store) or 'its run is gone'}"
+        yield from (f"   or {recipe}: {command}" for recipe, command in self.alternatives(store).items())
 
-    def to_json(self) -> dict[str, Any]:
-        schedule, file = self.bug.schedule, self.reduced_run and self.reduced_run / SCHEDULE
+    def to_json(self, store: SearchStore) -> dict[str, Any]:
+        path, reduced = self.path(store), store.kept_run(self.reduced_run)
         return {
             "number": self.number,
             "id": self.group.primary.id,
             "title": self.group.title,
             "text": self.group.brief,
-            "symptoms": [*dict.fromkeys(symptom.id for symptom in self.group.symptoms)],
+            "symptoms": self.symptoms,
+            "class": self.group.primary.trigger or None,
             "trigger": self.trigger,
-            "rate": schedule and {"failed": schedule.failed, "runs": schedule.runs},
-            "seeds": [outcome.seed for outcome in self.bug.outcomes],
+            "rate": self.schedule and {"failed": self.schedule.failed, "runs": self.schedule.runs},
+            "seeds": self.seeds,
             "cause": self.cause or None,
             "possibly_same_as": self.possibly_same_as,
-            "patterns": self.bug.patterns,
-            "run": self.path and str(self.path),
-            "schedule": str(file) if file and file.exists() else None,
-            "command": self.command,
+            "patterns": self.patterns,
+            "also_covers": self.also_covers,
+            "run": path and str(path),
+            "schedule": str(reduced / SCHEDULE) if reduced and (reduced / SCHEDULE).exists() else None,
+            "experiment": str(reduced / REPRODUCER) if reduced and (reduced / REPRODUCER).exists() else None,
+            "command": self.command(store),
+            "other_schedules": self.alternatives(store),
         }
 
 
-def bug_entries(store: SearchStore, outcomes: Sequence[Outcome]) -> list[BugEntry]:
-    """Returns the bugs that these runs of a search have shown, worst first. Raises BadInput."""
-    bugs = bugs_to_report(outcomes, [*store.reductions.read()])
-    entries = []
-    for number, bug in enumerate(bugs, start=1):
-        group, reduced = bug.group, bug.reduced
-        named = sorted(bug.occurrences, key=lambda each: not each.failure.has_name_of(group.primary))
-        found_in = next(filter(_is_run, (store.run_path(each.outcome) for each in named)), None)
-        reduced_run = store.folder / reduced.run if reduced and reduced.run and ".." not in reduced.run else None
-        reduced_run = reduced_run if reduced_run and _is_run(reduced_run) else None
-        group = _as_stored(group, [path for path in (reduced_run, found_in) if path])
-        if any(other is not bug and other.group.primary.has_name_of(bug.group.primary) for other in bugs):
-            group = _with_trigger(group, bug.circumstance)
-        same = bugs.index(bug.possibly_same_as) + 1 if bug.possibly_same_as else None
-        entries.append(BugEntry(number, bug, group, found_in, reduced_run, same, len(outcomes)))
+def _command(run: Path) -> str:
+    with suppress(StoreError):
+        if run.parent.parent.name == "reduced" and not (run / REPRODUCER).exists():  # release 0.7.0 stored a command
+            return plain(RunFolder(run).run().get("command"), 4000)
+    return repeat_command(run)
+
+
+class _StoredList(msgspec.Struct):
+    journal_lengths: tuple[int, int]
+    """The numbers of runs and of reductions that the list accounts for."""
+    bugs: list[BugEntry]
+
+
+def bug_entries(
+    store: SearchStore, outcomes: Sequence[Outcome], runs: int = 0, *, save: bool = False
+) -> list[BugEntry]:
+    """Returns the stored list. `runs` is the number of runs, if `outcomes` has only the failures. Raises BadInput.
+
+    A search that is in progress, was killed or is from an earlier release has no current list, so one is made."""
+    reductions = [*store.reductions.read()]
+    lengths = (runs := runs or len(outcomes)), len(reductions)
+    with suppress(OSError, msgspec.MsgspecError):
+        stored = msgspec.json.decode((store.folder / FILE).read_bytes(), type=_StoredList)
+        if stored.journal_lengths == lengths and all(entry.evidence for entry in stored.bugs):
+            return stored.bugs
+    bugs = list_bugs(outcomes, reductions)
+    bugs = [bug for bug in bugs if bug.occurrences or any(each.source != CARRIED_OVER for each in bug.reductions)]
+    entries = [_entry(bug, dict(enumerate(bugs, start=1)), store, reductions, runs) for bug in bugs]
+    if save:
+        with suppress(StoreError):  # the journals have all that it takes to make it again
+            write_atomically(store.folder / FILE, msgspec.json.encode(_StoredList(lengths, entries)))
     return entries
 
 
-def _is_run(path: Path) -> bool:
-    return (path / "verdict.json").exists()
+def _entry(bug: Bug, bugs: dict[int, Bug], store: SearchStore, reductions: Sequence[Reduction], runs: int) -> BugEntry:
+    others = {number: other for number, other in bugs.items() if other is not bug}
+    occurrences = sorted(bug.occurrences, key=lambda each: not each.failure.has_name_of(bug.failure))
+    found_in = next(filter(store.kept_run, (store.run_name(each.outcome) for each in occurrences)), "")
+    reduced_run, patterns = bug.reductions[0].run if bug.reductions else "", _patterns(bug)
+    evidence = {bug.failure.id + bug.failure.site: _described(bug, [*map(store.kept_run, (reduced_run, found_in))])}
+    for each in occurrences:
+        failure = replace(each.failure, trigger=bug.failure.trigger)
+        evidence.setdefault(failure.id + failure.site, replace(each.group.evidence[0], failure=failure))
+    showing = (number for number, other in others.items() if other.schedule and other.schedule.share_of(bug.failure))
+    return BugEntry(
+        number=min(bugs.keys() - others.keys()),
+        evidence=tuple(evidence.values()),
+        symptoms=[*dict.fromkeys([bug.failure.id, *(own.id for each in occurrences for own in each.group.symptoms)])],
+        seeds=[outcome.seed for outcome in bug.outcomes],
+        search_runs=runs,
+        schedule=bug.schedule,
+        trials=sum(each.trials for each in reductions if any(map(each.was_for, occurrences))),
+        patterns=patterns,
+        also_covers=[number for number, other in others.items() if _is_covered(other, patterns)],
+        possibly_same_as=None if bug.schedule else next(showing, None),
+        found_in=found_in,
+        reduced_run=reduced_run,
+        other_schedules={each.schedule.recipe: each.run for each in bug.reductions[1:] if each.schedule},
+    )
 
 
-def _as_stored(group: FailureGroup, paths: Sequence[Path]) -> FailureGroup:
-    """Returns a failure as one of these runs describes it, if possible with a cause. A journal has none."""
+def _described(bug: Bug, paths: Sequence[Path | None]) -> ObservedFailure:
+    """Returns a bug's failure as one of these runs describes it, if possible with a cause. A journal has none."""
+    named = [each.group for each in bug.occurrences if each.failure.has_name_of(bug.failure)]
+    reported = named[0].evidence[0] if named else ObservedFailure(bug.failure, "")
     described = []
-    for path in paths:
+    for path in filter(None, paths):
         with suppress(StoreError):
             stored = [each for each in failure_groups({}, RunFolder(path).verdict() or {}) if not each.primary.pattern]
-            alike = [each for each in stored if (each.primary.id, each.title) == (group.primary.id, group.title)]
-            described += [each for each in stored if each.text == group.text] or alike
-    if not described:
-        return group
-    best = min(described, key=lambda each: not each.cause)
-    return combine_groups([FailureGroup((msgspec.structs.replace(best.evidence[0], failure=group.primary),)), group])
+            described += [each.evidence[0] for each in stored if each.primary.symptom == reported.failure.symptom]
+    best = min(described, key=lambda each: not each.cause, default=reported)
+    return replace(best, failure=replace(bug.failure, system=""))
 
 
-def _with_trigger(group: FailureGroup, circumstance: str) -> FailureGroup:
-    first, *others = group.evidence
-    failure = msgspec.structs.replace(first.failure, trigger=circumstance)
-    return FailureGroup((msgspec.structs.replace(first, failure=failure), *others))
+def _patterns(bug: Bug) -> list[str]:
+    """Returns the narrowest patterns that cover every occurrence. What needs no fault can also come after one."""
+    patterns = []
+    for failure in [each.group.primary for each in bug.occurrences] or [bug.failure]:
+        afters = [each.after for each in bug.occurrences if each.group.primary.has_name_of(failure)]
+        afters += [bug.schedule.circumstances] if bug.schedule else []
+        common = triggers.narrowest(set.intersection(*map(set, afters)))
+        circumstance = {triggers.NO_FAULT: "", triggers.UNKNOWN: triggers.FAULT}.get(bug.failure.trigger, common)
+        patterns.append(narrowest_pattern(failure, circumstance))
+    return [*dict.fromkeys(patterns)]
+
+
+def _is_covered(bug: Bug, patterns: Sequence[str]) -> bool:
+    return any(matching_pattern(each.group.primary, each.group.text, patterns, each.after) for each in bug.occurrences)

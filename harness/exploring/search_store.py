@@ -3,6 +3,7 @@
 explore.json      the experiment options and the first seed
 trials.jsonl      the outcome of every finished trial
 reductions.jsonl  every attempt to reduce a failure on real nodes; reduced/ has a failing run of each schedule
+bugs.json         the list of bugs
 report.html       the page of the search, and warnings.json for rendering it again
 runs/             the failing runs, and on real nodes the inconclusive ones
 """
@@ -58,8 +59,16 @@ class SearchStore:
         """Earlier releases recorded the time only in a search's default name."""
         return Origin(self.folder / SETTINGS_FILE, self.settings.signatures, f"{self.folder.name.partition('-')[0]}Z")
 
+    def run_name(self, outcome: Outcome) -> str:
+        return f"runs/trial-{outcome.number}-seed-{outcome.seed}"
+
     def run_path(self, outcome: Outcome) -> Path:
-        return self.folder / "runs" / f"trial-{outcome.number}-seed-{outcome.seed}"
+        return self.folder / self.run_name(outcome)
+
+    def kept_run(self, name: str) -> Path | None:
+        """Returns the path of a run that still exists. Its name is from a stored file, and may not lead elsewhere."""
+        path = self.folder / name
+        return path if ".." not in name and not Path(name).is_absolute() and (path / "verdict.json").exists() else None
 
 
 def create_search(folder: Path, settings: SearchSettings) -> SearchStore:

@@ -81,10 +81,8 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     """On real nodes, the different circumstances of its anomalies (results/analysis/triggers.py)."""
     episode: int | None = None
     """The position of the episode that is most likely to have caused it."""
-    spoils: bool = False
+    hides_others: bool = msgspec.field(default=False, name="spoils")
     """True if it kept the run from showing other failures."""
-    failed_delete: bool = False
-    """True if each of its anomalies is a value that is missing after its delete was refused."""
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "id", self.failure.id)

@@ -31,7 +31,7 @@ from raftstorm.harness.nightly.matrix import (
     search_cell,
 )
 from raftstorm.harness.run.config.experiment import OPTIONS
-from raftstorm.harness.run.config.loading import normalize
+from raftstorm.harness.run.config.loading import load_file, normalize, override
 from raftstorm.harness.toml_file import TomlFile, read_toml, with_final_period
 from raftstorm.results.analysis.expected_patterns import misspelling, split_pattern
 from raftstorm.results.nightly.artifacts import portable_path
@@ -98,6 +98,8 @@ class CellSettings(msgspec.Struct, kw_only=True, frozen=True):
     """A shell command that builds the system from a checkout."""
     explore: str | None = None
     """How long each run searches for failures."""
+    experiment: str | None = None
+    """A file with options, such as a reproducer. The cell's own options override them."""
 
     def __post_init__(self) -> None:
         if self.explore is not None:
@@ -220,6 +222,14 @@ def _read_table(table: Mapping[str, Any], used_names: Set[str]) -> tuple[str, di
 
 def _expand(name: str, options: Mapping[str, Any], own: CellSettings, folder: Path, settings: Settings) -> list[Cell]:
     patterns = [*filter(None, (own.expected, *own.tolerated))]
+    if own.experiment is not None:
+        inherited = load_file(str(folder.absolute() / own.experiment))
+        # A list in an experiment means all of its items at once, and in a cell one at a time.
+        inherited |= {name: [inherited[name]] for name in MATRIX_OPTIONS if name in inherited}
+        if isinstance(options.get(PARAM), Mapping):
+            settings_by_name = dict(each.partition("=")[::2] for each in inherited.pop(PARAM, ()))
+            options = {**options, PARAM: settings_by_name | options[PARAM]}
+        options = override(inherited, options)
     options = {**options, "expected": [*patterns, *settings.expected]}
     build = locate_build(own.build, options, folder) if own.build else None
     server = options.pop("server", None) if build else None  # it does not exist yet

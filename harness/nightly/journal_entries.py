@@ -18,7 +18,6 @@ from raftstorm.results.analysis.failure_signature import (
     Failure,
     FailureGroup,
     ObservedFailure,
-    combine_groups,
     failure_groups,
     flatten_groups,
     signatures,
@@ -75,18 +74,15 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
 
 
 def _as_one_bug(groups: Sequence[FailureGroup], schedule: ShortSchedule) -> list[FailureGroup]:
-    """A search has established which symptoms of its schedule are one bug. They keep the name that it gave them.
-
-    Its few runs cannot have shown every symptom, so others of the same workload belong to the bug if it has recurred.
-    """
-    unexpected = [group for group in groups if not group.primary.pattern]
-    known = [group for group in unexpected if schedule.share_of(group.primary)]
-    if not known:
+    """A search has established which symptoms of its schedule are one bug. They keep the name that it gave them."""
+    failure, unexpected = schedule.group.primary, [group for group in groups if not group.primary.pattern]
+    symptoms = {schedule.failure.symptom, *schedule.produced} if failure.trigger else set()
+    own = [group for group in unexpected if group.primary.symptom in symptoms]
+    if not own:
         return [*groups]
-    own = [group for group in unexpected if any(map(group.is_related, known))]
-    own.sort(key=lambda group: not group.primary.has_name_of(schedule.failure))
-    named = FailureGroup((msgspec.structs.replace(own[0].evidence[0], failure=schedule.failure),))
-    return [combine_groups([named, *own]), *(group for group in groups if group not in own)]
+    own.sort(key=lambda group: not group.primary.has_name_of(failure))
+    named = FailureGroup((msgspec.structs.replace(own[0].evidence[0], failure=failure),))
+    return [named, *(group for group in groups if group not in own)]
 
 
 def _has_assertions(result: Mapping[str, Any]) -> bool:

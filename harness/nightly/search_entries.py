@@ -27,24 +27,28 @@ class KeptRun(NamedTuple):
     path: Path
     entry: BugEntry | None = None
     """None if the run is kept for its expected failures."""
-    is_reduced: bool = False
-    possibly_same_as: str = ""
+    found: SearchFinding | None = None
+    schedule: ShortSchedule | None = None
+    """Set if it is a run of the reduced schedule."""
 
 
 def kept_runs(store: SearchStore, outcomes: Sequence[Outcome]) -> list[KeptRun]:
-    """Several bugs may have the same run. Raises BadInput."""
-    entries = bug_entries(store, outcomes)
+    """`outcomes` are those of tonight's runs. Several bugs may have the same run. Raises BadInput."""
+    entries = bug_entries(store, [*store.journal.read()])
+    titles = {entry.number: entry.group.title for entry in entries}
     kept: list[KeptRun] = []
     for entry in entries:
-        same = entries[entry.possibly_same_as - 1].group.title if entry.possibly_same_as else ""
-        if entry.found_in and not (kept and entry.reduced_run):
-            kept.append(KeptRun(entry.found_in, entry, possibly_same_as=same))
-        if entry.reduced_run:
-            kept.append(KeptRun(entry.reduced_run, entry, is_reduced=True, possibly_same_as=same))
+        same, covers = titles.get(entry.possibly_same_as or 0, ""), tuple(titles[each] for each in entry.also_covers)
+        found = SearchFinding(len(entry.seeds), len(outcomes), entry.trigger, entry.patterns, same, covers)
+        found_in, reduced_run = store.kept_run(entry.found_in), store.kept_run(entry.reduced_run)
+        if found_in and not (kept and reduced_run):
+            kept.append(KeptRun(found_in, entry, found))
+        if reduced_run:
+            kept.append(KeptRun(reduced_run, entry, found, entry.schedule))
     covered: set[tuple[str, str]] = set()
     for outcome in outcomes:
         own = {(each.expected, narrowest(after)) for each in outcome.expected for after in each.after}
-        if not own <= covered and (store.run_path(outcome) / "verdict.json").exists():
+        if not own <= covered and store.kept_run(store.run_name(outcome)):
             kept.append(KeptRun(store.run_path(outcome)))
             covered |= own
     return kept
@@ -58,23 +62,20 @@ def entry_of(kept: KeptRun, stored: JournalEntry) -> JournalEntry:
             failures=tuple(each for each in stored.failures if each.failure.pattern),
             circumstances=tuple(each for each in stored.circumstances if each[0].pattern),
         )
-    entry, bug, system = kept.entry, kept.entry.bug, stored.tested.system
+    system = stored.tested.system
     group = FailureGroup(
-        tuple(replace(each, failure=replace(each.failure, system=system)) for each in entry.group.evidence)
+        tuple(replace(each, failure=replace(each.failure, system=system)) for each in kept.entry.evidence)
     )
-    schedule = None
-    if kept.is_reduced and bug.schedule:
-        symptoms = tuple((each, share) for each, share in bug.schedule.symptoms if bug.group.includes(each))
-        schedule = replace(replace(bug.schedule, symptoms=symptoms).of_system(system), failure=group.primary)
+    schedule = kept.schedule and kept.schedule.of_system(system)
     return replace(
         stored,
         failures=flatten_groups([group]),
         expected=(),
         tolerated=(),
-        circumstances=((group.primary, bug.circumstance),),
+        circumstances=((group.primary, group.primary.trigger),),
         schedule=schedule,
         shrunk_size=schedule and str(schedule),
-        found=SearchFinding(len(bug.outcomes), entry.search_runs, entry.trigger, bug.patterns, kept.possibly_same_as),
+        found=kept.found,
     )
 
 

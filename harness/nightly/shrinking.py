@@ -18,6 +18,7 @@ import msgspec
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.execution.batch.progress import BatchProgress
+from raftstorm.harness.exploring.real_shrink.recording import main_failure
 from raftstorm.harness.exploring.scenario import ScenarioSize
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.real_run import ChildResult, run_child, stored_entry
@@ -85,6 +86,8 @@ def find_short_schedule(
     """Shrinks a run on real nodes into the directory of `run`, and returns its entry if the result fails repeatably.
 
     Otherwise it returns the reason. Half of the remaining time is left for bisection."""
+    if group.primary.trigger and main_failure(source).symptom != group.primary.symptom:  # a search has listed it
+        return "`raftstorm shrink` would keep another failure, which its run names first"
     target = RunFolder(run.folder)
     child = _run_shrink(source, target, min(MAX_MINUTES_PER_REAL_RUN, progress.time_left_s() / 2 / 60), progress)
     response = msgspec.json.decode(child.last_output, type=dict[str, Any]) if child.exit_code == 0 else None

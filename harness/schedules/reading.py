@@ -6,7 +6,7 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from importlib.metadata import version
 from math import isfinite
 from typing import Any, Final
@@ -110,6 +110,8 @@ def read_script(path: str, bounds: Bounds) -> Script:
 def _tables(path: str) -> tuple[dict[str, list[dict[str, Any]]], dict[str, list[_Heading]]]:
     file = read_toml("The schedule", path, MAX_MB)
     check_format(file)
+    if isinstance(inline := file.content.get("schedule"), dict):  # an experiment that contains its schedule
+        file = replace(file, content=inline, text=file.text.replace("[[schedule.", "[["))
     try:
         check_names(file.content, _TABLES, str(file))
     except BadInput as error:

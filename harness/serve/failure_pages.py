@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
@@ -15,6 +15,7 @@ from starlette.responses import HTMLResponse, Response
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.exploring.bug_entries import BugEntry, bug_entries
+from raftstorm.harness.exploring.bugs import rank
 from raftstorm.harness.exploring.search_store import list_searches, open_search
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_list import rows
@@ -26,7 +27,6 @@ from raftstorm.results.analysis.failure_signature import (
     merge_groups,
     restore_groups,
 )
-from raftstorm.results.analysis.triggers import NO_FAULT
 from raftstorm.results.index import FailureStats, Filters
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.comparison import CurrentFailure, compare_results
@@ -96,13 +96,11 @@ def failure_list(request: Request) -> Response:
     )
     groups = _group(_merge(in_runs, failure_histories(nightly)), bugs)
     searched = _searched_bugs(store)
-    after = [each for result in nightly for run in result.runs for each in run.circumstances]
-    fault_free = {symptom for symptom, circumstance in after if circumstance == NO_FAULT}
     return render(
         request,
         "failures.html.j2",
         searched=searched,
-        groups=[group for group in groups if not any(bug.absorb(group, fault_free) for bug in searched)],
+        groups=[group for group in groups if not any(bug.absorb(group) for bug in searched)],
         system_names=_system_names(store, nightly),
         failure_title=failure_title,
     )
@@ -120,37 +118,28 @@ class SearchedBug:
     @property
     def entry(self) -> BugEntry:
         """The latest description that has a schedule, if any has."""
-        return min((entry for _, entry in self.searches), key=lambda entry: entry.bug.schedule is None)
+        return min((entry for _, entry in self.searches), key=lambda entry: entry.schedule is None)
 
-    def has(self, system: str, symptom: Failure) -> bool:
-        unnamed = msgspec.structs.replace(symptom, system="")
-        return system == self.system and any(entry.group.includes(unnamed) for _, entry in self.searches)
-
-    def absorb(self, group: Group, fault_free: Collection[Failure]) -> bool:
-        """Takes a row of other runs with this symptom, unless a pattern or the absence of faults sets it apart."""
+    def absorb(self, group: Group) -> bool:
+        """Takes the row of the nights whose searches have listed the same bug."""
         failure = group.clearest.failure
-        if failure.pattern or not self.has(failure.system, failure):
-            return False
-        needs_no_fault = any(one.failure in fault_free for one in (group.clearest, *group.others))
-        if needs_no_fault and self.entry.bug.circumstance != NO_FAULT:
-            return False
-        self.elsewhere.append(group.clearest)
-        return True
+        is_same = failure.group_key == msgspec.structs.replace(self.entry.group.primary, system=self.system).group_key
+        if is_same:
+            self.elsewhere.append(group.clearest)
+        return is_same
 
 
 def _searched_bugs(store: RunStore) -> list[SearchedBug]:
-    """Returns the bugs of the latest searches, worst first. Each is listed once, whichever searches found it."""
-    bugs: list[SearchedBug] = []
+    """Returns the bugs of the latest searches. Those that have the same name and class share a row."""
+    bugs: dict[tuple[str, ...], SearchedBug] = {}
     for folder in list_searches(store.searches)[:MAX_RESULTS]:
         with suppress(BadInput):
             search = open_search(folder)
-            system, earlier = str(search.settings.options.get("system") or "raft"), [*bugs]
+            system = str(search.settings.options.get("system") or "raft")
             for entry in bug_entries(search, [*search.journal.read()]):
-                if same := next((bug for bug in earlier if bug.has(system, entry.group.primary)), None):
-                    same.searches.append((folder.name, entry))
-                else:
-                    bugs.append(SearchedBug(system, [(folder.name, entry)]))
-    return sorted(bugs, key=lambda bug: bug.entry.bug.rank)
+                row = bugs.setdefault((system, *entry.group.primary.group_key), SearchedBug(system, []))
+                row.searches.append((folder.name, entry))
+    return sorted(bugs.values(), key=lambda bug: rank(bug.entry.group.primary, bug.entry.schedule))
 
 
 def failure_page(request: Request) -> Response:

@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.raft_invariants import invariant_title
-from raftstorm.checkers.servers.stack_traces import short_error
+from raftstorm.checkers.servers.stack_traces import innermost, short_error
 from raftstorm.results.analysis.cause.direct_violations import (
     CANNOT_RESTART,
     CRASH,
@@ -26,6 +26,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     crash_error,
     first_words,
 )
+from raftstorm.results.analysis.triggers import CLASSES, NETWORK_OR_PROCESS, UNKNOWN
 from raftstorm.results.storage.claims import Cause, Claim
 from raftstorm.results.storage.stored_verdict import (
     AnyVerdict,
@@ -37,12 +38,12 @@ from raftstorm.results.storage.untrusted_values import listing, mapping, plain, 
 
 MAX_TITLE_CHARACTERS: Final = 80
 QUEUE_CHECKER: Final = "total-queue"
-SMALL_QUORUM: Final = "committed-by-a-quorum"
-MISCOUNTS: Final = ("leaders-count-what-is-durable", "only-voters-count")
-"""A quorum that is simply too small looks like one of these miscounts in some runs, but not the other way round."""
 FAILED_WRITES: Final = frozenset({"read-of-failed-write", "element-of-failed-add"})
-_SYNONYMS: Final = (FAILED_WRITES, frozenset({"counter-too-high", "counter-too-low"}))
-"""Chance decides between the kinds of each set: which request a bug has hit, or the sign of its amount."""
+_SYNONYMS: Final = {
+    **dict.fromkeys(FAILED_WRITES, "failed write took effect"),
+    **dict.fromkeys(("counter-too-high", "counter-too-low"), "counter is wrong"),
+}
+"""Chance decides between the kinds with one name: which request a bug has hit, or the sign of its amount."""
 _EARLIER_EXIT_SITE: Final = re.compile(r"exited with code [1-9]\d*")
 """Earlier releases gave this site to crashes whose error they did not recognize."""
 _TRAILING_VARIABLE: Final = re.compile(r" \S*#\S*$")
@@ -66,8 +67,7 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     cannot_restart: bool = False
     """True if the crash kept its server from ever starting again. It does not tell two failures apart."""
     trigger: str = ""
-    """Tells apart two findings of a search that have the same symptom, such as "failover". Without one, a failure
-    matches both."""
+    """The class of its trigger, if a search has listed it (triggers.py). Without one, a failure matches any."""
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "id", self.rule or ":".join(filter(None, (self.workload, self.kind))))
@@ -82,14 +82,15 @@ class Failure(msgspec.Struct, frozen=True, order=True):
         return self._name == other._name and self._details_agree(other)
 
     def _details_agree(self, other: Failure) -> bool:
-        sites = ("" if _EARLIER_EXIT_SITE.fullmatch(each.site) else each.site for each in (self, other))
-        return _agree(*sites) and _agree(self.trigger, other.trigger)
+        sites = ("" if _EARLIER_EXIT_SITE.fullmatch(each.site) else innermost(each.site) for each in (self, other))
+        return _agree(*sites) and _triggers_agree({self.trigger, other.trigger})
 
-    def is_equivalent(self, other: Failure) -> bool:
-        """Like `has_name_of`, but also accepts another name for the same wrong behavior."""
-        is_comparable = self.system == other.system and not (self.rule or other.rule) and self.kind != other.kind
-        is_synonym = is_comparable and any({self.kind, other.kind} <= kinds for kinds in _SYNONYMS)
-        return is_synonym or self.has_name_of(other)
+    @property
+    def symptom(self) -> tuple[str, ...]:
+        """What went wrong, whichever checker has noticed it. The symptom of a crash is its site."""
+        if self.rule or self.site:
+            return self.rule, self.site
+        return (_SYNONYMS[self.kind],) if self.kind in _SYNONYMS else (self.workload, self.kind)
 
     def is_related(self, other: Failure) -> bool:
         """Returns True if one bug commonly has both symptoms, such as a counter that is too high and one too low."""
@@ -119,6 +120,11 @@ class Failure(msgspec.Struct, frozen=True, order=True):
 
 def _agree(one: str, other: str) -> bool:
     return one == other or not one or not other
+
+
+def _triggers_agree(both: set[str]) -> bool:
+    """For a network or process fault, earlier releases stored a circumstance, such as "failover"."""
+    return len(both) == 1 or "" in both or UNKNOWN in both or both & {*CLASSES} == {NETWORK_OR_PROCESS}
 
 
 class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -181,7 +187,9 @@ class FailureGroup:
         return any(own.is_related(symptom) for own in self.symptoms for symptom in other.symptoms)
 
     def is_same(self, other: FailureGroup) -> bool:
-        """Like `matches`, for runs with the same `--expected` patterns."""
+        """Like `matches`, for the runs of one night. What a search has listed is the same only as itself."""
+        if self.primary.trigger or other.primary.trigger:
+            return self.primary.group_key == other.primary.group_key
         return self.primary.pattern == other.primary.pattern and self.matches(other)
 
     def includes(self, symptom: Failure) -> bool:
@@ -267,12 +275,7 @@ def _fold_consequences(groups: Sequence[FailureGroup]) -> list[FailureGroup]:
     if root is None:
         return [*groups]
     late = [group for group in groups if group in stalls or group.primary.kind == "quiescence"]
-    return _fold(groups, root, late)
-
-
-def _fold(groups: Sequence[FailureGroup], root: FailureGroup, others: Sequence[FailureGroup]) -> list[FailureGroup]:
-    """Moves the symptoms of `others` into `root`, unless only one of the two is expected."""
-    others = [group for group in others if group is not root and group.primary.pattern == root.primary.pattern]
+    others = [group for group in late if group is not root and group.primary.pattern == root.primary.pattern]
     return [combine_groups([root, *others]) if group is root else group for group in groups if group not in others]
 
 
@@ -310,21 +313,18 @@ def _connected(counterexamples: Sequence[Sequence[int]], circumstances: Sequence
 
 
 def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
-    """Merges the groups that describe the same bug, in order of first appearance.
+    """Merges the groups with the same key, in order of first appearance.
 
-    An unexplained group is dropped if another group has all its symptoms. Groups that merely share a symptom stay
-    separate: stale reads and lost writes both make log indexes go back.
+    An unexplained group is dropped if another has all its symptoms, unless a search has listed it or only it has a
+    cause. Groups that merely share a symptom stay separate: stale reads and lost writes both make log indexes go back.
     """
     by_key: dict[tuple[str, ...], list[FailureGroup]] = {}
     for group in groups:
         by_key.setdefault(group.primary.group_key, []).append(group)
     merged = [*map(combine_groups, by_key.values())]
-    for root in [group for group in merged if group.primary.rule == SMALL_QUORUM]:
-        same_system = [group for group in merged if group.primary.system == root.primary.system]
-        merged = _fold(merged, root, [group for group in same_system if group.primary.rule in MISCOUNTS])
     for group in [group for group in reversed(merged) if not group.primary.rule]:
-        others = [other for other in merged if other is not group and other.primary.pattern == group.primary.pattern]
-        if any(all(map(other.includes, group.symptoms)) for other in others):
+        others = [other for other in merged if other is not group and other.is_same(group)]
+        if any(all(map(other.includes, group.symptoms)) and (other.cause or not group.cause) for other in others):
             merged.remove(group)
     return merged
 
@@ -385,6 +385,7 @@ def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anom
             signature = msgspec.structs.replace(signature, site=sites[index], cannot_restart=cannot_restart)
         returned = "returned_ns" in anomaly.details and not signature.rule
         events = cause.events if cause and explanation else ()
+        explanation = "" if cause and cause.is_missing else explanation
         observed = ObservedFailure(
             signature, plain(anomaly.text, 1200), cause=explanation, returned=returned, events=events
         )

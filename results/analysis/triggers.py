@@ -1,28 +1,28 @@
 """What an anomaly came after, and how failures rank: by their harm, and then by how ordinary their trigger is.
 
-The circumstances of an anomaly are the kinds of the faults before it, and the general terms below. cause/expected.py
-records them, a pattern can be narrowed to one, and a search tells bugs with the same symptom apart by them.
+The circumstances of an anomaly are the kinds of the faults that may have caused it, and the general terms below.
+cause/expected.py records them, a pattern can be narrowed to one, and they decide the class of its trigger.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection
 from enum import IntEnum
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED
-from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.storage.stored_verdict import AVAILABILITY, StoredAnomaly
 from raftstorm.results.storage.untrusted_values import listing, plain
+
+if TYPE_CHECKING:
+    from raftstorm.results.analysis.failure_signature import Failure
 
 AFTER: Final = "after"
 SUSPECT: Final = "suspect"
 """An anomaly's details have its circumstances and the id of its likeliest fault under these keys."""
 MISSED_DELETE: Final = "missed_delete"
 """They have this key if a read returned a value that had been deleted."""
-FAILED_DELETE: Final = "failed_delete"
-"""They have this key if a value is missing after its delete was refused: it was lost, or the refusal is wrong."""
 
 NO_FAULT: Final = "no fault"
 FAULT: Final = "fault"
@@ -30,6 +30,9 @@ RESTART: Final = "restart"
 FAILOVER: Final = "failover"
 POWER_FAILURE: Final = "power failure"
 DISK_FAULT: Final = "disk fault"
+NETWORK_OR_PROCESS: Final = "network or process fault"
+UNKNOWN: Final = "unknown trigger"
+CLASSES: Final = (DISK_FAULT, POWER_FAILURE, NO_FAULT, NETWORK_OR_PROCESS)
 _GENERAL: Final = (DISK_FAULT, POWER_FAILURE, FAILOVER, RESTART)
 """Where several of these apply, the first says most."""
 _ORDINARINESS: Final = {NO_FAULT: 0, POWER_FAILURE: 2, DISK_FAULT: 3}
@@ -62,10 +65,24 @@ def circumstances_of(anomaly: StoredAnomaly) -> tuple[str, ...]:
 
 def narrowest(circumstances: Collection[str]) -> str:
     """Returns the circumstance that says most, or an empty string if there is none."""
-    kinds = sorted({*circumstances} - {*_GENERAL, FAULT})
-    return next((each for each in (*_GENERAL, *kinds, FAULT) if each in circumstances), "")
+    order = (*_GENERAL, *_kinds(circumstances), NETWORK_OR_PROCESS, FAULT)
+    return next((each for each in order if each in circumstances), "")
+
+
+def _kinds(circumstances: Collection[str]) -> list[str]:
+    return sorted({*circumstances} - {*_GENERAL, NETWORK_OR_PROCESS, FAULT})
+
+
+def harshest_class(circumstances: Collection[str]) -> str:
+    return next((each for each in CLASSES if each in circumstances), NETWORK_OR_PROCESS)
+
+
+def class_of(circumstances: Collection[str]) -> str:
+    """If a power failure or a disk fault is only one of several kinds of fault, it takes an experiment to tell."""
+    harshest = harshest_class(circumstances) if circumstances else ""
+    return UNKNOWN if harshest in (DISK_FAULT, POWER_FAILURE) and len(_kinds(circumstances)) > 1 else harshest
 
 
 def describe(circumstance: str) -> str:
     """Returns words such as "after a failover", which a pattern accepts too."""
-    return f"after a {circumstance}" if circumstance in (*_GENERAL, FAULT) else f"after {circumstance}"
+    return f"after {circumstance}" if _kinds([circumstance]) else f"after a {circumstance}"

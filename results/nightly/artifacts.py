@@ -17,12 +17,15 @@ from typing import Final
 from raftstorm.results.nightly.comparison import CurrentFailure
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.replay_command import command_for, replay_command
 
 FOLDER: Final = "failures"
 MAX_BYTES: Final = 19_000_000
 """Together with the summaries, the artifact stays below 20 MB."""
 REPORT: Final = "report.html"
-REPLAY_FILES: Final = ("run.json", "verdict.json", "history.jsonl", "schedule.toml")
+REPRODUCER: Final = "reproducer.toml"
+"""The experiment file, with its schedule, in the directory of a reduced run."""
+REPLAY_FILES: Final = ("run.json", "verdict.json", "history.jsonl", "schedule.toml", REPRODUCER)
 OMITTED: Final = "messages.jsonl"
 """This file is large, and a replay recreates it."""
 
@@ -56,6 +59,11 @@ def main_file(folder: Path, run: str) -> str | None:
 def portable_path(path: Path) -> Path:
     """Makes a path relative to the working directory if possible, so that it is valid in a downloaded artifact."""
     return path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path
+
+
+def repeat_command(run: Path) -> str:
+    """A replay ends where the run did, so a reduced schedule is run as a whole."""
+    return command_for("run", run / REPRODUCER) if (run / REPRODUCER).exists() else replay_command(run)
 
 
 def _by_priority(result: NightlyResult, failures: Sequence[CurrentFailure]) -> Iterator[tuple[str, list[Path], bool]]:

@@ -82,6 +82,8 @@ class CurrentFailure(msgspec.Struct, frozen=True, kw_only=True):
     """What it came after on real nodes, each with a stored run."""
     patterns: tuple[str, ...] = ()
     """The narrowest `expected` patterns that cover it."""
+    also_covers: tuple[str, ...] = ()
+    """The titles of a search's other bugs that these patterns match."""
     needs_strict_power: bool = False
 
     @property
@@ -133,6 +135,7 @@ def nightly_verdict(result: NightlyResult, expected: Sequence[str]) -> Verdict:
 
 
 def groups_in(runs: Iterable[JournalEntry]) -> list[FailureGroup]:
+    """The bugs of a search have the class of their trigger, so only those with the same key are merged."""
     return merge_groups(group for run in runs for group in run.groups)
 
 
@@ -160,7 +163,8 @@ def _urgency(failure: CurrentFailure) -> tuple[object, ...]:
     """A search has ranked its bugs already. A simulation's failures all count as equally harmful."""
     harm = failure.rank if failure.circumstances else ()
     order = (0.0,) if failure.trigger else (-failure.seen / failure.of, failure.failure)
-    return failure.expected, [*Status].index(failure.status), harm, order
+    lacks_schedule = bool(failure.trigger) and failure.shrunk_size is None
+    return failure.expected, [*Status].index(failure.status), lacks_schedule, harm, order
 
 
 def _circumstances(group: FailureGroup, failing: Sequence[JournalEntry]) -> dict[str, str | None]:
@@ -227,6 +231,7 @@ def _current_failure(
         possibly_same_as=found.possibly_same_as if found else "",
         circumstances=circumstances,
         patterns=tuple(found.patterns if found else _patterns(group.primary, circumstances)),
+        also_covers=found.also_covers if found else (),
         needs_strict_power=bool(example.schedule and example.schedule.needs_strict_power),
     )
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure, restore_groups
-from raftstorm.results.analysis.triggers import narrowest
+from raftstorm.results.analysis.triggers import harshest_class
 from raftstorm.results.storage.recorded_cluster import bundled_backend
 
 BUILD: Final = "build"
@@ -78,33 +78,32 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     symptoms: tuple[tuple[Failure, float], ...] = ()
     """Everything that it has produced, each with the share of its runs that did."""
     labels: dict[str, int] = {}
-    """If the failure spoils a run, the labels by which a search can avoid it."""
+    """If the failure hides others in its run, the labels by which a search can avoid it."""
     needs_strict_power: bool = False
-    needs_only_absence: bool = False
-    """True if it only cuts a node off or pauses it. Many other faults take a node away too."""
     specific: Failure | None = None
-    """The symptom for which it was reduced, if that says more than `failure`."""
+    """The symptom for which it was reduced, if that says more than `failure`, which is what its runs report."""
 
     @property
-    def target(self) -> Failure:
-        return self.specific or self.failure
+    def trigger(self) -> str:
+        """The class of its trigger."""
+        return harshest_class(self.circumstances) if self.circumstances else self.failure.trigger
 
     @property
     def group(self) -> FailureGroup:
-        return FailureGroup((ObservedFailure(self.failure, ""),))
+        return FailureGroup((ObservedFailure(replace(self.specific or self.failure, trigger=self.trigger), ""),))
 
     @property
-    def circumstance(self) -> str:
-        return narrowest(self.circumstances)
+    def produced(self) -> set[tuple[str, ...]]:
+        """The symptom for which it was reduced, and those that at least half of its runs have shown."""
+        return {self.group.primary.symptom, *(each.symptom for each, share in self.symptoms if share >= 1 / 2)}
 
     def of_system(self, system: str) -> ShortSchedule:
         """The signatures of a night have the name of the system, and those of a search have none."""
-        symptoms = tuple((replace(symptom, system=system), share) for symptom, share in self.symptoms)
-        failure, specific = replace(self.failure, system=system, trigger=""), self.specific
-        return replace(self, failure=failure, symptoms=symptoms, specific=specific and replace(specific, system=system))
+        specific = self.specific and replace(self.specific, system=system)
+        return replace(self, failure=replace(self.failure, system=system), specific=specific)
 
-    def share_of(self, symptom: Failure) -> float:
-        return max((share for own, share in self.symptoms if own.is_equivalent(symptom)), default=0.0)
+    def share_of(self, failure: Failure) -> float:
+        return max((share for own, share in self.symptoms if own.symptom == failure.symptom), default=0.0)
 
     def __str__(self) -> str:
         if not self.runs:
@@ -120,6 +119,7 @@ class SearchFinding(msgspec.Struct, frozen=True):
     trigger: str
     patterns: list[str]
     possibly_same_as: str = ""
+    also_covers: tuple[str, ...] = ()
 
 
 class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):

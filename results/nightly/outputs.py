@@ -18,7 +18,7 @@ import msgspec
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.nightly import text_summary
-from raftstorm.results.nightly.artifacts import REPORT, collect_artifacts, portable_path, run_files
+from raftstorm.results.nightly.artifacts import REPORT, collect_artifacts, portable_path, repeat_command, run_files
 from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, compare_results, groups_in
 from raftstorm.results.nightly.html_summary import render_html
 from raftstorm.results.nightly.journal_entry import BUILD, format_counts
@@ -27,7 +27,6 @@ from raftstorm.results.nightly.reader import NightlyResult, read_result, read_re
 from raftstorm.results.nightly.text_summary import render_text
 from raftstorm.results.nightly.versions import commits_between
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.sanitize import encodable, for_terminal, to_json
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 from raftstorm.results.storage.untrusted_values import plain
@@ -97,7 +96,7 @@ def _annotate(
         failure,
         commits=failure.before and commits_between(failure.before.commit, failure.since.commit, sources),
         artifact=artifact,
-        command=replay_command(portable_path(folder / artifact)) if artifact and is_replayable else failure.command,
+        command=repeat_command(portable_path(folder / artifact)) if artifact and is_replayable else failure.command,
     )
 
 

@@ -142,6 +142,7 @@ def search_facts(failure: CurrentFailure) -> dict[str, str]:
         "Trigger": plain(failure.trigger, 600),
         "Possibly the same as": plain(failure.possibly_same_as, 400),
         "To expect it": ", ".join(patterns),
+        "That also covers": plain("; ".join(failure.also_covers), 1200) if patterns else "",
     }
     return {label: text for label, text in facts.items() if text}
 
@@ -206,7 +207,9 @@ def evidence(failure: CurrentFailure) -> str:
 def replay_location(failure: CurrentFailure) -> str:
     """Returns " after `git checkout COMMIT`" if the command needs files of the repository, which no artifact holds."""
     commit, words = failure.tested.commit, failure.command.split()
-    names_files = any(word in _FILE_OPTIONS or ".py" in word for word in words) or failure.tested.build
+    names_files = (
+        any(word in _FILE_OPTIONS or ".py" in word or word.endswith(".toml") for word in words) or failure.tested.build
+    )
     if commit is None or not is_commit_id(commit) or not names_files:
         return ""
     build = f" && {failure.tested.build}" if failure.tested.build not in (None, failure.command) else ""

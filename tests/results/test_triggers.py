@@ -15,7 +15,7 @@ from raftstorm.results.analysis.expected_patterns import (
     simulation_pattern_error,
 )
 from raftstorm.results.analysis.failure_signature import Failure
-from raftstorm.results.analysis.triggers import narrowest
+from raftstorm.results.analysis.triggers import class_of, narrowest
 
 NS = 10**9
 EFFECTS = {"partition": ["cuts-links"], "power": ["stops-process", "loses-unsynced-data"], "disk": ["impairs-disk"]}
@@ -66,7 +66,29 @@ def checked(kind, faults, election_s=None, error=None):
 )
 def test_a_loss_comes_after_a_failover_only_if_it_was_written_near_one(kind, faults, election_s, after, suspect):
     [anomaly] = checked(kind, faults, election_s)[0]["anomalies"]
-    assert (", ".join(anomaly["details"]["after"]), anomaly["details"].get("suspect")) == (after, suspect)
+    terms = [each for each in anomaly["details"]["after"] if each != "network or process fault"]
+    assert (", ".join(terms), anomaly["details"].get("suspect")) == (after, suspect)
+
+
+@pytest.mark.parametrize(
+    ("kind", "faults", "circumstance", "trigger", "term"),
+    [
+        ("lost", {}, "", "no fault", "no fault"),
+        ("lost", {"power": 1, "partition": 11}, "", "network or process fault", "failover"),
+        ("stale-read", {"power": 1, "partition": 11}, "", "network or process fault", "failover"),
+        ("stale-read", {"partition": 1, "disk": 20}, "", "disk fault", "disk fault"),
+        ("lost", {"partition": 11, "power": 20}, "", "unknown trigger", "power failure"),
+        ("lost", {"partition": 11, "power": 20}, "deposed-leader", "network or process fault", "failover"),
+        ("lost", {"partition": 11, "power": 20}, "lost-in-power-loss", "power failure", "power failure"),
+        ("stale-read", {"partition": 1, "power": 5}, "", "unknown trigger", "power failure"),
+    ],
+)
+def test_the_class_comes_from_the_faults_that_may_have_caused_that_anomaly(kind, faults, circumstance, trigger, term):
+    verdict, evidence = checked(kind, faults, election_s=13)
+    cause = {"rule": "", "text": "", "anomalies": [0], "claims": [], "circumstance": circumstance}
+    after = with_circumstances(verdict | {"cause": cause}, evidence)["anomalies"][0]["details"]["after"]
+    assert (class_of(after), narrowest(after)) == (trigger, term)
+    assert circumstance != "lost-in-power-loss" or "failover" not in after
 
 
 @pytest.mark.parametrize(
@@ -178,13 +200,6 @@ def test_slow_links_remain_a_background_if_a_fault_follows_them():
     assert details_of(operations, [SLOW_LINKS, *pauses])["suspect"] == "f4"
 
 
-@pytest.mark.parametrize(("written", "suspect"), [(None, "f3"), (2, "f4")])
-def test_a_deleted_value_is_blamed_on_the_readers_first_outage_after_the_delete(written, suspect):
-    operations = [(1, "n1", "write", 1), (10, "n1", "write", written), (30, "n2", "read", 1)]
-    kills = [(at_s, at_s + 1, Effect.STOPS_PROCESS, ["n2"]) for at_s in (3, 15, 25)]
-    assert details_of(operations, [SLOW_LINKS, *kills])["suspect"] == suspect
-
-
 @pytest.mark.parametrize(
     ("operations", "is_delete"),
     [
@@ -203,19 +218,6 @@ def test_a_deleted_value_is_blamed_on_the_readers_first_outage_after_the_delete(
 )
 def test_an_anomaly_says_whether_a_deleted_value_has_returned(operations, is_delete):
     assert ("missed_delete" in details_of([(1, "n1", "write", 1), *operations], [SLOW_LINKS])) is is_delete
-
-
-@pytest.mark.parametrize(
-    ("operations", "is_marked"),
-    [
-        ([(10, "n1", "write", None, "fail"), (20, "n1", "read", 1), (30, "n2", "read", None)], True),
-        ([(10, "n1", "write", None, "fail"), (20, "n1", "write", 2), (30, "n2", "read", None)], False),
-        ([(10, "n1", "write", 2, "fail"), (20, "n1", "read", 1), (30, "n2", "read", None)], False),
-        ([(10, "n1", "write", 2), (20, "n1", "write", None, "fail"), (30, "n2", "read", 1)], False),
-    ],
-)
-def test_an_anomaly_says_whether_a_value_is_missing_after_its_delete_was_refused(operations, is_marked):
-    assert ("failed_delete" in details_of([(1, "n1", "write", 1), *operations], [SLOW_LINKS])) is is_marked
 
 
 def suspect_of_failed_add(kind, faults):
@@ -241,3 +243,33 @@ def suspect_of_failed_add(kind, faults):
 def test_a_failed_write_is_blamed_on_the_outage_before_it_and_nothing_on_an_armed_trigger(kind, suspect):
     faults = [(2, ["cuts-links"]), (9, ["cuts-links"]), (20, ["stops-process"]), (29, [])]
     assert suspect_of_failed_add(kind, faults) == suspect
+
+
+POWER = (Effect.STOPS_PROCESS, Effect.LOSES_UNSYNCED_DATA)
+
+
+@pytest.mark.parametrize(
+    ("faults", "circumstance", "trigger"),
+    [
+        ([(5, [Effect.IMPAIRS_DISK], "n2"), (18, [Effect.CUTS_LINKS], "n1"), (19, POWER, "n1")],
+         "cannot-restart", "power failure"),
+        ([(5, POWER, "n1"), (19, [Effect.STOPS_PROCESS], "n1")], "cannot-restart", "network or process fault"),
+        ([(5, [Effect.IMPAIRS_DISK], "n1"), (19, [Effect.STOPS_PROCESS], "n1")], "cannot-restart", "unknown trigger"),
+        ([(5, POWER, "n1"), (18, [Effect.CUTS_LINKS], "n2")], "", "network or process fault"),
+        ([(5, POWER, "n1"), (10, [Effect.CUTS_LINKS], "n2")], "", "unknown trigger"),
+    ],
+)  # fmt: skip
+def test_the_class_of_a_crash_at_20_s(faults, circumstance, trigger):
+    events = [
+        {"time": time_s * NS, "type": type, "value": {"action": action, "targets": [node]}, "process": "nemesis"}
+        | {"f": effects[-1].value, "fault": f"f{number}", "effects": [*effects]}
+        for number, (at_s, effects, node) in enumerate(faults, start=1)
+        for time_s, action in ((at_s, "begin"), (at_s + 1, "end"))
+        for type in ("invoke", "ok")
+    ]
+    history = decode("".join(json.dumps({"index": at, **each}) + "\n" for at, each in enumerate(events)).encode())
+    anomaly = {"checker": "exits", "kind": "node-failed", "text": "", "details": {"node": "n1", "time": 20 * NS}}
+    cause = {"rule": "", "text": "", "anomalies": [0], "claims": [], "circumstance": circumstance}
+    verdict = {"verdict": "invalid", "anomalies": [anomaly], "cause": cause}
+    [anomaly] = with_circumstances(verdict, Evidence.of(history, {}, {}, []))["anomalies"]
+    assert class_of(anomaly["details"]["after"]) == trigger

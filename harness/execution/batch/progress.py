@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from math import inf, isfinite
-from typing import Final, Self
+from typing import Final
 
 from rich.console import Group, RenderableType
 from rich.text import Text
@@ -62,29 +62,3 @@ def show_progress(phase: str, budget_s: float | None = None, *, used_s: float = 
     with display(progress) as output, interruptible(output.echo) as interrupted:
         progress.refresh, progress.echo, progress.interrupted = output.refresh, output.echo, interrupted
         yield progress
-
-
-class TrialDisplay:
-    """Shows a run on real nodes as one more fact in the progress of a search, and prints each notice only once."""
-
-    def __init__(self, trial: str, search: BatchProgress, notices: set[str]) -> None:
-        self.progress = Progress(now_s=search.now_s)
-        self._trial = trial
-        self._search = search
-        self._status = search.status
-        self._notices = notices
-
-    def __enter__(self) -> Self:
-        self._search.status = lambda: [f"{self._trial}: {self.progress.phase}", *self._status()]
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._search.status = self._status
-
-    def refresh(self) -> None:
-        self._search.refresh()
-
-    def echo(self, text: str) -> None:
-        if text not in self._notices:
-            self._notices.add(text)
-            self._search.echo(text)

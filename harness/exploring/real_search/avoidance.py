@@ -1,4 +1,4 @@
-"""Decides what a search leaves out, so that a failure that it knows does not spoil run after run.
+"""Decides what a search leaves out, so that a failure that it knows does not hide others in run after run.
 
 Every episode has labels on three levels, from the episode itself to a whole kind of fault. The episode that a failure
 follows is avoided by its narrowest label. If the failure keeps coming after other episodes, the search avoids what they

@@ -125,7 +125,7 @@ class RealStrategy:
 
         def trials() -> Iterator[RealTrial]:
             nonlocal is_waiting
-            while not should_stop() and not (is_waiting := self._must_reduce()) and self._has_time():
+            while not should_stop() and not (is_waiting := bool(self._due())) and self._has_time():
                 if (run := next(remaining, None)) is None:
                     return
                 yield self.trial(*run)
@@ -139,23 +139,11 @@ class RealStrategy:
                 return
             if due := self._due():
                 numbers = (number for number, _ in remaining)
-                scene = self._scene_of(due.occurrence.outcome)
-                for trial, outcome in self._reducer.reduce(due, scene, self._outcomes, self._overhead_s(), numbers):
+                for trial, outcome in self._reducer.reduce(due, self._outcomes, self._overhead_s(), numbers):
                     self._outcomes.append(outcome)
                     yield trial, outcome
             elif not is_waiting:
                 return
-
-    def _scene_of(self, run: Outcome) -> Scene:
-        """Returns the scene of a finished run, with what is known about the system's timing by now."""
-        timing = estimate_timing(observed(self._outcomes), setting_names(run.choices.get("param", ())))
-        scene = Scene(self._space, timing, self._replicas(run.choices), stream(run.seed, "search"))
-        full_rate = max(each.choices.get("rate", 0.0) for each in self._outcomes)
-        is_trickle = run.choices.get("rate", inf) < MIN_RATE <= full_rate
-        return scene.with_background(Background(is_trickle=is_trickle, full_rate=full_rate))
-
-    def _must_reduce(self) -> bool:
-        return self._reducer is not None and not self._reducer.can_wait(self._outcomes) and bool(self._due())
 
     def _due(self) -> Due | None:
         return self._reducer.due(self._outcomes, self._overhead_s()) if self._reducer else None
@@ -183,7 +171,8 @@ class RealStrategy:
             scene = self._with_background(scene, number, choices)
         is_early = number < EARLY_RUNS
         planner = Planner(scene, runs, changed, is_early=is_early)
-        if not wait_s and (number + 1) % UNRESTRICTED_EVERY and (avoided := self._avoided()):
+        avoided = avoided_by(self._outcomes, self._reductions, self._space)
+        if avoided and not wait_s and (number + 1) % UNRESTRICTED_EVERY:
             restricted = replace(scene, avoided=frozenset(avoided))
             if (
                 narrower := Planner(restricted, runs, changed, is_early=is_early)
@@ -205,9 +194,6 @@ class RealStrategy:
         trial = replace(trial, calibrates=bool(wait_s), background=scene.background.name)
         self._running[number] = replace(trial, avoided=tuple(sorted(scene.avoided)))
         return self._running[number]
-
-    def _avoided(self) -> list[str]:
-        return avoided_by(self._outcomes, self._reductions, self._space)
 
     def _with_background(self, scene: Scene, number: int, choices: dict[str, Any]) -> Scene:
         """Gives a run its background, as far as the user's options allow, and adapts its `choices` to that."""
@@ -319,21 +305,22 @@ class RealStrategy:
 
 
 def avoided_by(outcomes: Sequence[Outcome], reductions: Sequence[Reduction], space: SearchSpace) -> list[str]:
-    """Returns the labels of what leads to a bug or to an expected failure that spoils runs."""
+    """Returns the labels of what leads to a bug or to an expected failure that hides other failures."""
     known = list_bugs(outcomes, reductions)
     for pattern in space.plan.experiment.expected:
         covered = [each for each in occurrences_in(outcomes, expected=True) if each.failure.pattern == pattern]
-        known.append(Bug(occurrences=covered))
+        known.append(Bug({each.key for each in covered}, covered))
     avoided = []
     for bug in known:
-        sources = {each.source for each in bug.reductions if each.schedule}
-        spoiling = [each for each in bug.occurrences if each.finding.spoils]
-        needed = [each.labels for each in bug.schedules if each.labels]
-        if spoiling or needed:
-            suspects = [each.suspect for each in spoiling if each.outcome.number not in sources]
-            suspects = [] if bug.circumstance == NO_FAULT else [*needed, *suspects]
-            workloads = [*{symptom.workload for symptom in bug.main_symptoms}]
-            avoided += what_to_avoid(suspects, workloads, space.workloads)
+        sources = {each.source for each in bug.reductions}
+        schedules = [each.schedule for each in bug.reductions if each.schedule]
+        hiding = [each for each in bug.occurrences if each.finding.hides_others]
+        needed = [each.labels for each in schedules if each.labels]
+        if hiding or needed:
+            suspects = [each.suspect for each in hiding if each.outcome.number not in sources]
+            suspects = [] if all(key.trigger == NO_FAULT for key in bug.keys) else [*needed, *suspects]
+            failures = [each.failure for each in schedules] + [each.failure for each in bug.occurrences]
+            avoided += what_to_avoid(suspects, [*{failure.workload for failure in failures}], space.workloads)
     return [*dict.fromkeys(avoided)]
 
 

@@ -6,10 +6,11 @@ A run on this machine gives up its place once its cluster is gone, so that the n
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from statistics import fmean
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import msgspec
@@ -23,7 +24,6 @@ from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.real_search.summary import describe_run
 from raftstorm.harness.exploring.real_search.timing import calibration_failure, observed
 from raftstorm.harness.exploring.real_search.worker import (
-    CANCELLED_FILE,
     SIGNALS_FILE,
     RealTrial,
     TrialResult,
@@ -47,21 +47,24 @@ OVERTIME_S: Final = (5.0, 20.0)
 class RealTrials:
     """Runs `jobs` clusters at once, or without that, as many as the machines were measured to have CPU for.
 
-    `mailbox` is a directory through which runs on this machine are followed and stopped."""
+    `mailbox` is a directory through which runs on this machine are followed and stopped. Without a `store`, each
+    trial needs a path of its own."""
 
     def __init__(
-        self, store: SearchStore, progress: BatchProgress, executor: Executor, jobs: int | None, mailbox: Path | None
+        self,
+        store: SearchStore | None,
+        progress: BatchProgress,
+        executor: Executor,
+        jobs: int | None,
+        mailbox: Path | None,
     ) -> None:
         self.tested: Mapping[str, Any] | None = None
         self._store, self._progress, self._executor, self._mailbox = store, progress, executor, mailbox
         self._runner = BatchRunner(executor, execute_trial, self._handle_error)
         self._fixed_jobs = jobs
         self.jobs = jobs or executor.machines
-        self.capacity = executor.capacity
         self._running: dict[int, RealTrial] = {}
         self._phases: dict[int, str] = {}
-        self._cancelled: set[int] = set()
-        """What these trials say as they abort is about a directory that is removed."""
         self._company: dict[int, list[int]] = {}
         """For each run, samples of how many were going. Its CPU measurement covers them all."""
         self._finished: list[Outcome] = []
@@ -91,13 +94,13 @@ class RealTrials:
             running = fmean(self._company.pop(trial.number, [1]))
             if result.outcome is None and trial.path is None and not self._progress.interrupted():
                 self._progress.echo(f"run {trial.number}: stopped before its end, so it does not count")
-            if trial.number not in self._cancelled:
-                self._show(result.notices)
+            self._show(result.notices)
             self._forget_phase(trial.number)
             if result.cpu is not None and self._fixed_jobs is None:
                 machines = self._executor.machines
-                cap = self._store.settings.max_jobs
-                self.jobs = machines * affordable_jobs(result.cpu, max(1, running / machines), cap, searching=True)
+                cap = self._store.settings.max_jobs if self._store else None
+                jobs = affordable_jobs(result.cpu, max(1, running / machines), cap, searching=True)
+                self.jobs = min(machines * jobs, self._executor.capacity)
             if result.cpu is not None:
                 self._failed_starts, self.tested = 0, result.tested
             if result.outcome is not None:
@@ -111,12 +114,6 @@ class RealTrials:
         if self._mailbox is not None:
             (self._mailbox / SIGNALS_FILE).write_text("!" * self._signals)
 
-    def cancel(self, number: int) -> None:
-        """Aborts a trial whose result is no longer needed, if it runs on this machine."""
-        if self._mailbox is not None and number in self._running:
-            self._cancelled.add(number)
-            (self._mailbox / CANCELLED_FILE.format(number=number)).touch()
-
     def _keep_to_the_time(self) -> None:
         """A cluster may heal more slowly than any before it. Only a session's first run takes as long as it needs."""
         late_s = -self._progress.time_left_s()
@@ -126,13 +123,15 @@ class RealTrials:
     def _forget_phase(self, number: int) -> None:
         """The trials of a reduction use the same numbers again."""
         self._phases.pop(number, None)
-        self._cancelled.discard(number)
         if self._mailbox is not None:
             (self._mailbox / str(number)).unlink(missing_ok=True)
-            (self._mailbox / CANCELLED_FILE.format(number=number)).unlink(missing_ok=True)
+
+    def _path_of(self, outcome: Outcome) -> Path:
+        assert self._store is not None
+        return self._store.run_path(outcome)
 
     def _prepare(self, trial: RealTrial) -> RealTrial:
-        path = trial.path or self._store.run_path(trial.outcome(verdict=Verdict.UNKNOWN))
+        path = trial.path or self._path_of(trial.outcome(verdict=Verdict.UNKNOWN))
         schedule = None
         if trial.script != Script():
             make_folder(path)
@@ -152,7 +151,7 @@ class RealTrials:
     def _read_mailbox(self) -> None:
         if self._mailbox is None:
             return
-        for number in sorted(self._running.keys() - self._cancelled):
+        for number in sorted(self._running):
             with suppress(OSError):
                 status = msgspec.json.decode((self._mailbox / str(number)).read_bytes(), type=TrialStatus)
                 self._phases[number] = status.phase
@@ -168,11 +167,14 @@ class RealTrials:
                 self._progress.echo(text)
 
     def _handle_error(self, trial: RealTrial, error: RaftstormError) -> TrialResult:
+        failed = trial.outcome(verdict=Verdict.UNKNOWN, reasons=(f"it could not run: {error}",))
+        if trial.path is not None:  # the shrinker stops in time to keep its best result
+            return TrialResult(msgspec.structs.replace(failed, error=str(error)))
         self._failed_starts += 1
         # The first run has the user's own settings, so its error would only repeat.
         if trial.number == 0 or self._failed_starts == MAX_FAILED_STARTS:
             raise error
-        return TrialResult(trial.outcome(verdict=Verdict.UNKNOWN, reasons=(f"it could not run: {error}",)))
+        return TrialResult(failed)
 
     def _finish(self, outcome: Outcome) -> None:
         self._progress.echo(describe_run(outcome))
@@ -181,7 +183,24 @@ class RealTrials:
             self._show([f"warning: {failure}"])
         self._set_concurrency()
         patterns = {(each.expected, narrowest(after)) for each in outcome.expected for after in each.after}
-        path = self._store.run_path(outcome)
+        path = self._path_of(outcome)
         if is_unremarkable(outcome) and patterns <= self._expected and path.exists():
             RunFolder(path).discard()
         self._expected |= patterns
+
+
+@contextmanager
+def open_trials(
+    store: SearchStore | None, progress: BatchProgress, executor: Executor, jobs: int | None, *, is_remote: bool = False
+) -> Iterator[RealTrials]:
+    """On leaving, it ends the runs that are still going, and closes the executor."""
+    with TemporaryDirectory(prefix="raftstorm-explore-") as mailbox:
+        trials = RealTrials(store, progress, executor, jobs, None if is_remote else Path(mailbox))
+        try:
+            yield trials
+        except KeyboardInterrupt:
+            trials.stop(abort=True)
+            raise
+        finally:
+            trials.stop()
+            executor.close(abort=is_remote)  # runs on this machine remove their clusters first

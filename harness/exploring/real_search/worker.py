@@ -49,8 +49,6 @@ from raftstorm.results.storage.stored_verdict import decode_verdict
 
 SIGNALS_FILE: Final = "signals"
 """Has one character for each interrupt that the runs should act on: the first stops them, and the second aborts."""
-CANCELLED_FILE: Final = "{number}.cancelled"
-"""Aborts one run, as two interrupts would."""
 _RELOCATED: Final = ("compose", "system")
 """The options that name files, which a Dask worker has in another place."""
 LASTING: Final = 100
@@ -121,8 +119,7 @@ class _Mailbox:
             if (status := msgspec.json.encode(TrialStatus(self.progress.phase, self.notices))) != self._posted:
                 write_atomically(directory / str(self.trial.number), status)
                 self._posted = status
-            is_cancelled = (directory / CANCELLED_FILE.format(number=self.trial.number)).exists()
-            if (2 if is_cancelled else (directory / SIGNALS_FILE).stat().st_size) > self._signals:
+            if (directory / SIGNALS_FILE).stat().st_size > self._signals:
                 self._signals += 1
                 os.kill(os.getpid(), signal.SIGTERM)
 
@@ -226,15 +223,13 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
         suspects = {episode_of.get(scripted_id(str(each.details.get(triggers.SUSPECT)))) for each in anomalies}
         causes = [cause for cause in stored.causes if not {*positions}.isdisjoint(cause.anomalies)]
         lasts = any((claim.count or 0) >= LASTING for cause in causes for claim in cause.claims)
-        others = [each for each in anomalies if not each.details.get(triggers.FAILED_DELETE)]
         located = msgspec.structs.replace(
             finding,
             after=tuple(dict.fromkeys(map(triggers.circumstances_of, anomalies))),
             episode=min((each for each in suspects if each is not None), default=None),
-            spoils=lasts or is_undecided or triggers.harm_of(finding.failure) is not triggers.Harm.WRONG_DATA,
-            failed_delete=bool(anomalies) and not others,
+            hides_others=lasts or is_undecided or triggers.harm_of(finding.failure) is not triggers.Harm.WRONG_DATA,
         )
         findings.append(located)
-        if others and all(each.details.get(triggers.MISSED_DELETE) for each in others):
+        if anomalies and all(each.details.get(triggers.MISSED_DELETE) for each in anomalies):
             findings.append(msgspec.structs.replace(located, kind=DELETED_VALUE))
     return tuple(findings)

@@ -12,15 +12,18 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate, pairwise
 from math import ceil, inf
-from typing import Final
+from typing import Any, Final
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.harness.exploring.real_search.schedule import TICK_S
 from raftstorm.harness.exploring.real_shrink.episodes import Episode, play, shifted, split_episodes
 from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S, time_limit_for
+from raftstorm.results.storage.untrusted_values import plain
 
 GAP_S: Final = 3.0
 """The time without faults before, between and after those of a guess."""
@@ -30,15 +33,13 @@ AMPLE_FAULT_S: Final = 5.0
 """A fault that was barely long enough in the recording is extended to this duration, or by `AMPLE_STRETCH`."""
 AMPLE_STRETCH: Final = 1.5
 MIN_FAULT_S: Final = 0.5
-EPISODE_S: Final = 5.0
-"""Faults that are at most this far apart may act together."""
 GAPS_WITHOUT_FAULTS: Final = 3
 """The length of a run without faults, in gaps."""
 MIN_LENGTH_S: Final = 1.0
 MIN_SAVING: Final = 0.15
 """A shorter candidate is only worth its trials if it saves this share of the time, and at least a second."""
-TICK_S: Final = 0.01
 REPEATS: Final = 3
+GUESS_ROUNDS: Final = 3
 
 
 @dataclass(frozen=True)
@@ -65,17 +66,6 @@ class Candidate:
     outage: int | None = None
     """The position in `Recording.suspect_outages` of what is played instead of `episodes`, with their background."""
 
-    def is_within(self, other: Candidate) -> bool:
-        """Returns True if this has the same faults as `other`, and is in no respect longer."""
-        return (
-            (self.faults, self.by_name) == (other.faults, other.by_name)
-            and self.gap_s <= other.gap_s
-            and self.stretch <= other.stretch
-            and self.end_s <= other.end_s
-            and self.repeats <= other.repeats
-            and self.final_restart <= other.final_restart
-        )
-
 
 @dataclass(frozen=True)
 class Schedule:
@@ -86,14 +76,26 @@ class Schedule:
     final_restart: bool
     removed: frozenset[Setting] = frozenset()
     """The recorded settings that the trial does without."""
-    pinned: bool = False
-    has_episodes: bool = False
-    """True if `time_limit_s` is an estimate that includes the waits."""
+    episodes: Sequence[Episode] = ()
+    """What it plays, if it is made of episodes. `time_limit_s` is then an estimate that includes their waits."""
+
+    @property
+    def options(self) -> dict[str, Any]:
+        """A cluster that has failed may wait until the limit, so many episodes do not each get the longest wait."""
+        length_s = self.time_limit_s
+        limit_s = 2 * length_s + TIMEOUT_S if self.episodes else time_limit_for(self.script, length_s)
+        return {"nemesis": list(self.script.kinds), "time-limit": limit_s, "final-restart": self.final_restart}
+
+    @property
+    def description(self) -> str:
+        faults = plain(self.recipe, 120) if self.episodes else ", ".join(self.script.kinds)
+        removed = ", ".join(sorted(setting.flags for setting in self.removed))
+        return f"{self}{faults and f': {faults}'}{removed and f'; without {removed}'}"
 
     @property
     def recipe(self) -> str:
         """Says what the schedule does, as in "isolate the leader, 40 times"."""
-        episodes = split_episodes(self.script)
+        episodes = self.episodes or split_episodes(self.script)
         counts = Counter(episode.kind for episode in episodes if not episode.is_background)
         parts = [f"{kind}, {'once' if count == 1 else f'{count} times'}" for kind, count in counts.items()]
         parts += [episode.kind for episode in episodes if episode.is_background]
@@ -131,15 +133,12 @@ def _schedule_of_faults(candidate: Candidate, recording: Recording) -> Schedule:
         shifts_s = [number * length_s for number in range(candidate.repeats)]
         copies = (shifted(fault, shift_s) for shift_s in shifts_s for fault in script.faults)
         script, length_s = replace(script, faults=tuple(copies)), round(candidate.repeats * length_s, 2)
-    pinned = candidate.pinned and _has_pinned_steps(candidate, recording)
-    return Schedule(script, length_s, candidate.final_restart, candidate.removed, pinned)
+    return Schedule(script, length_s, candidate.final_restart, candidate.removed)
 
 
 def episodes_of(candidate: Candidate, recording: Recording) -> list[Episode]:
     """Returns what a candidate repeats, and its background."""
-    chosen = [
-        recording.pinned_episode(each) if candidate.pinned else recording.episodes[each] for each in candidate.episodes
-    ]
+    chosen = [recording.episodes[each] for each in candidate.episodes]
     if candidate.outage is not None:
         outage = recording.suspect_outages()[candidate.outage]
         return [episode if episode.is_background else outage for episode in chosen]
@@ -149,9 +148,10 @@ def episodes_of(candidate: Candidate, recording: Recording) -> list[Episode]:
 def _schedule_of_episodes(candidate: Candidate, recording: Recording) -> Schedule:
     chosen = episodes_of(candidate, recording)
     played = [episode for episode in chosen if not episode.is_background] * candidate.repeats
-    script, clock_s = play(played + [episode for episode in chosen if episode.is_background])
+    episodes = played + [episode for episode in chosen if episode.is_background]
+    script, clock_s = play(episodes)
     length_s = ceil(max(clock_s, sum(episode.took_s for episode in played)))
-    return Schedule(script, length_s, candidate.final_restart, candidate.removed, candidate.pinned, has_episodes=True)
+    return Schedule(script, length_s, candidate.final_restart, candidate.removed, episodes)
 
 
 def repeated(candidate: Candidate, recording: Recording, times: int = REPEATS) -> Candidate:
@@ -201,39 +201,6 @@ def without_faults(recording: Recording) -> Candidate:
     return Candidate(frozenset(), GAP_S, final_restart=recording.final_restart)
 
 
-def guesses(recording: Recording) -> list[Candidate]:
-    """Returns the candidates with which to reproduce the failure: the likely and cheap first, the whole run last."""
-    whole, suspects = whole_run(recording), _distinct_suspects(recording)
-    alone = [Candidate(recording.with_outages([position]), GAP_S) for position in suspects[:3]]
-    pinned = [replace(each, pinned=True) for each in alone if _has_pinned_steps(each, recording)]
-    ample = [with_ample_time(candidate, recording) for candidate in alone]
-    episode = _episode(recording, suspects[0]) if suspects else []
-    # The clearest anomaly is enough, and it has at least two operations.
-    end_s = max(recording.moments_s[:2], default=inf) + EPISODE_S
-    ordered = []
-    if recording.explained_without_faults or not suspects:
-        ordered.append(without_faults(recording))
-    ordered += [*pinned, *ample[:2]]
-    if alone:
-        ordered.append(replace(alone[0], final_restart=recording.final_restart))
-    if episode:
-        ordered.append(Candidate(recording.with_outages(episode[:2]), GAP_S))
-    ordered += ample[2:]
-    if alone:
-        ordered.append(repeated(alone[0], recording))
-    ordered += [
-        replace(whole, faults=frozenset(episode), gap_s=WIDE_GAP_S),
-        replace(whole, faults=frozenset(p for p in whole.faults if recording.faults[p].at_s < end_s), end_s=end_s),
-        whole,
-        replace(whole, by_name=True),  # the failure may depend on a particular node
-    ]
-    return _distinct(ordered, recording)
-
-
-def _has_pinned_steps(candidate: Candidate, recording: Recording) -> bool:
-    return any(recording.faults[position].pinned_steps for position in candidate.faults)
-
-
 def _distinct_suspects(recording: Recording) -> list[int]:
     """Ranks the faults, leaving out each that does the same to the same roles as a likelier one."""
     first: dict[str, int] = {}
@@ -241,16 +208,6 @@ def _distinct_suspects(recording: Recording) -> list[int]:
         fault = recording.faults[position].by_role
         first.setdefault(repr((fault.kind, fault.exact)), position)
     return list(first.values())
-
-
-def _episode(recording: Recording, suspect: int) -> list[int]:
-    """Returns the faults around a suspect, likeliest first."""
-    center, faults = recording.faults[suspect], recording.faults
-    return [
-        position
-        for position in recording.suspects()
-        if faults[position].at_s <= center.until_s + EPISODE_S and center.at_s <= faults[position].until_s + EPISODE_S
-    ]
 
 
 def _distinct(candidates: Iterable[Candidate], recording: Recording) -> list[Candidate]:
@@ -272,24 +229,66 @@ def _longest_fault_s(candidate: Candidate, recording: Recording) -> float:
     return max((fault.until_s - fault.at_s for fault in schedule_of(candidate, recording).script.faults), default=0.0)
 
 
-def shorter(candidate: Candidate, recording: Recording) -> Iterator[Candidate]:
-    """Yields the candidates with the same faults that take notably less time, shortest first."""
-    length_s = schedule_of(candidate, recording).time_limit_s
-    gaps_s = (GAP_S, WIDE_GAP_S) if candidate.gap_s == inf else (max(MIN_GAP_S, candidate.gap_s / 2),)
-    halves = (0.5,) if _longest_fault_s(candidate, recording) >= 2 * MIN_FAULT_S else ()
-    options = [
-        replace(candidate, gap_s=gap_s, stretch=candidate.stretch * factor)
-        for gap_s in (*gaps_s, candidate.gap_s)
-        for factor in (*halves, 1.0)
-    ]
-    if candidate.gap_s == inf or recording.operations:
-        last_s = max((recording.faults[position].until_s for position in candidate.faults), default=0.0)
-        options.append(replace(candidate, end_s=max(last_s + GAP_S, min(candidate.end_s, recording.length_s) / 2)))
-    lengths_s = {option: schedule_of(option, recording).time_limit_s for option in _distinct(options, recording)}
-    if candidate.repeats > 1:
-        yield replace(candidate, repeats=1)
-    if candidate.final_restart:
-        yield replace(candidate, final_restart=False)
-    for option in sorted(lengths_s, key=lengths_s.__getitem__):
-        if length_s - lengths_s[option] >= max(MIN_LENGTH_S, MIN_SAVING * length_s):
-            yield option
+@dataclass(frozen=True)
+class TimelineCandidates:
+    """The candidates for a run that is not made of episodes. Those of one that is have the same methods."""
+
+    recording: Recording
+
+    def guesses(self) -> list[Candidate]:
+        """Returns the whole run, and then the likely and cheap candidates.
+
+        A subset that passes means nothing until the failure is known to recur."""
+        recording = self.recording
+        whole, suspects = whole_run(recording), _distinct_suspects(recording)
+        alone = [Candidate(recording.with_outages([position]), GAP_S) for position in suspects[:3]]
+        aimed = [each for each in alone if any(recording.faults[position].pinned_steps for position in each.faults)]
+        ordered = [whole, *(replace(each, pinned=True) for each in aimed)]
+        ordered += [with_ample_time(candidate, recording) for candidate in alone]
+        ordered.append(without_faults(recording))
+        if alone:
+            ordered.append(replace(alone[0], final_restart=recording.final_restart))
+            ordered += [Candidate(recording.with_outages(suspects[:2]), GAP_S), repeated(alone[0], recording)]
+        ordered.append(replace(whole, by_name=True))  # the failure may depend on a particular node
+        return _distinct(ordered, recording) * GUESS_ROUNDS
+
+    def parts(self, candidate: Candidate) -> list[int]:
+        """Returns what may be removed from a candidate, the likeliest cause first."""
+        return [position for position in self.recording.suspects() if position in candidate.faults]
+
+    def with_only(self, candidate: Candidate, parts: Sequence[int], attempt: int) -> Candidate | None:
+        """Returns None if these parts are not worth a trial."""
+        gap_s = candidate.gap_s if attempt else min(candidate.gap_s, WIDE_GAP_S)
+        is_complete = self.recording.with_outages(parts) == {*parts}
+        return replace(candidate, faults=frozenset(parts), gap_s=gap_s) if is_complete else None
+
+    def shorter(self, candidate: Candidate) -> Iterator[Candidate]:
+        """Yields the candidates with the same faults that take notably less time, shortest first."""
+        recording = self.recording
+        length_s = schedule_of(candidate, recording).time_limit_s
+        gaps_s = (GAP_S, WIDE_GAP_S) if candidate.gap_s == inf else (max(MIN_GAP_S, candidate.gap_s / 2),)
+        halves = (0.5,) if _longest_fault_s(candidate, recording) >= 2 * MIN_FAULT_S else ()
+        options = [
+            replace(candidate, gap_s=gap_s, stretch=candidate.stretch * factor)
+            for gap_s in (*gaps_s, candidate.gap_s)
+            for factor in (*halves, 1.0)
+        ]
+        if candidate.gap_s == inf or recording.operations:
+            last_s = max((recording.faults[position].until_s for position in candidate.faults), default=0.0)
+            options.append(replace(candidate, end_s=max(last_s + GAP_S, min(candidate.end_s, recording.length_s) / 2)))
+        lengths_s = {option: schedule_of(option, recording).time_limit_s for option in _distinct(options, recording)}
+        if candidate.repeats > 1:
+            yield replace(candidate, repeats=1)
+        if candidate.final_restart:
+            yield replace(candidate, final_restart=False)
+        for option in sorted(lengths_s, key=lengths_s.__getitem__):
+            if length_s - lengths_s[option] >= max(MIN_LENGTH_S, MIN_SAVING * length_s):
+                yield option
+
+    def more_reliable(self, accepted: Sequence[Candidate]) -> Iterator[Candidate]:
+        """Yields ever larger candidates that may fail more often than the last one that was accepted."""
+        best = accepted[-1]
+        longest = next(each for each in accepted if each.faults == best.faults)
+        yield from (repeated(best, self.recording), longest, with_ample_time(longest, self.recording))
+        yield from (repeated(best, self.recording, REPEATS**power) for power in (2, 3))
+        yield from reversed(accepted)

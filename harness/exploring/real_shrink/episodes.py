@@ -9,15 +9,14 @@ from typing import Final, NamedTuple
 
 from raftstorm.checkers.fault_effects import ABSENCES, Effect, Effects
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.harness.exploring.real_search.schedule import START_S, TICK_S
 from raftstorm.harness.nemesis.commands import Load
-from raftstorm.harness.nemesis.fault_arguments import STEPS, TORN
-from raftstorm.harness.nemesis.power import SECTOR, TORN_ON_ONE
+from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.power import TORN_ON_ONE
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.timeline import TimedCommand
 
-START_S: Final = 0.5
-TICK_S: Final = 0.01
 RESUMED_S: Final = 1.0
 """An episode goes on for this long after it has restored the load, and so does a single outage after its end."""
 MAX_OVERLAPPED: Final = 4
@@ -134,22 +133,9 @@ def crash_as(
     kind = next((each for each in actions if each in variants and Effect.STOPS_PROCESS in effects.get(each, ())), None)
     if kind is None or fault.variant == variants[kind]:
         return None
-    return _crash_alone(episode, replace(fault, kind=kind, variant=variants[kind], exact=None), variants[kind], effects)
-
-
-def lost_sector(episode: Episode, note: str, node: str, effects: Mapping[str, Effects]) -> Episode:
-    """Returns an episode with only one power failure of another, which always drops a sector of a write on `node`."""
-    [fault] = (each for each in episode.faults if each.note == note)
-    crash = replace(fault, variant=None, exact={"nodes": [node], TORN: SECTOR})
-    return _crash_alone(episode, crash, TORN_ON_ONE, effects)
-
-
-def _crash_alone(episode: Episode, fault: ScriptedFault, victim: str, effects: Mapping[str, Effects]) -> Episode:
-    ready = episode.faults[0].begin_when
-    crash = ScriptedFault(
-        0.0, TICK_S, fault.kind, fault.variant, fault.exact, begin_when=ready, end_when=Condition(), strict=fault.strict
-    )
-    return Episode(f"{_verb(fault.kind, effects)} {_VICTIMS[victim]}", (crash,), RESUMED_S, took_s=2 * RESUMED_S)
+    ready, variant = episode.faults[0].begin_when, variants[kind]
+    crash = ScriptedFault(0.0, TICK_S, kind, variant, begin_when=ready, end_when=Condition(), strict=fault.strict)
+    return Episode(f"{_verb(kind, effects)} {_VICTIMS[variant]}", (crash,), RESUMED_S, took_s=2 * RESUMED_S)
 
 
 def _verb(kind: str, effects: Mapping[str, Effects]) -> str:
@@ -167,8 +153,6 @@ def play(episodes: Sequence[Episode]) -> tuple[Script, float]:
             loads += [replace(load, at_s=round(load.at_s + shift_s, 3)) for load in episode.loads]
             clock_s += episode.length_s
     backgrounds = [episode.faults[0] for episode in episodes if episode.is_background]
-    if not faults:
-        clock_s += max((episode.took_s for episode in episodes), default=0.0)
     end_s = round(clock_s, 3)
     throughout = [
         replace(fault, at_s=min(fault.at_s, START_S - TICK_S), until_s=end_s, note="") for fault in backgrounds

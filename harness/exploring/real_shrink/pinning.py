@@ -1,6 +1,6 @@
 """Aims a trigger at the moment at which it once did harm, again and again.
 
-The search's triggers take any new crash point, and what a power failure loses is random, so a replay seldom fails. The
+A random trigger takes any crash point, and what a power failure loses is random, so a replay seldom fails. The
 call itself may belong to another task of the server, and come by chance. So the moment is described by the rarest thing
 that was unsynced, and by the number of calls that had been made while it was.
 """

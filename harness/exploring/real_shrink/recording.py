@@ -21,7 +21,6 @@ from raftstorm.harness.exploring.real_shrink.episodes import (
     Episode,
     crash_as,
     loads_of,
-    lost_sector,
     outage_alone,
     split_episodes,
 )
@@ -29,7 +28,6 @@ from raftstorm.harness.exploring.real_shrink.pinning import pinned_steps
 from raftstorm.harness.exploring.real_shrink.settings import Setting, settings_of
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
-from raftstorm.harness.nemesis.power import TORN_ON_ONE
 from raftstorm.harness.nemesis.targets import LEADER
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator.base import NS
@@ -41,13 +39,12 @@ from raftstorm.harness.schedules import Script, ScriptedFault, script_from_histo
 from raftstorm.harness.schedules.from_history import Roles
 from raftstorm.harness.schedules.observed_conditions import scripted_id, with_observed_conditions
 from raftstorm.harness.schedules.timeline import TimedCommand
-from raftstorm.results.analysis.cause.circumstances import LAGGING_NODE
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
 from raftstorm.results.analysis.triggers import SUSPECT
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
-from raftstorm.results.storage.untrusted_values import mapping, mappings, plain, whole
+from raftstorm.results.storage.untrusted_values import mappings, plain, whole
 
 AFTERMATH_S: Final = 3.0
 """Suspicion falls by a factor of e for every such period between the end of a fault and an anomalous operation."""
@@ -71,8 +68,6 @@ class RecordedFault:
     by_name: ScriptedFault
     pinned_steps: Sequence[Mapping[str, Any]] = ()
     """For a trigger that the cause blames: steps that strike at the blamed crash point again and again."""
-    zeroed_node: str = ""
-    """For a power failure that left zeros in a file: that node, by its role if it was the only target."""
 
     @property
     def steps(self) -> Sequence[Mapping[str, Any]]:
@@ -116,8 +111,6 @@ class Recording:
     """When the operations of the failure's anomalies completed, starting with the clearest anomaly."""
     blamed: frozenset[str] = frozenset()
     """The ids of the faults that the failure's causes cite."""
-    explained_without_faults: bool = False
-    """True if the failure's cause is one that a healthy cluster can show."""
     episodes: Sequence[Episode] = ()
     """The episodes that were played, if the run had a dense schedule with conditions."""
     related: Sequence[str] = ()
@@ -126,13 +119,8 @@ class Recording:
     """The effects of each kind of fault in the run."""
     harsher_crashes: Mapping[str, str] = field(default_factory=dict)
     """For some kinds of fault, a variant that a trial may use even if the run did not."""
-    usual_triggers: Sequence[Episode] = ()
-    """Episodes that are known to provoke this sort of failure, which a trial may use even if the run did not."""
-
-    @property
-    def zeroing_crash(self) -> RecordedFault | None:
-        """A power failure that is related to the failure, and left zeros in a file."""
-        return next((fault for fault in self.faults if fault.zeroed_node and fault.id in self.related), None)
+    needs_faults: bool = False
+    """True if a trial without faults would be wasted."""
 
     def suspect_episodes(self) -> list[int]:
         """Returns the positions of all episodes, starting with the most likely cause of the failure."""
@@ -143,31 +131,15 @@ class Recording:
         return [*dict.fromkeys(owners[each] for each in ids if each in owners)]
 
     def suspect_outages(self) -> list[Episode]:
-        """Returns episodes that may do the same harm more often: the usual triggers, the likeliest fault without the
-        rest of its episode, and the likeliest crash in a harsher variant.
-
-        Only every second torn write leaves zeros, so a crash that has left some is repeated with a lost sector."""
+        """Returns episodes that may do the same harm more often: the likeliest fault without the rest of its episode,
+        and the likeliest crash in a harsher variant."""
         owners = {fault.note: episode for episode in self.episodes for fault in episode.faults}
         lasted_s = {scripted_id(fault.id): fault.until_s - fault.at_s for fault in self.faults}
         notes = [note for note in map(scripted_id, self.related) if note in owners]
         alone = [outage_alone(owners[note], note, lasted_s.get(note, 0.0), self.effects) for note in notes[:1]]
-        crash = self.zeroing_crash
-        if crash and self.harsher_crashes.get(crash.by_name.kind) == TORN_ON_ONE:
-            note = scripted_id(crash.id)
-            if note in owners:
-                return [lost_sector(owners[note], note, crash.zeroed_node, self.effects), *filter(None, alone)]
         notes += [fault.note for position in self.suspect_episodes() for fault in self.episodes[position].faults]
         crashes = filter(None, (crash_as(owners[note], note, self.harsher_crashes, self.effects) for note in notes))
-        return [*self.usual_triggers, *filter(None, [*alone, next(crashes, None)])]
-
-    def pinned_episode(self, position: int) -> Episode:
-        steps = {fault.id: {STEPS: fault.pinned_steps[:1]} for fault in self.faults if fault.pinned_steps}
-        episode = self.episodes[position]
-        faults = (
-            replace(fault, exact={**(fault.exact or {}), **steps[fault.note]}) if fault.note in steps else fault
-            for fault in episode.faults
-        )
-        return episode._replace(faults=tuple(faults))
+        return [*filter(None, [*alone, next(crashes, None)])]
 
     def with_outages(self, positions: Iterable[int]) -> frozenset[int]:
         """Adds the faults that made a node absent, for each trigger that waits for such a node."""
@@ -250,11 +222,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure, positions: 
     points = read_crash_points(folder.path)
     return Recording(
         faults=[
-            replace(
-                fault,
-                pinned_steps=pinned_steps(fault.id, fault.steps, blamed, history, points),
-                zeroed_node=_zeroed_node(fault, history),
-            )
+            replace(fault, pinned_steps=pinned_steps(fault.id, fault.steps, blamed, history, points))
             for fault in faults
         ],
         # A schedule with conditions has a generous time limit, and ends before it.
@@ -267,19 +235,9 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure, positions: 
         moments_s=moments_s,
         blamed=blamed,
         effects={event.f: effects_of(event) for event in history.nemesis if event.effects},
-        explained_without_faults=bool(causes) and causes[0].circumstance == LAGGING_NODE,
         episodes=_played_episodes(replay.script, history, ends_ns) if replay.script else (),
         related=[*dict.fromkeys([*suspected, *cited])],
     )
-
-
-def _zeroed_node(fault: RecordedFault, history: History) -> str:
-    evidence = [mapping(event.evidence) for event in history.nemesis if event.fault == fault.id]
-    for node, details in (item for each in evidence for item in each.items()):
-        if any(file.get("left_zeros") is True for file in mappings(mapping(details).get("files"))):
-            is_only_target = (fault.by_name.exact or {}).get("nodes") == [node]
-            return str((fault.by_role.exact or {})["nodes"][0]) if is_only_target else node
-    return ""
 
 
 def _played_episodes(script: Script, history: History, ends_ns: int) -> list[Episode]:
@@ -296,12 +254,8 @@ def _played_episodes(script: Script, history: History, ends_ns: int) -> list[Epi
     # The episode that broke the cluster may have waited for the rest of the run.
     limit_s = 2 * median(took_s)
     return [
-        episode._replace(
-            took_s=(ends_ns - start) / NS
-            if episode.is_background
-            else max(episode.length_s, min(seconds, limit_s), MIN_STEP_S * (2 * len(episode.faults) - 1))
-        )
-        for episode, start, seconds in zip(episodes, starts_ns, took_s, strict=True)
+        episode._replace(took_s=max(episode.length_s, min(took, limit_s), MIN_STEP_S * (2 * len(episode.faults) - 1)))
+        for episode, took in zip(episodes, took_s, strict=True)
     ]
 
 

@@ -1,11 +1,9 @@
-"""The settings of the servers and of the load that a failure may depend on, and an experiment without some of them."""
+"""The settings of the servers and of the load that a failure may depend on, and the options without some of them."""
 
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Final, NamedTuple
-
-import msgspec
+from typing import Any, Final, NamedTuple
 
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.run.config.experiment import FAULTS, LOAD, OPTIONS, Experiment, option_flags
@@ -40,11 +38,13 @@ def settings_of(experiment: Experiment, system: System, workload: str) -> list[S
     return settings
 
 
-def without(experiment: Experiment, settings: Collection[Setting]) -> Experiment:
+def options_without(experiment: Experiment, settings: Collection[Setting]) -> dict[str, Any]:
+    """Returns the options that change if these settings are removed."""
+    options: dict[str, Any] = {}
     for setting in settings:
         option = OPTIONS[setting.key]
-        value = option.default
-        if setting.item is not None:
-            value = tuple(each for each in getattr(experiment, option.attribute) if each != setting.item)
-        experiment = msgspec.structs.replace(experiment, **{option.attribute: value})
-    return experiment
+        items = options.get(setting.key, getattr(experiment, option.attribute))
+        options[setting.key] = (
+            option.default if setting.item is None else [each for each in items if each != setting.item]
+        )
+    return options

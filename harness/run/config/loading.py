@@ -63,6 +63,8 @@ def load_file(path: str) -> dict[str, Any]:
     file = read_toml("The experiment", path)
     try:
         options = normalize(file.content)
+        if isinstance(options.get("schedule"), dict):  # [[schedule.fault]] tables
+            options["schedule"] = path
         _decode(options)
     except BadInput as error:
         raise BadInput(f"{file} is invalid: {error}") from error

@@ -19,13 +19,19 @@ from raftstorm.checkers.history import READS, Operation
 from raftstorm.checkers.servers.server_exits import QUOTED_LINES
 from raftstorm.checkers.servers.stack_traces import logged_error
 from raftstorm.results.analysis import triggers
-from raftstorm.results.analysis.cause.circumstances import DEPOSED_LEADER, TWO_LEADERS
+from raftstorm.results.analysis.cause.circumstances import DEPOSED_LEADER, LOST_IN_POWER_LOSS, TWO_LEADERS
 from raftstorm.results.analysis.cause.consequences import may_cause, restates
-from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, ROUNDING_NS, from_simulator
+from raftstorm.results.analysis.cause.direct_violations import (
+    CANNOT_RESTART,
+    CRASH,
+    NODE_FAILED,
+    ROUNDING_NS,
+    from_simulator,
+)
 from raftstorm.results.analysis.cause.disruptions import REPLICATION_NS, cited_faults, victims
 from raftstorm.results.analysis.cause.evidence import Evidence, writes
 from raftstorm.results.analysis.cause.interrupted_requests import follow_request, is_application
-from raftstorm.results.analysis.cause.missed_writes import Miss, find_miss, shows
+from raftstorm.results.analysis.cause.missed_writes import Miss, disappearance, find_miss, shows
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_failures
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import FAILED_WRITES, Failure, failure_groups, signatures
@@ -61,44 +67,62 @@ def with_circumstances(verdict: dict[str, Any], evidence: Evidence) -> dict[str,
 
 def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Evidence) -> dict[str, Any]:
     end_ns = whole(anomaly.details.get("time")) or _time_ns(anomaly, evidence) or evidence.end_ns
-    faults = _faults_during(0, end_ns, evidence)
-    elections_ns = [each.begin for group in evidence.groups.values() for each in group.elections]
-    in_failover = cause is not None and cause.circumstance in (DEPOSED_LEADER, TWO_LEADERS)
-    operations = evidence.operations_at(anomaly.operations)
+    operations, circumstance = evidence.operations_at(anomaly.operations), cause.circumstance if cause else ""
     miss = find_miss(anomaly.kind, operations, evidence)
+    lost = miss.write if miss and (miss.is_lost or anomaly.kind in _LOSSES) else None
+    faults = _faults_during(lost.invoke.time - NEAR_NS if lost else 0, end_ns, evidence)
+    in_failover = circumstance in (DEPOSED_LEADER, TWO_LEADERS)
+    if lost and in_failover:  # the read that proves a loss may come much later
+        faults = evidence.during(lost.invoke.time - NEAR_NS, lost.done_ns + NEAR_NS) or faults
     if is_application(evidence) and (request := follow_request(anomaly.kind, operations, evidence)):
         faults = cited_faults(request.claims, evidence)
-    elif miss is not None and (
-        miss.is_lost or anomaly.kind in _LOSSES
-    ):  # the read that proves a loss may come much later
-        sent_ns, written_ns = miss.write.span_ns
-        near = evidence.during(sent_ns - NEAR_NS, written_ns + NEAR_NS)
-        faults = near if in_failover and near else _faults_during(sent_ns - NEAR_NS, end_ns, evidence)
-        in_failover |= any(fault.overlaps(each - NEAR_NS, each) for fault in near for each in elections_ns)
-    else:
-        in_failover |= any(fault.from_ns <= each <= end_ns + NEAR_NS for fault in faults[:1] for each in elections_ns)
     if not faults:
         return {triggers.AFTER: [triggers.NO_FAULT]}
-    terms = {_TERMS[effect] for fault in faults for effect in fault.effects & _TERMS.keys()}
-    kinds = {fault.kind for fault in faults if fault.effects or not fault.details.get("steps")}
-    after = {triggers.FAULT, *terms, *kinds, *([triggers.FAILOVER] if in_failover else [])}
     miss = _missed_delete(operations, evidence) or miss
-    suspect = _failed_by(anomaly.kind, operations, faults, evidence) or _suspect(faults, cause, miss, evidence)
-    details: dict[str, Any] = {triggers.AFTER: sorted(after), triggers.SUSPECT: suspect}
-    if miss and _is_delete(miss.write):
-        details[triggers.MISSED_DELETE] = True
-    elif operations and _follows_failed_delete(operations[-1], evidence):
-        details[triggers.FAILED_DELETE] = True
-    return details
+    failed_by = _failed_by(anomaly.kind, operations, faults, evidence)
+    faults = _effective(faults)
+    suspect = failed_by[0].id if failed_by else _suspect(faults, cause, miss, evidence)
+    faults = failed_by or _implicated(anomaly, circumstance, miss, faults, evidence) or faults
+    after = {_TERMS[effect] for fault in faults for effect in fault.effects & _TERMS.keys()}
+    after |= {triggers.FAULT, triggers.harshest_class(after), *(fault.kind for fault in faults)}
+    if circumstance != LOST_IN_POWER_LOSS and (in_failover or _has_election(faults, lost, end_ns, evidence)):
+        after.add(triggers.FAILOVER)
+    deleted = {triggers.MISSED_DELETE: True} if miss and _is_delete(miss.write) else {}
+    return {triggers.AFTER: sorted(after), triggers.SUSPECT: suspect, **deleted}
 
 
-def _follows_failed_delete(reader: Operation, evidence: Evidence) -> bool:
-    """Returns True if a read found no value, and a delete was refused after the last acknowledged write."""
-    if reader.f not in READS or reader.value is not None:
-        return False
-    earlier = [each for each in evidence.on_key(reader.key) if each.f not in READS and each.invoked < reader.returned]
-    updates = [each for each in earlier if each.outcome is EventType.OK or _is_delete(each)]
-    return bool(updates) and updates[-1].outcome is EventType.FAIL
+def _effective(faults: Sequence[Fault]) -> list[Fault]:
+    """Leaves out a fault that was only the background of most others, and triggers that were only armed."""
+    first, *others = faults
+    overlapped = sum(first.overlaps(other.from_ns, other.from_ns) for other in others)
+    candidates = others if 2 * overlapped > len(others) and not first.effects & OUTAGES else [*faults]
+    return [fault for fault in candidates if fault.effects or not fault.details.get("steps")] or candidates
+
+
+def _implicated(
+    anomaly: StoredAnomaly, circumstance: str, miss: Miss | None, faults: Sequence[Fault], evidence: Evidence
+) -> list[Fault]:
+    """Returns the faults between the last sign that all was well and the anomaly, if there is such a sign."""
+    if miss is not None:
+        faults = evidence.during(miss.write.invoke.time, disappearance(miss, evidence)[1].done_ns, faults)
+        power = [fault for fault in faults if Effect.LOSES_UNSYNCED_DATA in fault.effects]
+        return power if circumstance == LOST_IN_POWER_LOSS else faults
+    if circumstance == CANNOT_RESTART:  # the node did start after its previous stop
+        own = [fault for fault in faults if fault.effects & CRASHES and anomaly.details.get("node") in victims(fault)]
+        stops = [position for position, fault in enumerate(own[:-1]) if Effect.STOPS_PROCESS in fault.effects]
+        return own[max(stops, default=-1) + 1 :]
+    if anomaly.kind == NODE_FAILED and (crashed_ns := whole(anomaly.details.get("time"))):
+        return evidence.during(crashed_ns - NEAR_NS, crashed_ns, faults)
+    first_uses = [evidence.on_key(each.key)[0].invoke.time for each in evidence.operations_at(anomaly.operations)]
+    return evidence.during(min(first_uses, default=0), evidence.end_ns, faults)
+
+
+def _has_election(faults: Sequence[Fault], lost: Operation | None, end_ns: int, evidence: Evidence) -> bool:
+    elections_ns = [each.begin for group in evidence.groups.values() for each in group.elections]
+    if lost is None:
+        return any(faults[0].from_ns <= each <= end_ns + NEAR_NS for each in elections_ns)
+    near = evidence.during(lost.invoke.time - NEAR_NS, lost.done_ns + NEAR_NS)
+    return any(fault.overlaps(each - NEAR_NS, each) for fault in near for each in elections_ns)
 
 
 def _missed_delete(operations: Sequence[Operation], evidence: Evidence) -> Miss | None:
@@ -124,43 +148,30 @@ def _is_delete(operation: Operation) -> bool:
     return operation.f == "write" and operation.invoke.value is None
 
 
-def _failed_by(kind: str, operations: Sequence[Operation], faults: Sequence[Fault], evidence: Evidence) -> str:
-    """If a read shows a write that had failed, returns the id of the last outage before that failure."""
+def _failed_by(kind: str, operations: Sequence[Operation], faults: Sequence[Fault], evidence: Evidence) -> list[Fault]:
+    """If a read shows a write that had failed, returns the last outage before that failure."""
     if kind not in FAILED_WRITES or not operations:
-        return ""
+        return []
     reader = operations[-1]
     earlier = [each for each in evidence.on_key(reader.key) if each.invoked < reader.returned]
     failed_ns = [each.span_ns[1] for each in earlier if each.outcome is EventType.FAIL and shows(reader, each)]
     outages = [fault for fault in faults if fault.effects & OUTAGES and failed_ns and fault.from_ns <= max(failed_ns)]
-    return "".join(fault.id or "" for fault in outages[-1:])
+    return outages[-1:]
 
 
 def _suspect(faults: Sequence[Fault], cause: Cause | None, miss: Miss | None, evidence: Evidence) -> str:
-    """Returns the id of the likeliest fault. One that lasted through most others is only their background."""
-    first, *others = faults
-    overlapped = sum(first.overlaps(other.from_ns, other.from_ns) for other in others)
-    is_background = 2 * overlapped > len(others) and not first.effects & OUTAGES
-    candidates = others if is_background else faults
-    # A trigger that is only armed has done nothing yet.
-    effective = [fault for fault in candidates if fault.effects]
-    ids = [fault.id for fault in effective or candidates if fault.id]
+    """Returns the id of the likeliest fault."""
+    ids = [fault.id for fault in [each for each in faults if each.effects] or faults if fault.id]
     absences = [fault.id for fault in _absences(miss, evidence)] if miss else []
     cited = [claim.fault for claim in (*cause.claims, *cause.account) if claim.fault] if cause else []
     return next((each for each in (*reversed(absences), *cited) if each in ids), "".join(ids[-1:]))
 
 
 def _absences(miss: Miss, evidence: Evidence) -> list[Fault]:
-    """Returns the faults that kept the reading node away as the others took the write that it has missed.
-
-    A node that had applied a delete can also undo it, when it next catches up."""
-    sent_ns, written_ns = miss.write.span_ns
-
-    def outages(end_ns: int) -> list[Fault]:
-        during = evidence.during(sent_ns - RECONNECTION_NS, end_ns)
-        return [fault for fault in during if fault.effects & OUTAGES and miss.reader.node in victims(fault)]
-
-    absences = [fault for fault in outages(written_ns + REPLICATION_NS) if miss.write.node not in victims(fault)]
-    return absences or (outages(miss.reader.invoke.time)[:1] if _is_delete(miss.write) else [])
+    """Returns the faults that kept the reading node away as the others took the write that it has missed."""
+    during = evidence.during(miss.write.invoke.time - RECONNECTION_NS, miss.written + REPLICATION_NS)
+    outages = [fault for fault in during if fault.effects & OUTAGES and miss.reader.node in victims(fault)]
+    return [fault for fault in outages if miss.write.node not in victims(fault)]
 
 
 def _faults_during(begin_ns: int, end_ns: int, evidence: Evidence) -> list[Fault]:

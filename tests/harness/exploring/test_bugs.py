@@ -1,309 +1,283 @@
-"""Which failures of a search are one bug, in which order bugs are listed, and which is reduced next."""
+"""Which failures of a search are one bug, that every view shows the same list, and what is reduced next."""
+
+import html
+import re
+from collections import Counter
+from pathlib import Path
+from random import Random
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.exploring.bugs import DELETED_VALUE, Reduction, bugs_to_report, list_bugs, next_to_reduce
-from raftstorm.harness.exploring.real_search.reach import Played, Reach
+from raftstorm.harness.exploring import bug_entries as stored_list
+from raftstorm.harness.exploring.bug_entries import bug_entries
+from raftstorm.harness.exploring.bugs import DELETED_VALUE, Reduction, list_bugs, occurrences_in, waiting_for_reduction
+from raftstorm.harness.exploring.search_page import render_search_page
+from raftstorm.harness.exploring.search_store import SearchSettings, create_search
 from raftstorm.harness.exploring.trial import Finding, Outcome
-from raftstorm.results.nightly.journal_entry import ShortSchedule
+from raftstorm.harness.nightly.search_entries import entry_of, kept_runs
+from raftstorm.harness.serve.failure_pages import _searched_bugs
+from raftstorm.results.analysis.expected_patterns import matching_pattern
+from raftstorm.results.analysis.triggers import UNKNOWN, class_of
+from raftstorm.results.nightly import journal_entry
+from raftstorm.results.nightly.comparison import compare_results
+from raftstorm.results.nightly.journal_entry import JournalEntry, Revision, ShortSchedule
+from raftstorm.results.nightly.reader import NightlyResult
 
+CRASH = {"checker": "server-exits", "kind": "node-failed", "rule": "nodes-keep-running"}
 SYMPTOMS = {
-    "crash": {"checker": "server-exits", "kind": "node-failed", "rule": "nodes-keep-running", "site": "crash"},
-    "dead": {
-        "checker": "exits",
-        "kind": "node-failed",
-        "rule": "nodes-keep-running",
-        "site": "dead",
-        "cannot_restart": True,
-    },
-    "vague": {"checker": "lost-workload: checker", "kind": "not-linearizable"},
-    "sibling": {"checker": "lost-workload: checker", "kind": "sibling"},
+    "lost": {"checker": "set: set-full", "kind": "lost"},
+    "stale": {"checker": "register: linearizable", "kind": "stale-read"},
+    "vague": {"checker": "set: linearizable", "kind": "not-linearizable"},
+    "high": {"checker": "counter: bounds", "kind": "counter-too-high"},
+    "low": {"checker": "counter: bounds", "kind": "counter-too-low"},
     "stuck": {"checker": "recovery", "kind": "stuck-node"},
+    "crash": {**CRASH, "site": "nil map"},
+    "panic": {**CRASH, "site": "bad index"},
+    "dead": {**CRASH, "site": "bad header", "cannot_restart": True},
 }
+AFTER = {
+    "none": ("no fault",),
+    "cut": ("failover", "fault", "network or process fault", "partition"),
+    "kill": ("fault", "kill", "network or process fault", "restart"),
+    "power": ("fault", "power", "power failure", "restart"),
+    "disk": ("disk", "disk fault", "fault"),
+    "mixed": ("failover", "fault", "partition", "power", "power failure", "restart"),
+}
+SHORT = {"no fault": "none", "network or process fault": "net", "power failure": "power", "disk fault": "disk"}
 
 
-def finding(name, after="", group=0):
-    fields = SYMPTOMS.get(name, {"checker": f"{name}-workload: checker", "kind": name})
-    circumstances = ("no fault",) if after == "none" else ("fault", *filter(None, [after]))
-    return Finding(text=name, after=(circumstances,), group=group, **fields)
+def finding(name, *afters, **more):
+    return Finding(text=name, after=tuple(AFTER[each] for each in afters), **SYMPTOMS[name], **more)
+
+
+def outcome(number, findings):
+    grouped = tuple(msgspec.structs.replace(each, group=at + 1) for at, each in enumerate(findings))
+    return Outcome(number=number, seed=number, verdict=Verdict.INVALID, findings=grouped)
 
 
 def runs(*descriptions):
-    """Each run is written as its symptoms, such as "lost/failover stale"."""
+    """Each run is written as its failures, such as "lost/cut stale/power". Each has a suspect episode of its own."""
     return [
-        Outcome(
-            number=number,
-            seed=number,
-            verdict=Verdict.INVALID,
-            findings=tuple(
-                finding(*word.replace("_", " ").split("/")[:2], group=at + 1) for at, word in enumerate(text.split())
-            ),
-        )
+        outcome(number, [finding(*word.split("/"), episode=at) for at, word in enumerate(text.split())])
         for number, text in enumerate(descriptions)
     ]
 
 
-def reduced(name, episode, circumstance, *, strict=False, source=0, **others):
+def reduced(name, after, *, source=0, rate=(2, 2), recipe="isolate", strict=False, **others):
     failure = finding(name).failure
     symptoms = tuple((finding(each).failure, share) for each, share in {name: 1.0, **others}.items())
     schedule = ShortSchedule(
-        failure=failure, text="", options={}, size="", failed=5, runs=5, episodes=(episode,),
-        circumstances=("fault", *circumstance.split("+")), symptoms=symptoms, needs_strict_power=strict,
-        needs_only_absence=circumstance in ("partition", "pause"),
+        failure=failure, text="", options={}, size="", failed=rate[0], runs=rate[1], recipe=recipe,
+        circumstances=AFTER[after], symptoms=symptoms, needs_strict_power=strict,
     )  # fmt: skip
     return Reduction(source=source, failure=failure, schedule=schedule)
 
 
-def listing(outcomes, reductions, lister=list_bugs):
-    bugs = lister(outcomes, reductions)
-    names = ["+".join(each.site or each.kind for each in bug.main_symptoms) for bug in bugs]
-    doubts = [f"={bugs.index(bug.possibly_same_as) + 1}?" if bug.possibly_same_as else "" for bug in bugs]
-    return " ".join(f"{name}:{len(bug.outcomes)}{doubt}" for name, bug, doubt in zip(names, bugs, doubts, strict=True))
+def attempt(name, source):
+    return Reduction(source=source, failure=finding(name).failure, trials=3)
 
 
-LOST = reduced("lost", "isolate", "failover", low=0.8)
-CRASH_AND_LOW = reduced("crash", "isolate", "failover", low=0.4, stale=0.4)
+def listing(outcomes, reductions=()):
+    def describe(bug):
+        names = "+".join(dict.fromkeys(each.finding.text for each in bug.occurrences))
+        return f"{names}/{SHORT.get(bug.failure.trigger, '?')}:{len(bug.outcomes)}"
+
+    return " ".join(map(describe, list_bugs(outcomes, reductions)))
 
 
 @pytest.mark.parametrize(
     ("outcomes", "reductions", "listed"),
     [
-        (["lost low crash"], [], "lost:1 low:1=1? crash:1"),
-        (["crash stuck"], [], "crash:1 stuck-node:1=1?"),
-        (["dead/power_failure", "dead/disk_fault"], [reduced("dead", "tear", "power failure")], "dead:2"),
-        (["dead/power_failure", "dead/none"], [reduced("dead", "tear", "power failure")], "dead:1=2? dead:1"),
+        (["lost/cut", "lost/kill"], [], "lost/net:2"),
+        (["lost/disk", "lost/power", "lost/cut", "lost/none"], [], "lost/none:1 lost/net:1 lost/power:1 lost/disk:1"),
+        (["lost/cut/none"], [], "lost/none:1 lost/net:1"),
+        (["crash/cut panic/cut"], [], "panic/net:1 crash/net:1"),
+        (["high/cut", "low/cut"], [], "high+low/net:2"),
+        (["lost/cut", "lost/power"], [reduced("lost", "cut")], "lost/net:1 lost/power:1"),
+        (["lost/cut stale/cut", "stale/none"], [reduced("lost", "cut", stale=1)], "lost+stale/net:1 stale/none:1"),
+        (["lost/cut", "stale/cut"], [reduced("lost", "cut", stale=0.5)], "lost+stale/net:2"),
+        (["lost/cut", "stale/cut"], [reduced("lost", "cut", stale=0.4)], "lost/net:1 stale/net:1"),
+        (["lost/cut", "stale/cut"], [reduced("lost", "cut"), reduced("stale", "cut")], "stale/net:1 lost/net:1"),
         (
-            ["dead/disk_fault"],
-            [reduced("dead", "tear", "power failure"), reduced("dead", "eio", "disk fault")],
-            "dead:1",
+            ["lost/cut", "stale/cut", "crash/kill"],
+            [reduced("lost", "cut", stale=0.8), reduced("crash", "kill", stale=0.5)],
+            "lost+stale+crash/net:3",
         ),
-        (["low/failover"], [reduced("crash", "vote", "failover", low=1), LOST], "lost+low:1 crash:0"),
-        (["lost/restart", "dead/restart"], [reduced("lost", "kill", "restart", dead=0.5)], "lost:1 dead:1=1?"),
-        (["lost/restart", "dead/restart"], [reduced("lost", "kill", "restart", dead=1)], "lost+dead:2"),
-        (["crash/failover", "low/failover"], [CRASH_AND_LOW], "low:1=2? crash:1"),
-        (["crash/failover", "low/failover"], [reduced("crash", "vote", "failover", low=1)], "crash+low:2"),
-        (
-            ["crash/failover", "low/failover"],
-            [reduced("crash", "vote", "failover", low=1), reduced("lost", "isolate", "failover", low=0.2)],
-            "lost+low:1 crash:1",
-        ),
-        (["lost stuck"], [], "lost:1 stuck-node:1=1?"),
-        (["lost stuck", "stuck"], [], "lost:1 stuck-node:2"),
-        (["lost", "low", "lost"], [], "lost:2 low:1"),
-        (["lost/failover", "lost/none"], [], "lost:1 lost:1=1?"),
-        (["lost/failover low/failover", "low/failover"], [LOST], "lost+low:2"),
-        (["lost/failover", "lost/restart"], [LOST], "lost:1 lost:1=1?"),
-        (["lost/failover", "lost/restart"], [reduced("lost", "kill", "failover+restart")], "lost:2"),
-        (["lost/failover", "low/failover"], [LOST, reduced("crash", "vote", "failover", low=1)], "lost+low:2 crash:0"),
-        (["lost/failover", "lost/packets"], [LOST], "lost:2"),
-        (["lost/failover", "lost/none"], [LOST], "lost:1=2? lost:1"),
-        (["lost/failover stale/failover"], [LOST], "lost:1 stale:1=1?"),
-        (["lost/failover vague/failover"], [LOST], "lost+not-linearizable:1"),
-        (["lost/failover", "vague/failover"], [LOST], "lost:1 not-linearizable:1"),
-        (["low/failover vague/failover"], [LOST], "lost+low:1 not-linearizable:1=1?"),
-        (["low/failover vague/restart"], [reduced("low", "isolate", "failover", vague=1)], "low+not-linearizable:1"),
-        (["low/failover vague/restart"], [reduced("low", "lag", "failover", vague=0.6)], "low:1 not-linearizable:1=1?"),
-        (
-            ["low/failover", "vague/restart"],
-            [reduced("low", "lag", "failover", vague=1)],
-            "low:1 not-linearizable:1=1?",
-        ),
-        (["lost/failover sibling/failover"], [LOST], "lost:1 sibling:1=1?"),
-        (
-            ["lost/failover sibling/failover vague/failover", "lost/failover"],
-            [LOST, reduced("sibling", "lag", "failover")],
-            "lost:2 sibling+not-linearizable:1",
-        ),
-        (["lost/failover", "lost/none"], [reduced("lost", "", "no fault")], "lost:2"),
-        (["lost/failover", "lost/restart"], [LOST, reduced("lost", "kill", "restart")], "lost:1 lost:1=1?"),
-        (["lost/partition", "lost/restart"], [reduced("lost", "lag", "partition")], "lost:2"),
-        (["lost/partition", "lost/none"], [reduced("lost", "lag", "partition")], "lost:1=2? lost:1"),
-        (["lost/restart"], [reduced("lost", "kill", "restart"), reduced("lost", "lag", "pause")], "lost:1"),
-        (["lost/failover", "lost/failover"], [LOST, reduced("lost", "pause", "failover")], "lost:2"),
-        (["lost/failover", "stale/failover"], [LOST, reduced("stale", "isolate", "failover")], "lost+stale:2"),
-        (["lost/failover", "stale/failover"], [LOST, reduced("stale", "lag", "failover")], "lost:1 stale:1"),
-        (["lost/failover", "low/failover"], [LOST, reduced("low", "lag", "failover", lost=0.6)], "lost+low:2"),
-        (["lost/failover", "low/failover"], [LOST, reduced("low", "lag", "failover", lost=0.2)], "lost:1 low:1=1?"),
-        (
-            ["lost/failover", "low/failover"],
-            [reduced("lost", "isolate", "failover", low=0.2), reduced("low", "kill", "failover", lost=0.8)],
-            "lost+low:2",
-        ),
-        (["lost/failover", "stale/failover"], [LOST, reduced("stale", "lag", "failover", lost=1)], "lost:1 stale:1=1?"),
+        (["lost/mixed", "lost/mixed"], [reduced("lost", "power")], "lost/power:1 lost/?:1"),
+        (["lost/mixed stale/mixed"], [reduced("lost", "power", stale=1)], "lost+stale/power:1"),
+        (["lost/power"], [reduced("lost", "cut")], "/net:0 lost/power:1"),
     ],
 )
-def test_symptoms_are_one_bug_only_if_an_experiment_says_so(outcomes, reductions, listed):
+def test_the_three_rules(outcomes, reductions, listed):
     assert listing(runs(*outcomes), reductions) == listed
 
 
-@pytest.mark.parametrize(
-    ("outcomes", "reductions", "listed"),
-    [
-        (["lost/failover a/failover b/failover", "b/failover"], [LOST], "lost:1 b+a:2=1?"),
-        (["lost/failover a/failover", "lost/failover b/failover"], [LOST], "lost:2 a+b:2=1?"),
-        (["low/failover vague/failover a/failover", "vague/failover"], [LOST], "lost+low:1 a+not-linearizable:2=1?"),
-        (["lost/failover a/failover b/failover", "b/failover c/failover"], [LOST], "lost:1 b+a:2=1? c:1=2?"),
-        (["lost/failover a/failover b/failover", "b/failover", "b/failover", "a/failover c/failover"], [LOST],
-         "lost:1 b+a:4=1? c:1=2?"),
-        (["lost/failover a/failover", "b/failover"], [LOST], "lost:1 a:1=1? b:1"),
-        (["lost/failover a/failover stuck/failover"], [LOST], "lost:1 a+stuck-node:1=1?"),
-        (["lost/failover a/failover stuck/failover", "stuck/failover"], [LOST], "lost:1 a:1=1? stuck-node:2"),
-        (["lost/failover a/failover crash/failover"], [LOST], "lost:1 a:1=1? crash:1"),
-        (["lost/failover a/failover", "lost/none"], [LOST], "lost:1=2? lost:1 a:1=2?"),
-        (["lost a b"], [], "lost:1 a:1=1? b:1=1?"),
-    ],
-)  # fmt: skip
-def test_undecided_symptoms_around_one_reduced_bug_share_an_entry(outcomes, reductions, listed):
-    assert listing(runs(*outcomes), reductions, bugs_to_report) == listed
+def test_a_deleted_value_that_returns_is_a_symptom_of_its_own():
+    stale, other = runs("stale/cut", "stale/cut")
+    deleted = msgspec.structs.replace(other.findings[0], kind=DELETED_VALUE)
+    bugs = list_bugs([stale, msgspec.structs.replace(other, findings=(*other.findings, deleted))])
+    assert [bug.failure.kind for bug in bugs] == [DELETED_VALUE, "stale-read"]
 
 
-@pytest.mark.parametrize(
-    ("produced", "seen", "entries"),
-    [
-        ("element-of-failed-add", "read-of-failed-write", 1),
-        ("counter-too-high", "counter-too-low", 1),
-        ("counter-too-high", "read-of-failed-write", 2),
-    ],
-)
-def test_a_schedule_accounts_for_another_name_of_the_same_wrong_behavior(produced, seen, entries):
-    outcomes = runs("lost/failover", f"{seen}/failover")
-    assert len(list_bugs(outcomes, [reduced("lost", "isolate", "failover", **{produced: 0.8})])) == entries
+def test_bugs_with_a_schedule_come_first_and_then_harm_and_trigger_decide():
+    outcomes = runs("stuck/none", "crash/cut", "dead/power", "stale/disk", "lost/power", "low/none", "vague/power")
+    reductions = [reduced("crash", "cut"), reduced("vague", "power", strict=True)]
+    names = re.sub(r"/\S+", "", listing(outcomes, reductions))
+    assert names == "crash vague low lost stale dead stuck"
 
 
-@pytest.mark.parametrize(
-    ("produced", "failed_delete", "listed"),
-    [
-        ("element-of-failed-add", True, "element-of-failed-add+lost:2"),
-        ("element-of-failed-add", False, "element-of-failed-add:1 lost:1"),
-        ("low", True, "low:1 lost:1"),
-    ],
-)
-def test_a_value_whose_delete_was_refused_joins_a_bug_that_applies_failed_writes(produced, failed_delete, listed):
-    first, second = runs(f"{produced}/failover", "lost/restart")
-    missing = msgspec.structs.replace(second.findings[0], failed_delete=failed_delete)
-    outcomes = [first, msgspec.structs.replace(second, findings=(missing,))]
-    assert listing(outcomes, [reduced(produced, "isolate", "failover")]) == listed
-
-
-def strike(action, point, detail=""):
-    return {f"{action} at {point}{detail}": 1, f"any strike at {point}": 2, f"{action} faults": 3}
-
-
-def unreadable_file(number, labels):
-    failure = msgspec.structs.replace(finding("dead", "power failure"), site="bad header", episode=0)
-    reach = Reach(seconds=9, episodes=(Played("crash", "strike", 1.0, complete=True, labels=labels),))
-    return Outcome(number=number, seed=number, verdict=Verdict.INVALID, findings=(failure,), reach=reach)
-
-
-@pytest.mark.parametrize(
-    ("strikes", "listed"),
-    [
-        ([strike("power", "sync vote")], "dead+bad header:1"),
-        ([strike("power", "sync log"), strike("power", "sync vote")], "dead+bad header:2"),
-        ([strike("power", "sync log")], "bad header:1"),
-        ([strike("eio", "sync vote")], "bad header:1"),
-    ],
-)
-def test_failed_restarts_after_one_kind_of_fault_at_one_moment_are_one_bug(strikes, listed):
-    torn = reduced("dead", "tear", "power failure")
-    schedule = msgspec.structs.replace(torn.schedule, labels=strike("power", "sync vote", " (unsynced: truncation)"))
-    outcomes = [unreadable_file(number, labels) for number, labels in enumerate(strikes)]
-    assert listing(outcomes, [msgspec.structs.replace(torn, schedule=schedule)], bugs_to_report) == listed
-
-
-def test_bugs_rank_by_harm_then_by_their_trigger_and_strict_power_comes_last():
-    outcomes = runs(
-        "name/power_failure", "stuck/none", "crash", "dead", "a/disk_fault", "b/power_failure", "c", "d/none"
-    )
-    strict = reduced("name", "power", "power failure", strict=True)
-    assert listing(outcomes, [strict]) == "d:1 c:1 b:1 a:1 dead:1 crash:1 stuck-node:1 name:1"
-
-
-def failed_attempt(name, source):
-    return Reduction(source=source, failure=finding(name).failure, trials=3)
+def test_the_most_reliable_schedule_has_the_highest_rate_and_then_the_most_runs():
+    rates = [(2, 4), (2, 2), (0, 0), (3, 3), (4, 5)]
+    [bug] = list_bugs(runs("lost/cut"), [reduced("lost", "cut", rate=rate) for rate in rates])
+    assert [(each.schedule.failed, each.schedule.runs) for each in bug.reductions[:3]] == [(3, 3), (2, 2), (4, 5)]
 
 
 @pytest.mark.parametrize(
     ("outcomes", "reductions", "chosen"),
     [
-        (["crash", "lost"], [], ("lost", 1)),
-        (["stale", "lost", "lost"], [], ("lost", 1)),
-        (["lost/failover", "lost"], [], ("lost", 1)),
-        (["lost", "lost", "crash"], [failed_attempt("lost", 0)], ("crash", 2)),
-        (["lost", "lost"], [failed_attempt("lost", 0)], ("lost", 1)),
-        (["lost"] * 3, [failed_attempt("lost", 0), failed_attempt("lost", 1)], None),
-        (["lost/failover low/failover", "lost/failover"], [LOST], None),
-        (["lost/failover", "lost/restart"], [LOST], ("lost", 1)),
-        (["lost/failover", "low/failover"], [LOST], ("low", 1)),
-        (["lost/failover low/failover"], [reduced("lost", "isolate", "failover", low=0.2)], ("low", 0)),
-        (["lost/failover", "low/failover", "stuck"], [LOST], ("stuck", 2)),
-        (["stale/failover lost/failover", *["low/failover"] * 2], [LOST], ("stale", 0)),
-        (["stale/failover crash/failover", *["low/failover"] * 2], [CRASH_AND_LOW], ("low", 1)),
-        (["lost/failover", "low/failover stuck"], [LOST], ("low", 1)),
+        (["crash/cut", "lost/cut"], [], ("lost", 1)),
+        (["stale/cut", "lost/cut", "lost/cut"], [], ("lost", 1)),
+        (["lost/cut", "lost/cut", "crash/mixed"], [], ("crash", 2)),
+        (["lost/cut", "lost/cut", "crash/cut"], [attempt("lost", 0)], ("crash", 2)),
+        (["lost/cut", "lost/cut"], [attempt("lost", 0)], ("lost", 1)),
+        (["lost/cut"] * 3, [attempt("lost", 0), attempt("lost", 1)], None),
+        (["lost/cut", "stale/cut"], [reduced("lost", "cut", stale=1)], None),
+        (["lost/cut", "lost/power"], [reduced("lost", "cut")], ("lost", 1)),
+        (["lost/cut", "lost/mixed", "stale/cut"], [reduced("lost", "cut")], ("stale", 2)),
+        (["lost/cut", "stale/cut", "crash/cut"], [reduced("lost", "cut")], ("crash", 2)),
+        (["lost/mixed"] * 3, [reduced("lost", "cut"), reduced("lost", "cut", source=1)], None),
+        (["lost/cut crash/cut"], [reduced("lost", "cut")], ("crash", 0)),
     ],
 )
-def test_the_worst_failure_without_a_schedule_is_reduced_first(outcomes, reductions, chosen):
-    found = next_to_reduce(list_bugs(runs(*outcomes), reductions), reductions, 2)
-    assert (found and (found.finding.text, found.outcome.number)) == chosen
+def test_what_is_reduced_next(outcomes, reductions, chosen):
+    waiting = waiting_for_reduction(runs(*outcomes), reductions)
+    assert next(((each.finding.text, each.outcome.number) for each in waiting), None) == chosen
 
 
-def test_a_symptom_that_a_run_shows_with_and_without_a_fault_is_one_bug_that_needs_none():
-    both = msgspec.structs.replace(finding("lost"), after=(("fault", "kill"), ("no fault",)))
-    [bug] = list_bugs([Outcome(seed=1, verdict=Verdict.INVALID, findings=(both,))])
-    assert bug.circumstance == "no fault"
+def test_failures_of_one_run_with_the_same_suspect_are_reduced_once():
+    run = outcome(0, [finding("crash", "power", episode=3), finding("dead", "power", episode=3)])
+    assert len(waiting_for_reduction([run], [])) == 2
+    assert waiting_for_reduction([run], [attempt("dead", 0)]) == []
 
 
-def with_deleted_value(outcome):
-    findings = [msgspec.structs.replace(each, checker="register: checker") for each in outcome.findings]
-    deleted = [msgspec.structs.replace(each, kind=DELETED_VALUE) for each in findings]
-    return msgspec.structs.replace(outcome, findings=(*findings, *deleted))
-
-
-def test_a_deleted_value_that_returns_is_one_bug_under_any_name_and_gets_a_schedule_of_its_own():
-    failover, *others = runs("lost/failover", "stale/failover", "missing/restart")
-    outcomes = [failover, *map(with_deleted_value, others)]
-    assert listing(outcomes, []) == "stale+missing:2 lost:1"
-    stale, deleted = (each.failure for each in outcomes[1].findings)
-    symptoms = ((stale, 1.0), (deleted, 1.0))
-    # The schedule for the lost write makes a replica lag, and so shows the deleted value too.
-    both = msgspec.structs.replace(LOST.schedule, symptoms=(*LOST.schedule.symptoms, *symptoms))
-    reductions = [msgspec.structs.replace(LOST, schedule=both)]
-    assert next_to_reduce(list_bugs(outcomes, reductions), reductions, 2).specific == deleted
-    assert [bug.is_unexplored for bug in list_bugs(outcomes[:2], reductions)] == [True]
-
-    own = msgspec.structs.replace(both, failure=stale, specific=deleted)
-    reductions.append(Reduction(source=1, failure=stale, schedule=own))
-    assert listing(outcomes, reductions) == "lost:1 stale+missing:2=1?"
-    assert not any(bug.is_unexplored for bug in list_bugs(outcomes, reductions))
-    assert next_to_reduce(list_bugs(outcomes, reductions), reductions, 2) is None
-
-    reductions[-1] = Reduction(source=1, failure=stale, schedule=msgspec.structs.replace(own, failed=0, runs=0))
-    assert next_to_reduce(list_bugs(outcomes, reductions), reductions, 2).outcome.number == 2
-
-
-def test_a_deleted_value_that_returns_keeps_its_entry_while_it_is_undecided():
-    mixed, deleted = runs("lost/failover a/failover b/failover", "lost/failover")
-    both = msgspec.structs.replace(mixed, findings=(*mixed.findings, finding(DELETED_VALUE, "failover", group=3)))
-    assert listing([both, deleted], [LOST], bugs_to_report) == "lost:2 b:1=1? a:1=1?"
-
-
-def test_a_run_with_a_plain_background_is_reduced_first():
-    reaches = (Reach(seconds=9, background="trickle"), None, Reach(seconds=9))
+def random_journals(seed):
+    rng = Random(seed)
+    names, afters = rng.sample([*SYMPTOMS], rng.randint(2, 6)), [*AFTER]
     outcomes = [
-        msgspec.structs.replace(run, reach=reach) for run, reach in zip(runs(*["lost"] * 3), reaches, strict=True)
+        outcome(number, [finding(name, *rng.sample(afters, rng.randint(1, 2))) for name in rng.sample(names, 2)])
+        for number in range(rng.randint(1, 8))
     ]
-    assert [next_to_reduce(list_bugs(outcomes[:count]), [], 2).outcome.number for count in (2, 3)] == [1, 2]
+    reductions = []
+    for number in range(rng.randint(0, 5)):
+        source = rng.choice(outcomes)
+        name = rng.choice(source.findings).text
+        shares = {each: rng.choice((0.2, 0.5, 1.0)) for each in rng.sample(names, 2) if each != name}
+        rate = rng.choice([(2, 2), (2, 4), (4, 5), (0, 0)])
+        found = reduced(name, rng.choice(afters[:-1]), source=source.number, rate=rate, recipe=f"r{number}", **shares)
+        found = msgspec.structs.replace(found, run=f"reduced/{number}/trial")
+        reductions.append(found if rng.random() < 0.8 else attempt(name, source.number))
+    return outcomes, reductions
 
 
-def test_a_run_with_few_episodes_is_reduced_first():
-    reaches = [Reach(seconds=9, episodes=(Played("", "kill", 1, True),) * count) for count in (7, 4, 9)]
-    outcomes = [
-        msgspec.structs.replace(run, reach=reach) for run, reach in zip(runs(*["lost"] * 3), reaches, strict=True)
-    ]
-    assert next_to_reduce(list_bugs(outcomes), [], 2).outcome.number == 1
+def stored(folder, outcomes, reductions):
+    store = create_search(folder / "search", SearchSettings(options={}, first_seed=0, version="", real=True))
+    for name in [*map(store.run_name, outcomes), *(each.run for each in reductions if each.run)]:
+        (store.folder / name).mkdir(parents=True)
+        (store.folder / name / "verdict.json").write_text("{}")
+    for journal, records in ((store.journal, outcomes), (store.reductions, reductions)):
+        journal.path.write_bytes(msgspec.json.Encoder().encode_lines(records))
+    return store
 
 
-def test_an_unclassified_violation_is_reduced_after_a_rarer_one_that_has_a_kind():
-    assert next_to_reduce(list_bugs(runs("vague", "vague", "stale")), [], 2).finding.text == "stale"
+def identity(occurrence):
+    return occurrence.outcome.number, occurrence.finding.text, occurrence.after
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_every_failure_is_in_exactly_one_entry_and_classes_are_never_merged(seed):
+    for outcomes, reductions in map(random_journals, range(100 * seed, 100 * seed + 100)):
+        bugs = list_bugs(outcomes, reductions)
+        listed = Counter(identity(each) for bug in bugs for each in bug.occurrences)
+        assert listed == Counter(map(identity, occurrences_in(outcomes)))
+        for bug in bugs:
+            for each in bug.occurrences:
+                was_decided = any(reduction.source == each.outcome.number for reduction in bug.reductions)
+                assert class_of(each.after) == bug.failure.trigger or (class_of(each.after) == UNKNOWN and was_decided)
+            assert bug.schedule or len({each.failure.symptom for each in bug.occurrences}) == 1
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_the_order_of_runs_and_reductions_does_not_matter(seed, tmp_path):
+    outcomes, reductions = random_journals(seed)
+    expected, rng = bug_entries(stored(tmp_path, outcomes, reductions), outcomes), Random(seed)
+    for attempt in range(3):
+        rng.shuffle(outcomes)
+        rng.shuffle(reductions)
+        assert bug_entries(stored(tmp_path / str(attempt), outcomes, reductions), outcomes) == expected
+
+
+def night_of(store, outcomes):
+    invalid = journal_entry.Outcome.INVALID
+    run = JournalEntry(cell="c", number=0, seed=0, backend="docker", outcome=invalid, tested=Revision(system="it"))
+    kept = enumerate(kept_runs(store, outcomes))
+    entries = tuple(entry_of(each, msgspec.structs.replace(run, number=number)) for number, each in kept)
+    return compare_results(NightlyResult(Path(), entries), [], ()).failures
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_all_four_views_show_the_stored_entries(seed, tmp_path, monkeypatch):
+    outcomes, reductions = random_journals(seed)
+    store = stored(tmp_path, outcomes, reductions)
+    entries = bug_entries(store, outcomes, save=True)
+    monkeypatch.setattr(stored_list, "list_bugs", lambda *_: pytest.fail("a view has grouped the failures again"))
+    expected = [(entry.group.title, entry.trigger, len(entry.seeds), entry.patterns) for entry in entries]
+    titles = [entry.group.title for entry in entries]
+
+    assert all(next(entry.lines(store)).startswith(f"{entry.number}. {entry.group.title}") for entry in entries)
+    assert re.findall(r"<h3>\d+\. (.*), in \d+ runs?</h3>", html.unescape(render_search_page(store))) == titles
+    night = [(each.group.title, each.trigger, each.seen, [*each.patterns]) for each in night_of(store, outcomes)]
+    assert sorted(night) == sorted(expected)
+    assert [row.entry for row in _searched_bugs(SimpleNamespace(searches=tmp_path))] == entries
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_pattern_covers_its_own_entry_and_names_any_other_that_it_covers(seed, tmp_path):
+    outcomes, reductions = random_journals(seed)
+    store = stored(tmp_path, outcomes, reductions)
+    entries, bugs = bug_entries(store, outcomes), list_bugs(outcomes, reductions)
+    night = {each.group.title: each for each in night_of(store, outcomes)}
+    for entry in entries:
+        for number, bug in enumerate(bugs, start=1):
+            matches = [matching_pattern(each.failure, "", entry.patterns, each.after) for each in bug.occurrences]
+            if number == entry.number:
+                assert all(matches)
+            else:
+                assert any(matches) == (str(number) in re.findall(r"\d+", entry.expected_flags.partition("#")[2]))
+                assert any(matches) == (entries[number - 1].group.title in night[entry.group.title].also_covers)
+
+
+def test_serve_keeps_the_classes_of_two_searches_apart(tmp_path):
+    for name, text in (("a", "lost/none"), ("b", "lost/cut"), ("c", "lost/kill")):
+        stored(tmp_path, runs(text), []).folder.rename(tmp_path / name)
+    rows = _searched_bugs(SimpleNamespace(searches=tmp_path))
+    assert [sorted(name for name, _ in row.searches) for row in rows] == [["a"], ["b", "c"]]
+
+
+@pytest.mark.parametrize("damage", [b"", b"[]", b'{"journal_lengths": [1, 0], "bugs": [{}]}', None])
+def test_a_list_that_is_damaged_or_out_of_date_is_made_again(damage, tmp_path):
+    outcomes = runs("lost/cut", "stale/cut")
+    store = stored(tmp_path, outcomes, [])
+    bug_entries(store, outcomes[:1], save=True)
+    if damage is not None:
+        (store.folder / "bugs.json").write_bytes(damage)
+    assert len(bug_entries(store, outcomes[: 1 + (damage is None)])) == 1 + (damage is None)
+
+
+@pytest.mark.parametrize("name", ["../search/runs/trial-0-seed-0", "{folder}/runs/trial-0-seed-0", ""])
+def test_a_stored_name_does_not_lead_out_of_its_search(name, tmp_path):
+    store = stored(tmp_path, runs("lost/cut"), [])
+    assert store.kept_run("runs/trial-0-seed-0")
+    assert store.kept_run(name.format(folder=store.folder)) is None

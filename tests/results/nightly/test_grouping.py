@@ -97,12 +97,18 @@ def test_junit_has_one_case_per_bug(
     assert (len(junit.findall(".//failure")), len(junit.findall(".//skipped"))) == (red, covered)
 
 
-@pytest.mark.parametrize(
-    ("verdict", "rule"), [(CANNOT_RESTART, "nodes-keep-running"), (SMALL_QUORUM, "committed-by-a-quorum")]
-)
-def test_consequences_are_folded_into_their_cause(verdict: dict[str, Any], rule: str) -> None:
-    [group] = failure_groups({}, verdict)
-    assert (group.primary.rule, len(group.symptoms)) == (rule, len(verdict["anomalies"]))
+def test_consequences_are_folded_into_their_cause() -> None:
+    [group] = failure_groups({}, CANNOT_RESTART)
+    assert (group.primary.rule, len(group.symptoms)) == ("nodes-keep-running", len(CANNOT_RESTART["anomalies"]))
+
+
+def test_the_only_failure_with_a_cause_is_not_dropped_for_one_that_has_its_symptoms_too() -> None:
+    anomalies = [*LOST, anomaly("linearizable-by-index", "stale-read", 60, 70)]
+    explained = cause("", 3) | {"circumstance": "paused-node", "text": "n1 was paused"}
+    assert [group.cause for group in failure_groups({}, {"anomalies": anomalies})] == [""]
+    assert "n1 was paused" in [
+        group.cause for group in failure_groups({}, {"anomalies": anomalies, "cause": explained})
+    ]
 
 
 @pytest.mark.parametrize(

@@ -66,7 +66,8 @@ def test_a_bug_behind_a_threshold_is_found_after_resuming_and_replays(capsys):
     assert code == 1, out + err
     assert "run 1: set, no faults, threshold=2\n" in err
     assert "2 runs (1 invalid" in out
-    assert "\n   cause: " in out
+    assert "1. lost element (no fault): " in out
+    assert "cause: not known" not in out
     assert printed(out, "shrink")[1:] == printed(out, "replay")[1:]
     assert invoke(capsys, *printed(out, "replay"))[0] == 1
 
@@ -165,7 +166,8 @@ def test_a_bug_is_reduced_within_the_search_and_its_pattern_covers_it(capsys, mo
     assert (code, bug["trigger"].partition(",")[0]) == (1, "inject compact"), err
     assert bug["rate"]["failed"] == bug["rate"]["runs"] >= 2, err  # how many run at once depends on the machine
     assert all(pattern.startswith("set: ") and pattern.endswith(" after compact") for pattern in bug["patterns"])
-    assert bug["command"] in Path(bug["schedule"]).read_text()
+    assert bug["command"] == f"raftstorm run {bug['experiment']}"
+    assert bug["trigger"] in Path(bug["experiment"]).read_text().partition("\n")[0]
     assert invoke(capsys, *shlex.split(bug["command"])[1:])[0] == 1
     code, out, err = invoke(capsys, "explore", *options, "--expected=set after compact", "--expected=stale read")
     assert code == 0, out + err

@@ -515,6 +515,6 @@ def test_a_background_needs_an_episode():
 @pytest.mark.parametrize(("number", "avoided"), [(1, ("kill the leader",)), (11, ())])
 def test_the_episode_that_a_crash_followed_is_avoided_in_most_runs(number, avoided):
     calibration = long_search()[1][0]
-    crash = Finding("server-exits", "node-failed", "panic", after=(("restart",),), episode=1, spoils=True)
+    crash = Finding("server-exits", "node-failed", "panic", after=(("restart",),), episode=1, hides_others=True)
     failed = msgspec.structs.replace(calibration, verdict=Verdict.INVALID, findings=(crash,))
     assert RealStrategy(space_of(), [failed]).trial(number, 1).avoided == avoided

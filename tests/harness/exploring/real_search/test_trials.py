@@ -179,24 +179,6 @@ def test_a_run_posts_its_status_and_acts_on_each_interrupt_once(tmp_path, monkey
     assert msgspec.json.decode((tmp_path / "3").read_bytes()) == {"phase": CHECKING, "notices": ["slow disk"]}
 
 
-def test_a_cancelled_trial_is_aborted_and_neither_its_neighbor_nor_the_next_with_its_number(tmp_path, monkeypatch):
-    workers, sent, aborted = Workers(tmp_path, jobs=2), [], []
-    monkeypatch.setattr(worker.os, "kill", lambda _, number: sent.append(number))
-
-    def behavior(each):
-        sent.clear()
-        display = worker._Mailbox(each)
-        for _ in range(3):
-            display.refresh()
-        aborted.append(len(sent))
-        return TrialResult(None, notices=(f"see {each.path.name}",))
-
-    workers.behavior, workers.before_end = behavior, lambda: len(aborted) < 2 and workers.trials.cancel(2)
-    workers.run(trial(1, path=tmp_path / "one"), trial(2, path=tmp_path / "two"))
-    workers.run(trial(2, path=tmp_path / "again"))
-    assert (aborted, workers.lines) == ([0, 2, 0], ["see one", "see again"])
-
-
 class Refusal(CannotRun):
     pass
 

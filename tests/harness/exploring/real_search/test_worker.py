@@ -111,7 +111,7 @@ def cause(position, count):
 
 
 @pytest.mark.parametrize(
-    ("verdict", "spoils"),
+    ("verdict", "hides_others"),
     [
         (verdict_of(lost()), False),
         (verdict_of(lost(), checkers=[FEW_WRITES]), False),
@@ -122,24 +122,11 @@ def cause(position, count):
         (verdict_of({"checker": "server-exits", "kind": "node-failed", "text": "n1 exited"}), True),
     ],
 )
-def test_wrong_data_spoils_a_run_only_if_it_lasts_or_leaves_a_checker_undecided(execute, verdict, spoils):
-    assert [finding.spoils for finding in execute(verdict)[0].findings] == [spoils]
+def test_wrong_data_hides_others_only_if_it_lasts_or_leaves_a_checker_undecided(execute, verdict, hides_others):
+    assert [finding.hides_others for finding in execute(verdict)[0].findings] == [hides_others]
 
 
 @pytest.mark.parametrize(("missed", "kinds"), [([True, True], ["lost", "deleted-value"]), ([True, False], ["lost"])])
 def test_a_symptom_is_a_deleted_value_only_if_all_its_anomalies_are(execute, missed, kinds):
     outcome, _ = execute(verdict_of(*(lost(missed_delete=each) for each in missed)))
     assert [[symptom.kind for symptom in group.symptoms] for group in outcome.groups] == [kinds]
-
-
-@pytest.mark.parametrize(
-    ("marks", "findings"),
-    [
-        (["failed_delete"], [("lost", True)]),
-        (["failed_delete", "other"], [("lost", False)]),
-        (["failed_delete", "missed_delete"], [("lost", False), ("deleted-value", False)]),
-    ],
-)
-def test_a_refused_delete_marks_a_symptom_only_if_it_explains_every_anomaly(execute, marks, findings):
-    outcome, _ = execute(verdict_of(*(lost(**{mark: True}) for mark in marks)))
-    assert [(each.kind, each.failed_delete) for each in outcome.findings] == findings

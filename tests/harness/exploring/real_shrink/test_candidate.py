@@ -7,10 +7,9 @@ import pytest
 from raftstorm.harness.exploring.real_shrink.candidate import (
     Candidate,
     Schedule,
-    guesses,
+    TimelineCandidates,
     repeated,
     schedule_of,
-    shorter,
     with_ample_time,
 )
 from raftstorm.harness.exploring.real_shrink.episodes import split_episodes
@@ -24,6 +23,14 @@ from tests.harness.exploring.real_shrink.test_search import RUN, recorded
 ONE = Recording(faults=[recorded("a", 20, 24)], length_s=60)
 SCRIPTED = replace(ONE, operations=[Invocation(f="read", key="r0", time=10**9, process=0)])
 FIRST = frozenset({0})
+
+
+def shorter(candidate, recording):
+    return TimelineCandidates(recording).shorter(candidate)
+
+
+def guesses(recording):
+    return [*dict.fromkeys(TimelineCandidates(recording).guesses())]
 
 
 def layout(candidate, recording):
@@ -53,25 +60,6 @@ def test_a_candidate_compresses_the_recorded_timeline(changes, recording, expect
 def test_a_change_of_the_load_after_the_end_is_left_out():
     recording = replace(ONE, loads=[TimedCommand(21, Load(0)), TimedCommand(40, Load(9))])
     assert schedule_of(Candidate(FIRST, end_s=30), recording).script.timed_commands == (TimedCommand(21, Load(0)),)
-
-
-@pytest.mark.parametrize(
-    ("change", "is_within"),
-    [
-        ({}, True),
-        ({"gap_s": 1, "stretch": 0.5, "end_s": 9}, True),
-        ({"gap_s": 4}, False),
-        ({"stretch": 2}, False),
-        ({"end_s": 31}, False),
-        ({"repeats": 2}, False),
-        ({"final_restart": True}, False),
-        ({"by_name": True}, False),
-        ({"faults": frozenset()}, False),
-    ],
-)
-def test_a_candidate_is_within_another_if_it_is_in_no_respect_longer(change, is_within):
-    rejected = Candidate(FIRST, gap_s=3, end_s=30)
-    assert replace(rejected, **change).is_within(rejected) is is_within
 
 
 @pytest.mark.parametrize(
@@ -110,11 +98,11 @@ def test_a_guess_gives_its_fault_ample_time_within_the_length_of_the_recording(u
     assert layout(with_ample_time(Candidate(FIRST, 3), recording), recording) == expected
 
 
-def test_the_guesses_go_from_the_likeliest_fault_to_the_whole_run():
+def test_the_whole_run_is_followed_by_the_likeliest_faults():
     schedules = [schedule_of(each, RUN) for each in guesses(RUN)]
     kinds = ["".join(fault.kind for fault in each.script.faults) for each in schedules]
-    assert kinds == ["h", "g", "h", "gh", "f", "hhh", "ghi", "abcdefghi", "abcdefghijkl", "abcdefghijkl"]
-    assert [each.final_restart for each in schedules] == [False] * 2 + [True] + [False] * 3 + [True] * 4
+    assert kinds == ["abcdefghijkl", "h", "g", "f", "", "h", "gh", "hhh", "abcdefghijkl"]
+    assert [each.final_restart for each in schedules] == [True, False, False, False, True, True, False, False, True]
 
 
 def test_a_fault_that_repeats_a_likelier_one_is_not_guessed_again():
@@ -125,18 +113,14 @@ def test_a_fault_that_repeats_a_likelier_one_is_not_guessed_again():
 def test_only_a_trigger_with_pinned_steps_is_pinned():
     written = ScriptedFault(1, 2, "trigger", exact={"steps": [{"on": "disk"}]}, note="f1")
     trigger = RecordedFault(written, written, written, pinned_steps=[{"on": "disk sync"}])
-    recording = Recording(
-        faults=[trigger, recorded("a", 5, 6)], length_s=9, episodes=split_episodes(Script((written,)))
-    )
+    recording = Recording(faults=[trigger, recorded("a", 5, 6)], length_s=9)
 
     def played(faults, **fields):
-        schedule = schedule_of(Candidate(frozenset(faults), **fields), recording)
-        return schedule.pinned, [fault.exact for fault in schedule.script.faults]
+        return [fault.exact for fault in schedule_of(Candidate(frozenset(faults), **fields), recording).script.faults]
 
-    assert played({0}) == played({0}, episodes=(0,)) == (False, [{"steps": [{"on": "disk"}]}])
-    assert played({0}, pinned=True) == (True, [{"steps": [{"on": "disk sync"}]}])
-    assert played({0}, pinned=True, episodes=(0,)) == (True, [{"steps": [{"on": "disk sync"}]}])
-    assert played({1}, pinned=True) == (False, [{"nodes": ["follower-1"]}])
+    assert played({0}) == [{"steps": [{"on": "disk"}]}]
+    assert played({0}, pinned=True) == [{"steps": [{"on": "disk sync"}]}]
+    assert played({1}, pinned=True) == [{"nodes": ["follower-1"]}]
 
 
 def test_a_relaxed_candidate_has_the_default_power_failures():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shlex
 import shutil
@@ -13,22 +14,23 @@ from pathlib import Path
 
 import pytest
 
+import raftstorm
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.harness.cli import shrink
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import dispatch
+from raftstorm.harness.execution.batch.local_executors import InlineExecutor
 from raftstorm.harness.execution.replay.recorded_timing import roles_in
-from raftstorm.harness.exploring.real_shrink import search
-from raftstorm.harness.exploring.real_shrink.candidate import Schedule
+from raftstorm.harness.exploring.real_shrink import candidate
 from raftstorm.harness.exploring.real_shrink.recording import _with_tiers, is_same_failure
-from raftstorm.harness.exploring.real_shrink.trials import RealTrials
+from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.run.checking.recorded_system import record_system
 from raftstorm.harness.run.checking.stored_run import check_run
-from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.provenance import describe_run
-from raftstorm.harness.schedules import Script, ScriptedFault, write_script
+from raftstorm.harness.schedules import ScriptedFault, write_script
 from raftstorm.results.analysis.failure_signature import Failure
-from raftstorm.results.storage.store import RunFolder, create
+from raftstorm.results.storage.store import RunFolder
 from tests.command import RUN_NAME, command
 from tests.harness.exploring.real_shrink import forgetful
 
@@ -106,6 +108,8 @@ class FakeCluster:
 def cluster(monkeypatch, capsys, _files):
     fake = FakeCluster()
     monkeypatch.setattr(dispatch, "execute", fake.execute)
+    monkeypatch.setattr(shrink, "ProcessExecutor", lambda jobs: InlineExecutor())
+    monkeypatch.setattr(os, "setpgid", lambda *_: None)
     assert command(*RUN, "--nodes=3", "--time-limit=30", "--name=it") == 1
     fake.plans.clear()
     capsys.readouterr()
@@ -127,9 +131,10 @@ def test_the_result_is_a_run_and_a_schedule_by_roles_with_its_command(cluster, c
     assert result["rate"] == {"failed": 5, "runs": 5, "inconclusive": 0}
     (fault,) = tomllib.loads(Path(result["schedule"]).read_text())["fault"]
     assert (fault["kind"], fault["nodes"], fault["level"]) == ("compact", ["leader"], 2)
-    for text in (err, folder.schedule()):
+    assert result["command"] == f"raftstorm run {result['experiment']}"
+    assert result["command"] in err
+    for text in (err, Path(result["experiment"]).read_text().partition("\n")[0]):
         assert "fails in 5 of 5 runs" in text
-        assert result["command"] in text
     assert stored() == ["it", "it-small"]
     assert not (folder.path / "trials").exists()
     assert folder.verdict()["run"] == result["run"] == str(folder.path)
@@ -137,8 +142,51 @@ def test_the_result_is_a_run_and_a_schedule_by_roles_with_its_command(cluster, c
     assert command(*shlex.split(result["command"])[1:], "--name=again") == 1
     trial, again = cluster.plans[-2:]
     assert again.script == trial.script
-    assert again.experiment.stored_options() == trial.experiment.stored_options() | {"name": "again"}
+    assert again.experiment.stored_options() == trial.experiment.stored_options() | {
+        "name": "again",
+        "schedule": result["experiment"],
+    }
     assert command("replay", "it-small", "--system=system.py", "--plugin=mine.py:MINE") == 1
+
+
+@pytest.fixture
+def reproducer(cluster, monkeypatch):
+    """Returns its name in another directory, which has only the system besides."""
+    assert command(*SHRINK) == 0
+    Path("other").mkdir()
+    for path in (RUNS / "it-small/reproducer.toml", "system.py"):
+        shutil.copy(path, "other")
+    shutil.rmtree("results")
+    monkeypatch.chdir("other")
+    return "reproducer.toml"
+
+
+@pytest.mark.heavy
+def test_the_experiment_file_alone_is_a_regression_test(cluster, reproducer):
+    script = cluster.plans[-1].script
+    assert (command("run", reproducer), command("run", reproducer, "--param=bug=false") != 1) == (1, True)
+    assert raftstorm.run(reproducer).verdict()["verdict"] == "invalid"
+    assert raftstorm.run(Path(reproducer), param={"bug": False}).verdict()["verdict"] != "invalid"
+    assert [plan.script for plan in cluster.plans[-4:]] == [script] * 4
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("own", "bug"), [("", "true"), ('param = ["bug=false"]', "false"), ("param.bug = false", "false")]
+)
+def test_the_experiment_file_is_a_cell_of_a_night(cluster, reproducer, monkeypatch, own, bug):
+    trial = cluster.plans[-1]
+    Path("night.toml").write_text(f'[[cell]]\nname = "lost"\nexperiment = "{reproducer}"\n{own}\n')
+    monkeypatch.chdir("..")
+    [cell] = read_config("other/night.toml").cells
+    assert (cell.script, cell.experiment.workload) == (trial.script, trial.experiment.workload)
+    assert (cell.experiment.system, cell.experiment.param) == ("other/system.py", (f"bug={bug}",))
+
+
+def test_an_error_in_the_schedule_of_an_experiment_names_its_line(capsys):
+    Path("it.toml").write_text('cluster = "sim"\n\n[[schedule.fault]]\nat = 1\nkind = "kill"\n')
+    assert command("run", "it.toml") == 3
+    assert "it.toml is invalid at [[fault]] 1 (line 3)" in capsys.readouterr().err
 
 
 @pytest.mark.heavy
@@ -154,7 +202,7 @@ def test_a_signal_keeps_the_best_result(cluster, capsys, number):
 
 @pytest.mark.heavy
 def test_nothing_is_stored_unless_the_failure_recurs(cluster, capsys, monkeypatch):
-    monkeypatch.setattr(search, "GUESS_ROUNDS", 1)
+    monkeypatch.setattr(candidate, "GUESS_ROUNDS", 1)
     assert command(*SHRINK, "--param=bug=false") == 2
     assert re.search("was not shrunk: .*whole schedule", capsys.readouterr().err)
     assert command(*SHRINK, "--minutes=0.001") == 2
@@ -167,13 +215,6 @@ def test_nothing_is_stored_unless_the_failure_recurs(cluster, capsys, monkeypatc
     assert command(*SHRINK) == 3
     assert capsys.readouterr().err.endswith("raftstorm: The engine is gone.\n")
     assert stored() == ["it"]
-
-
-def test_the_saved_schedule_is_removed_once_no_fault_is_needed():
-    result = create(RUNS, "small")
-    result.save_schedule("# of a larger candidate")
-    RealTrials({}, None, result, None).save_schedule(Experiment(), Schedule(Script(), 1, False), "title")
-    assert not (result.path / "schedule.toml").exists()
 
 
 def test_refusals(cluster, capsys, monkeypatch):

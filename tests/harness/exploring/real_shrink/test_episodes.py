@@ -2,25 +2,20 @@
 
 from collections import Counter
 from dataclasses import replace
-from itertools import chain, repeat
 
 import pytest
 
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import History
-from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.exploring.real_shrink.episode_search import EpisodeShrinker
 from raftstorm.harness.exploring.real_shrink.episodes import play, split_episodes
-from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
+from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting
-from raftstorm.harness.exploring.real_shrink.trials import Outcome
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.schedule import Condition
-from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.observed_conditions import with_observed_conditions
 from raftstorm.harness.schedules.timeline import TimedCommand
-from tests.harness.exploring.real_shrink.test_search import Cluster
+from tests.harness.exploring.real_shrink.test_search import BOTH, Cluster, unknown
 
 FAILED_OVER = Condition(new_leader=True)
 
@@ -56,8 +51,7 @@ def test_the_needed_kinds_are_repeated_until_they_fail_reliably(needed, chance, 
         return 1 - (1 - chance) ** min(counts[kind] for kind in needed)
 
     recording = Recording(faults=(), length_s=48, episodes=split_episodes(DENSE), related=["f11-1"])
-    cluster = Cluster(behavior, seed=seed)
-    shrunk = EpisodeShrinker(cluster.shrinker.runner, recording, Experiment(), cluster.progress).shrink()
+    shrunk = Cluster(behavior, recording, seed=seed).shrinker.shrink()
     assert shrunk.schedule.script.kinds == tuple(needed)
     assert (shrunk.rate.runs, shrunk.rate.failed >= 4) == (5, True)
     assert behavior(shrunk.schedule) > 0.6
@@ -112,19 +106,15 @@ def test_a_change_of_the_load_moves_with_its_episode():
     assert [each.loads for each in split_episodes(unlabelled)] == [(), ()]
 
 
-def test_a_background_alone_lasts_as_long_as_it_did():
-    background = split_episodes(Script((fault("clock", 0, 60), *DENSE.faults)))[-1]
-    assert play([background._replace(took_s=20)])[1] == 20.5
-
-
 RECORDING = Recording(faults=(), length_s=48, episodes=split_episodes(DENSE), related=["f3"])
 
 
 def shrink(behavior, recording=RECORDING, **options):
     """`behavior` takes the number of faults of each kind, and the schedule."""
-    cluster = Cluster(lambda schedule: behavior(Counter(each.kind for each in schedule.script.faults), schedule))
-    shrinker = EpisodeShrinker(cluster.shrinker.runner, recording, Experiment(), cluster.progress, **options)
-    return shrinker.shrink(), [schedule for _, schedule, _ in cluster.trials]
+    cluster = Cluster(
+        lambda each: behavior(Counter(fault.kind for fault in each.script.faults), each), recording, **options
+    )
+    return cluster.shrinker.shrink(), [schedule for _, schedule, _ in cluster.trials]
 
 
 def test_a_failure_that_needs_no_fault_is_found_at_once_and_one_that_is_gone_has_no_result():
@@ -136,17 +126,15 @@ def test_a_failure_that_needs_no_fault_is_found_at_once_and_one_that_is_gone_has
     assert [each.time_limit_s for each in trials if each.script.kinds == ("c",)] == [26, 51, 101]
 
 
-@pytest.mark.parametrize(
-    ("needed", "shortens", "repeats"), [(1, True, 3), (5, True, 7), (1, False, 50), (90, True, 100)]
-)
-def test_the_repetitions_are_reduced_for_as_long_as_the_failure_stays(needed, shortens, repeats):
-    shrunk, _ = shrink(lambda counts, _: counts["c"] >= needed, shortens=shortens)
+@pytest.mark.parametrize(("needed", "short_enough_s", "repeats"), [(1, 0, 3), (5, 0, 7), (1, 30, 25), (90, 0, 100)])
+def test_the_repetitions_are_reduced_for_as_long_as_the_failure_stays(needed, short_enough_s, repeats):
+    shrunk, _ = shrink(lambda counts, _: counts["c"] >= needed, short_enough_s=short_enough_s)
     assert shrunk.schedule.recipe == f"c leader, {repeats} times"
 
 
 def test_an_unreliable_schedule_gets_more_repetitions():
     first = iter([True])
-    shrunk, _ = shrink(lambda counts, _: counts["c"] and (next(first, False) or counts["c"] >= 100), shortens=False)
+    shrunk, _ = shrink(lambda counts, _: counts["c"] and (next(first, False) or counts["c"] >= 100), short_enough_s=30)
     assert (shrunk.schedule.recipe, shrunk.rate.failed) == ("c leader, 100 times", 5)
 
 
@@ -164,36 +152,21 @@ def test_a_background_and_a_setting_stay_only_if_they_are_needed(is_needed):
         lambda counts, schedule: counts["c"] and (not is_needed or (counts["clock"] and not schedule.removed)),
         recording,
     )
-    assert trials[1].script.kinds == ("c", "clock")
+    assert trials[1].script.kinds == ("c",)
     assert shrunk.schedule.script.kinds == (("c", "clock") if is_needed else ("c",))
     assert (shrunk.schedule.removed, shrunk.rate.runs) == (set() if is_needed else {setting}, 5)
 
 
-def test_the_first_guess_has_only_the_failing_workload_and_the_quickest_episode_with_the_same_faults():
-    faults = (
-        fault("a", 0, 9, episode="long"),
-        fault("b", 10, 10.5, episode="other"),
-        fault("a", 11, 12, episode="brief"),
-    )
+def test_the_first_guess_has_only_the_failing_workload():
     workload = Setting("workload", "--workload set", "set")
-    settings = [workload, Setting("rate", "--rate 9")]
-    recording = Recording(faults=(), length_s=13, episodes=split_episodes(Script(faults)), settings=settings)
+    recording = replace(RECORDING, settings=[workload, Setting("rate", "--rate 9")])
     _, (_, focused, alone, *_) = shrink(lambda counts, _: False, recording)
-    assert (focused.recipe, focused.removed) == ("brief, 25 times", {workload})
-    assert (alone.recipe, alone.removed) == ("long, 25 times", set())
-
-
-def test_a_blamed_trigger_is_also_tried_at_its_crash_point():
-    written = ScriptedFault(1, 2, "trigger", exact={"steps": [{"on": "disk"}]}, note="f1", episode="strike")
-    trigger = RecordedFault(written, written, written, pinned_steps=[{"on": "disk sync"}] * 8)
-    recording = Recording(faults=[trigger], length_s=3, episodes=split_episodes(Script((written,))))
-    shrunk, _ = shrink(lambda _, schedule: schedule.pinned, recording)
-    assert [each.exact for each in shrunk.schedule.script.faults] == [{"steps": [{"on": "disk sync"}]}] * 3
+    assert (focused.recipe, focused.removed, alone.removed) == (alone.recipe, {workload}, set())
 
 
 @pytest.mark.parametrize(
     ("by_default", "is_strict", "is_blamed"),
-    [(True, False, False), (False, True, True), (Outcome(Verdict.UNKNOWN), True, False)],
+    [(True, False, False), (False, True, True), (unknown(), True, False)],
 )
 def test_strict_power_is_blamed_only_if_the_default_has_passed(by_default, is_strict, is_blamed):
     episodes = split_episodes(Script((fault("power", 1, 2, episode="power off", strict=True),)))
@@ -248,22 +221,6 @@ def test_a_power_failure_that_tore_a_write_by_chance_becomes_one_that_always_doe
     assert shrunk.schedule.recipe == "power off a node in the middle of a write, 3 times"
 
 
-@pytest.mark.parametrize(("related", "pins_the_sector"), [(["f1.2"], True), ([], False)])
-def test_a_power_failure_that_left_zeros_becomes_one_that_always_does(related, pins_the_sector):
-    retried = ScriptedFault(1, 2, "power", exact={"nodes": ["n2"]}, note="f1.2")
-    recording = Recording(
-        faults=[RecordedFault(retried, retried, retried, zeroed_node="follower-1")],
-        length_s=3,
-        episodes=split_episodes(Script((ScriptedFault(1, 2, "power", "torn-one", episode="tear a write"),))),
-        effects={"power": {Effect.STOPS_PROCESS, Effect.LOSES_UNSYNCED_DATA}},
-        harsher_crashes={"power": "torn-one"},
-        related=related,
-    )
-    shrunk, _ = shrink(lambda _, schedule: bool(schedule.script.faults), recording)
-    details = {"nodes": ["follower-1"], "torn": "sector"} if pins_the_sector else None
-    assert [fault.exact for fault in shrunk.schedule.script.faults] == [details] * 3
-
-
 def test_an_episode_shrinks_to_the_one_outage_that_it_needs():
     shrunk, _ = shrink(lambda counts, _: counts["partition"], lagging("f2"))
     assert shrunk.schedule.recipe == "isolate n1 for 60 writes, 3 times"
@@ -271,68 +228,20 @@ def test_an_episode_shrinks_to_the_one_outage_that_it_needs():
 
 def test_of_two_guesses_that_fail_together_the_one_without_a_second_bug_is_taken():
     def behavior(schedule):
-        return bool(schedule.script.faults) and failure(shows_more="partition" in schedule.script.kinds)
+        return bool(schedule.script.faults) and (BOTH if "partition" in schedule.script.kinds else 1)
 
-    cluster = Cluster(behavior)
-    recording = lagging("f2", harsher_crashes={"kill": "all"})
-    runner = cluster.shrinker.runner
-    runner.concurrency = 3
-    shrinker = EpisodeShrinker(runner, recording, Experiment(), cluster.progress, parallel=runner, jobs=3)
-    assert shrinker.shrink().schedule.recipe == "kill all nodes, 3 times"
+    cluster = Cluster(behavior, lagging("f2", harsher_crashes={"kill": "all"}), jobs=3)
+    assert cluster.shrinker.shrink().schedule.recipe == "kill all nodes, 3 times"
 
 
-def failure(**fields):
-    return Outcome(Verdict.INVALID, reproduced=True, **fields)
-
-
-@pytest.mark.parametrize(("episode", "recipe"), [(0, "once"), (1, "3 times"), (3, "4 times")])
-def test_an_episode_of_several_faults_is_played_once_if_it_fails_at_once(episode, recipe):
+def test_an_episode_of_several_faults_may_be_played_only_once():
     recording = replace(lagging("f3"), episodes=[lagging().episodes[0]._replace(took_s=3)])
-    shrunk, _ = shrink(lambda counts, _: counts["clock"] and failure(episode=episode), recording)
-    assert shrunk.schedule.recipe == f"lag, then lead, {recipe}"
+    assert shrink(lambda counts, _: counts["clock"], recording)[0].schedule.recipe == "lag, then lead, once"
 
 
-@pytest.mark.parametrize("is_frugal", [False, True])
-@pytest.mark.parametrize(
-    ("later_episode", "needed", "repeats"),
-    [(0, 1, 3), (4, 1, 6), (0, 4, 6)],
-    ids=["late-by-chance", "always-late", "fewer-are-unreliable"],
-)
-def test_one_late_failure_does_not_decide_the_repetitions(later_episode, needed, repeats, is_frugal):
-    episodes = chain([4], repeat(later_episode))
-    recording = replace(RECORDING, episodes=[each._replace(took_s=2) for each in RECORDING.episodes])
-
-    def behavior(counts, _):
-        return counts["c"] >= needed and failure(episode=next(episodes))
-
-    shrunk, _ = shrink(behavior, recording, trial_s=12, is_frugal=is_frugal)
-    assert shrunk.schedule.recipe == f"c leader, {repeats} times"
-    assert shrunk.rate.failed == shrunk.rate.runs >= 2
-
-
-@pytest.mark.parametrize(("is_frugal", "runs"), [(False, 5), (True, 2)])
-def test_a_frugal_measurement_ends_once_the_schedule_is_known_to_be_reliable(is_frugal, runs):
-    shrunk, _ = shrink(lambda counts, _: counts["c"], is_frugal=is_frugal)
-    assert (shrunk.rate.failed, shrunk.rate.runs) == (runs, runs)
-
-
-@pytest.mark.parametrize(("lucky_symptoms", "wastes_trials"), [(1, False), (3, True)])
-def test_a_guess_that_was_only_lucky_gives_way_to_another_that_failed_with_it(lucky_symptoms, wastes_trials):
-    partitions = []
-
-    def behavior(schedule):
-        if "partition" in schedule.script.kinds:
-            partitions.append(schedule)
-            return len(partitions) == 1 and failure(symptoms=lucky_symptoms)
-        return bool(schedule.script.faults) and failure(symptoms=2)
-
-    cluster = Cluster(behavior)
-    recording = lagging("f2", harsher_crashes={"kill": "all"})
-    runner = cluster.shrinker.runner
-    runner.concurrency = 3
-    options = {"parallel": runner, "jobs": 3, "shortens": False}
-    shrunk = EpisodeShrinker(runner, recording, Experiment(), cluster.progress, **options).shrink()
-    assert (shrunk.schedule.script.kinds, shrunk.rate.failed, len(partitions) > 1) == (("kill",), 5, wastes_trials)
+@pytest.mark.parametrize("runs", [2, 5])
+def test_the_caller_chooses_how_many_runs_are_measured(runs):
+    assert shrink(lambda counts, _: counts["c"], measured_runs=runs)[0].rate[:2] == (runs, runs)
 
 
 def test_fewer_repetitions_that_prove_unreliable_are_taken_back_even_without_time_to_measure_again():
@@ -345,7 +254,6 @@ def test_fewer_repetitions_that_prove_unreliable_are_taken_back_even_without_tim
                 cluster.progress.budget_s = 0
         return bool(schedule.script.faults) and len(short) < 3
 
-    cluster = Cluster(behavior)
-    recording = Recording(faults=(), length_s=48, episodes=split_episodes(DENSE), related=["f11-1"])
-    shrunk = EpisodeShrinker(cluster.shrinker.runner, recording, Experiment(), cluster.progress).shrink()
+    cluster = Cluster(behavior, replace(RECORDING, related=["f11-1"]))
+    shrunk = cluster.shrinker.shrink()
     assert (len(short), shrunk.schedule.recipe) == (3, "c leader, 25 times")

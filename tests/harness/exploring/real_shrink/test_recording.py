@@ -90,7 +90,7 @@ def test_an_episode_takes_until_the_next_begins_but_not_much_longer_than_the_oth
         ("e1", 1),
         ("e2", 1.9),
         ("e3", 3.8),
-        ("clock strobe-all throughout", 60),
+        ("clock strobe-all throughout", 1),
     ]
 
 
@@ -110,18 +110,6 @@ def test_an_episode_takes_until_the_next_begins_but_not_much_longer_than_the_oth
 def test_only_a_dense_schedule_whose_episodes_can_be_repeated_is_shrunk_by_episodes(script, effects, count):
     history = SimpleNamespace(nemesis=[nemesis(0, "f1", effects=effects)])
     assert len(recording._played_episodes(script, history, 9 * NS)) == count
-
-
-@pytest.mark.parametrize(
-    ("targets", "left_zeros", "node"),
-    [(["n2"], True, "follower-1"), (["n1", "n2"], True, "n2"), (["n2"], False, "")],
-)
-def test_the_node_on_which_a_power_failure_left_zeros(targets, left_zeros, node):
-    by_name = ScriptedFault(1, 2, "power", exact={"nodes": targets}, note="f1")
-    by_role = replace(by_name, exact={"nodes": ["leader", "follower-1"][-len(targets) :]})
-    evidence = {"n1": {"files": []}, "n2": {"files": [{"left_zeros": left_zeros}]}}
-    history = SimpleNamespace(nemesis=[SimpleNamespace(fault="f1", evidence=evidence)])
-    assert recording._zeroed_node(RecordedFault(by_role, by_role, by_name), history) == node
 
 
 def test_a_blamed_action_stands_for_its_trigger():

@@ -5,27 +5,32 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import replace
 from itertools import groupby
+from pathlib import Path
 from random import Random
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.client import parameter
-from raftstorm.harness.execution.batch.local_executors import InlineExecutor
 from raftstorm.harness.execution.batch.progress import BatchProgress
-from raftstorm.harness.execution.batch.runner import BatchRunner
-from raftstorm.harness.exploring.real_shrink.candidate import Candidate, Schedule, guesses, schedule_of
+from raftstorm.harness.exploring.bugs import DELETED_VALUE
+from raftstorm.harness.exploring.real_search.worker import RealTrial
+from raftstorm.harness.exploring.real_shrink.candidate import Candidate, Schedule, TimelineCandidates, schedule_of
+from raftstorm.harness.exploring.real_shrink.episodes import split_episodes
 from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
 from raftstorm.harness.exploring.real_shrink.search import INTERRUPTED, OUT_OF_TIME, Rate, RealShrinker
-from raftstorm.harness.exploring.real_shrink.settings import Setting, settings_of, without
-from raftstorm.harness.exploring.real_shrink.trials import Outcome, Trial, time_limit_s
+from raftstorm.harness.exploring.real_shrink.settings import Setting, options_without, settings_of
+from raftstorm.harness.exploring.real_shrink.trials import Target, Trial
+from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S
 from raftstorm.harness.schedules.timeline import TimedCommand
+from tests.harness.exploring.test_bugs import finding, outcome, reduced, runs
 
 STARTUP_S = 15
 
@@ -52,22 +57,48 @@ def longest_s(schedule):
     return max((round(fault.until_s - fault.at_s, 2) for fault in schedule.script.faults), default=0)
 
 
+LOST, CRASH, BOTH = runs("lost/cut", "crash/cut", "lost/cut crash/cut")
+TARGET, VALID, STOPPED = Target([finding("lost").failure]), Outcome(seed=1, verdict=Verdict.VALID), object()
+
+
+def unknown(reason="too few writes", error=None):
+    return Outcome(seed=1, verdict=Verdict.UNKNOWN, reasons=(reason,), error=error)
+
+
 class Cluster:
-    """`behavior` maps a schedule to the probability of the failure, or to an outcome."""
+    """Stands in for the workers. `behavior` maps a schedule to the probability of the failure, or to an outcome."""
 
-    def __init__(self, behavior, recording=RUN, *, seed=0, budget_s=3600):
-        self.behavior, self.rng, self.now_s, self.trials, self.saved = behavior, Random(seed), 0, [], []
-        self.progress = BatchProgress(now_s=lambda: self.now_s, budget_s=budget_s)
-        runner = BatchRunner(InlineExecutor(), self.execute)
-        self.shrinker = RealShrinker(runner, recording, Experiment(), self.progress, self.saved.append)
+    def __init__(self, behavior, recording=RUN, *, seed=0, budget_s=3600, jobs=1, **options):
+        self.behavior, self.rng, self.now_s, self.trials, self.jobs = behavior, Random(seed), 0, [], jobs
+        self.progress, self.batches, self.aborted = (
+            BatchProgress(now_s=lambda: self.now_s, budget_s=budget_s),
+            [],
+            False,
+        )
+        schedules = self.schedules = {}
 
-    def execute(self, trial):
-        self.now_s += STARTUP_S + trial.schedule.time_limit_s
-        outcome = self.behavior(trial.schedule)
-        if not isinstance(outcome, Outcome):
-            outcome = Outcome(Verdict.INVALID, True) if self.rng.random() < outcome else Outcome(Verdict.VALID)
-        self.trials.append((self.progress.phase, trial.schedule, outcome.reproduced))
-        return outcome
+        class Shrinker(RealShrinker):
+            def _run_of(self, number, schedule):
+                schedules[number] = schedule
+                return super()._run_of(number, schedule)
+
+        template = RealTrial(Experiment(), {}, 0, {}, Script())
+        self.shrinker = Shrinker(self, template, Path(), recording, TARGET, self.progress, **options)
+
+    def run(self, trials, tick):
+        self.batches.append(len(trials))
+        for trial in trials:
+            schedule = self.schedules[trial.number]
+            self.now_s += STARTUP_S + schedule.time_limit_s
+            if (result := self.behavior(schedule)) is STOPPED:
+                return
+            if not isinstance(result, Outcome):
+                result = LOST if self.rng.random() < result else VALID
+            self.trials.append((self.progress.phase, schedule, result is LOST))
+            yield trial, result
+
+    def stop(self, *, abort):
+        self.aborted = abort
 
 
 def test_the_whole_run_comes_first_and_then_the_suspect():
@@ -76,7 +107,6 @@ def test_the_whole_run_comes_first_and_then_the_suspect():
     assert len(cluster.trials[0][1].script.faults) == 12
     assert [(fault.kind, fault.at_s, fault.until_s) for fault in cluster.trials[1][1].script.faults] == [("h", 3, 8)]
     assert (str(shrunk.schedule), longest_s(shrunk.schedule), shrunk.rate) == ("1 fault, 4 s", 2.4, Rate(5, 5))
-    assert cluster.saved[-1] == shrunk.schedule
     assert cluster.now_s < 420 + 75
     assert cluster.shrinker.caveat is None
 
@@ -108,13 +138,12 @@ def test_a_short_candidate_that_was_only_lucky_is_given_up():
 
     cluster = Cluster(behavior)
     shrunk = cluster.shrinker.shrink()
-    assert longest_s(cluster.saved[-1]) < 2
+    assert any(failed and longest_s(each) < 2 for _, each, failed in cluster.trials)
     assert (longest_s(shrunk.schedule), shrunk.rate) == (5, Rate(5, 5))
 
 
 def test_a_different_failure_is_not_accepted():
-    other = Outcome(Verdict.INVALID, title="crash")
-    shrunk = Cluster(lambda schedule: needs("gh")(schedule) or other).shrinker.shrink()
+    shrunk = Cluster(lambda schedule: needs("gh")(schedule) or CRASH).shrinker.shrink()
     assert shrunk.schedule.script.kinds == ("g", "h")
 
 
@@ -145,7 +174,7 @@ def test_a_failure_is_not_called_gone_unless_the_whole_schedule_ran():
     cluster = Cluster(lambda schedule: 0, budget_s=50)
     assert cluster.shrinker.shrink() is None
     assert cluster.shrinker.attempts.startswith("the whole schedule was never run")
-    cluster = Cluster(lambda schedule: Outcome(Verdict.UNKNOWN, text="too few writes"), budget_s=80)
+    cluster = Cluster(lambda schedule: unknown(), budget_s=80)
     assert cluster.shrinker.shrink() is None
     assert cluster.shrinker.attempts == "the whole schedule was inconclusive in 1 run (too few writes)"
 
@@ -156,22 +185,18 @@ def test_only_the_necessary_settings_remain():
     recorded = Experiment(param=("threshold=20", "tick=1", "user=me"), workload=("set", "counter"), rate=400, keys=9)
 
     def behavior(schedule):
-        experiment = without(recorded, schedule.removed)
-        return needs("h")(schedule) * ("threshold=20" in experiment.param and experiment.rate == 400)
+        options = msgspec.to_builtins(recorded) | options_without(recorded, schedule.removed)
+        return needs("h")(schedule) * ("threshold=20" in options["param"] and options["rate"] == 400)
 
     shrunk = Cluster(behavior, replace(RUN, settings=settings_of(recorded, system, "counter"))).shrinker.shrink()
-    expected = Experiment(param=("threshold=20", "user=me"), workload=("counter",), rate=400)
-    assert without(recorded, shrunk.schedule.removed) == expected
+    expected = {"param": ["threshold=20", "user=me"], "workload": ["counter"], "keys": 5}
+    assert (options_without(recorded, shrunk.schedule.removed), shrunk.rate) == (expected, Rate(5, 5))
 
 
 def test_parallel_trials_give_the_same_result():
-    alone, cluster = Cluster(needs("gh")), Cluster(needs("gh"))
-    in_parallel = []
-    runner = BatchRunner(InlineExecutor(), lambda trial: in_parallel.append(trial.number) or cluster.execute(trial))
-    cluster.shrinker.parallel, cluster.shrinker.jobs, runner.concurrency = runner, 3, 3
-    cluster.progress.budget_s = 100_000
+    alone, cluster = Cluster(needs("gh")), Cluster(needs("gh"), jobs=3, budget_s=100_000)
     assert cluster.shrinker.shrink()[:2] == alone.shrinker.shrink()[:2]
-    assert len(set(in_parallel)) == len(in_parallel) > len(cluster.trials) / 2
+    assert (max(alone.batches), max(cluster.batches)) == (1, 3)
 
 
 def abort():
@@ -181,9 +206,9 @@ def abort():
 @pytest.mark.parametrize(
     ("event", "trials", "caveat"),
     [
-        (lambda: Outcome(Verdict.INVALID, True, interrupted=True), 2, INTERRUPTED),
+        (lambda: STOPPED, 1, INTERRUPTED),
         (abort, 1, INTERRUPTED),
-        (lambda: Outcome(error="The engine is gone."), 3, "trials could not run: The engine is gone"),
+        (lambda: unknown(error="The engine is gone."), 3, "trials could not run: The engine is gone"),
     ],
 )
 def test_a_search_that_is_stopped_keeps_its_best_result(event, trials, caveat):
@@ -191,6 +216,7 @@ def test_a_search_that_is_stopped_keeps_its_best_result(event, trials, caveat):
     shrunk = cluster.shrinker.shrink()
     assert (shrunk.schedule.script.kinds, shrunk.rate.runs) == (("h",), 0)
     assert (len(cluster.trials) - 1, cluster.shrinker.caveat) == (trials, caveat)
+    assert cluster.aborted is (event is abort)
 
 
 def test_a_failure_that_never_recurs_has_no_result():
@@ -207,13 +233,12 @@ def test_a_failure_that_never_recurs_has_no_result():
         ({"moments_s": [10.9]}, ("c",)),
         ({"blamed": frozenset("d")}, ("d",)),
         ({"faults": [recorded("a", 30, 40), recorded("b", 33, 34.5, "leader")]}, ("b",)),
-        ({"explained_without_faults": True}, ()),
         ({"faults": []}, ()),
     ],
 )
 def test_the_first_guess(changes, first):
     recording = replace(RUN, **changes)
-    assert schedule_of(guesses(recording)[0], recording).script.kinds == first
+    assert schedule_of(TimelineCandidates(recording).guesses()[1], recording).script.kinds == first
 
 
 def test_compression_keeps_overlaps_and_load_changes():
@@ -251,7 +276,7 @@ def test_a_trigger_keeps_the_outage_that_it_waits_for_and_is_aimed_at_the_blamed
     written = ScriptedFault(35, 39, "trigger", exact={"steps": [step]}, note="f9")
     trigger = RecordedFault(written, written, written, pinned_steps=[step | {"points": ["sync db"]}])
     recording = replace(RUN, faults=[*RUN.faults, trigger], blamed=frozenset({"f9"}))
-    cluster = Cluster(lambda schedule: float(schedule.pinned), recording)
+    cluster = Cluster(lambda schedule: any("points" in str(each.exact) for each in schedule.script.faults), recording)
     shrunk = cluster.shrinker.shrink()
     assert [fault.kind for fault in shrunk.schedule.script.faults] == ["h", "trigger"]
     assert shrunk.schedule.script.faults[1].exact["steps"][0]["points"] == ["sync db"]
@@ -271,8 +296,8 @@ def test_a_rate_says_what_was_measured(rate, text):
 
 
 def test_an_inconclusive_run_counts_against_the_rate():
-    unknown = iter([Outcome(Verdict.UNKNOWN)])
-    cluster = Cluster(lambda each: next(unknown, 1) if cluster.progress.phase == "measuring" else needs("h")(each))
+    once = iter([unknown()])
+    cluster = Cluster(lambda each: next(once, 1) if cluster.progress.phase == "measuring" else needs("h")(each))
     assert cluster.shrinker.shrink().rate == Rate(4, 5, 1)
 
 
@@ -281,9 +306,9 @@ def test_the_progress_follows_the_steps_and_every_trial_is_reported():
     cluster.progress.echo = lines.append
     cluster.shrinker.shrink()
     phases = [phase for phase, _ in groupby(phase for phase, _, _ in cluster.trials)]
-    assert phases == ["reproducing", "reducing faults", "reducing settings", "reducing time", "measuring"]
+    assert phases == ["reproducing", "reducing faults", "reducing time", "measuring", "reducing settings", "measuring"]
     assert [line.split()[1] for line in lines] == [str(number + 1) for number in range(len(cluster.trials))]
-    assert cluster.shrinker.runs == len(cluster.trials)
+    assert len(cluster.shrinker.trials) == len(cluster.trials)
 
 
 @pytest.mark.parametrize(
@@ -301,7 +326,7 @@ def test_what_was_tried_in_vain_is_counted(recording, budget_s, attempts):
 
 
 def test_errors_end_the_search_only_if_they_follow_each_other():
-    cluster = Cluster(lambda schedule: Outcome(error="No port.") if len(cluster.trials) % 3 == 1 else 1)
+    cluster = Cluster(lambda schedule: unknown(error="No port.") if len(cluster.trials) % 3 == 1 else 1)
     cluster.shrinker.shrink()
     assert cluster.shrinker.caveat is None
 
@@ -336,25 +361,55 @@ def test_the_failing_workload_the_schedule_and_the_read_mode_are_no_settings(wor
 
 
 @pytest.mark.parametrize(
-    ("outcome", "text"),
+    ("result", "text"),
     [
-        (Outcome(Verdict.VALID), "valid"),
-        (Outcome(text="too few writes"), "unknown (too few writes)"),
-        (Outcome(Verdict.INVALID, True, "lost"), "the same failure (lost)"),
-        (Outcome(Verdict.INVALID, False, "crash"), "a different failure (crash)"),
-        (Outcome(error="No port."), "could not run: No port."),
+        (VALID, "valid"),
+        (unknown(), "unknown (too few writes)"),
+        (BOTH, "the same failure (lost)"),
+        (CRASH, "a different failure (crash: nil map)"),
     ],
 )
-def test_a_trial_is_reported_with_its_outcome(outcome, text):
-    assert str(outcome) == text
+def test_a_trial_is_reported_with_its_outcome(result, text):
+    trial = Trial(3, Schedule(Script(), 9, False), Path(), result, TARGET.reproductions(result))
+    assert str(trial) == f"trial 3 (0 faults, 9 s): {text}"
 
 
 @pytest.mark.parametrize(
-    ("has_episodes", "text", "limit_s"),
-    [(False, "trial 3 (1 fault, 9 s: kill; without --rate 9)", 9), (True, "trial 3 (1 fault, 9 s: crash, once; w", 18)],
+    ("has_episodes", "text", "limit_s"), [(False, "kill", 9), (True, "crash, once", 18 + TIMEOUT_S)]
 )
-def test_a_trial_names_its_faults_and_episodes_get_time_for_their_waits(has_episodes, text, limit_s):
+def test_a_schedule_names_its_faults_and_episodes_get_time_for_their_waits(has_episodes, text, limit_s):
     script = Script((ScriptedFault(1, 2, "kill", "all", episode="crash"),))
-    schedule = Schedule(script, 9, False, frozenset({Setting("rate", "--rate 9")}), has_episodes=has_episodes)
-    assert str(Trial(Experiment(), 3, schedule)).startswith(text)
-    assert time_limit_s(schedule) == limit_s + TIMEOUT_S * has_episodes
+    episodes = split_episodes(script) if has_episodes else ()
+    schedule = Schedule(script, 9, False, frozenset({Setting("rate", "--rate 9")}), episodes)
+    assert (schedule.description, schedule.options["time-limit"]) == (
+        f"1 fault, 9 s: {text}; without --rate 9",
+        limit_s,
+    )
+
+
+@pytest.mark.parametrize(
+    ("wanted", "trigger", "shown", "counts"),
+    [
+        ("lost", "power failure", "lost/power", True),
+        ("lost", "power failure", "lost/mixed", True),
+        ("lost", "power failure", "lost/none", True),
+        ("lost", "power failure", "lost/cut", False),
+        ("lost", "unknown trigger", "lost/cut", True),
+        ("lost", "unknown trigger", "stale/cut", False),
+        ("vague", "unknown trigger", "lost/cut", True),
+        ("high", "unknown trigger", "low/cut", True),
+        ("crash", "unknown trigger", "panic/cut", False),
+        ("lost", "unknown trigger", "vague/cut", False),
+    ],
+)
+def test_a_trial_counts_with_a_like_symptom_in_the_same_class_unless_another_schedule_has_it(
+    wanted, trigger, shown, counts
+):
+    target = Target([finding(wanted).failure], trigger, known=[reduced("vague", "cut").schedule])
+    assert bool(target.reproductions(*runs(shown))) is counts
+
+
+def test_any_failed_restart_reproduces_another_and_only_a_deleted_value_a_deleted_value():
+    dead, stale = finding("dead", "power"), finding("stale", "cut")
+    assert Target([dead.failure]).reproductions(outcome(0, [msgspec.structs.replace(dead, site="bad checksum")]))
+    assert not Target([msgspec.structs.replace(stale, kind=DELETED_VALUE).failure]).reproductions(outcome(0, [stale]))
