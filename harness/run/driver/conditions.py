@@ -17,7 +17,7 @@ from typing import Any, Final
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.checkers.operations.operation import REJECTIONS, is_read_only
-from raftstorm.harness.nemesis.commands import Begin, Command, End
+from raftstorm.harness.nemesis.commands import Begin, Command, End, Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.leadership import LEADER
 from raftstorm.harness.nemesis.schedule import Condition, ScheduledCommand
@@ -101,7 +101,10 @@ def _has_successor(before: set[tuple[str, str]], now: set[tuple[str, str]], depo
 
 
 class ConditionalSchedule:
-    """`recovers` waits for the nodes that have stopped serving, and returns False if one has exceeded its limit."""
+    """`recovers` waits for the nodes that have stopped serving, and returns False if one has exceeded its limit.
+
+    With `has_background_work`, a change of the load between faults waits for that too. A burst would otherwise pile up
+    behind a worker that is starting or stuck."""
 
     def __init__(
         self,
@@ -109,8 +112,11 @@ class ConditionalSchedule:
         monitor: Monitor,
         put: Callable[[Command], object],
         recovers: Callable[[], Awaitable[bool]] | None = None,
+        *,
+        has_background_work: bool = False,
     ) -> None:
         self._world, self._monitor, self._put, self._recovers = world, monitor, put, recovers
+        self._has_background_work = has_background_work
         self._progress = _Progress(world.now())
         self._stalls = _Stalls(world.now())
         self._writes_sent_ns: dict[int | str, int] = {}
@@ -138,6 +144,8 @@ class ConditionalSchedule:
             await self._world.sleep(scheduled.at_s - clock_s)
             clock_s = scheduled.at_s
             command, condition = scheduled.command, scheduled.condition
+            if isinstance(command, Load) and self._has_background_work and not await self._has_recovered():
+                return
             if condition is None:
                 self._send(command)
             elif isinstance(command, Begin):

@@ -77,14 +77,13 @@ class Convergence:
         pending = self._unsettled(reads)
         while any(pending.values()):
             round_ns = self._world.now()
-            await self._perform({number: self._through_every_node(own) for number, own in pending.items()})
+            rounds = {number: gen.lift(self._through_every_node(own)) for number, own in pending.items()}
+            await self._interpreter.run(self._mix.combine(ROUND_TIMEOUT_S, rounds))
             pause = backlog.pause()
             since_ns = max(began_ns, pause.since_ns if pause else backlog.advanced[1])
             is_draining = pause is not None and pause.advanced[0] > began_ns + self._progress.terms.limit_s * NS
             if round_ns >= since_ns + self._timeout_ns or self._progress.has_stalled or is_draining:
                 return
-            if (request := self._progress.fresh_request()) and (owner := self._mix.owner(request)) is not None:
-                await self._perform({owner: [request]})
             pending = self._unsettled(pending)
             if any(pending.values()):
                 await self._world.sleep(ROUND_PAUSE_S)
@@ -94,10 +93,6 @@ class Convergence:
             number: [read for read in own if read.read is not None and not self._settled(read.key)]
             for number, own in reads.items()
         }
-
-    async def _perform(self, operations: Mapping[int, Sequence[Invocation]]) -> None:
-        generators = {number: gen.lift(own) for number, own in operations.items()}
-        await self._interpreter.run(self._mix.combine(ROUND_TIMEOUT_S, generators))
 
     def _through_every_node(self, reads: Sequence[Invocation]) -> list[Invocation]:
         return [

@@ -330,12 +330,14 @@ class Coordinator:
             self.steps[COMPARISON].done = True
 
     async def _prepare_final_reads(self) -> None:
-        if not isinstance(self._system, PreparesFinalReads):
-            return
-        hook = partial(self._run_hook, self._system)
-        if self._recovery is not None and self._progress is not None and self._progress.backlog.waiting():
-            await self._recovery.without_load(partial(self._progress.unless_stalled, hook))
-        else:
+        hook = partial(self._run_hook, self._system) if isinstance(self._system, PreparesFinalReads) else None
+        if self._recovery is not None and (progress := self._progress) is not None:
+            if progress.lacks_fresh_request or progress.backlog.waiting():
+                await self._recovery.without_load(progress.send_fresh_request)
+            if hook is not None and progress.backlog.waiting():
+                await self._recovery.without_load(partial(progress.unless_stalled, hook))
+                return
+        if hook is not None:
             await hook()
 
     async def _run_hook(self, system: PreparesFinalReads) -> None:
@@ -393,7 +395,10 @@ class Coordinator:
     async def _play_with_conditions(self) -> None:
         # A user who steers the run may inject faults of which the schedule knows nothing.
         recovers = None if self._recovery is None or self._experiment.steered else self._recovers
-        player = ConditionalSchedule(self._world, self._monitor, self._put_scheduled, recovers)
+        has_work = self.recovery_terms.work_limit_s is not None
+        player = ConditionalSchedule(
+            self._world, self._monitor, self._put_scheduled, recovers, has_background_work=has_work
+        )
         self._recorder.subscribe(player.observe)
         if self._plan.backend.simulated:  # a stored simulation must replay to the same end
             await player.play(self._schedule())

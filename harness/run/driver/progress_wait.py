@@ -27,6 +27,9 @@ POLL_INTERVAL_S: Final = 0.1
 REREAD_AFTER_NS: Final = NS
 MAX_FRESH_REQUESTS: Final = 3
 """A front end may refuse the first, on a connection that a fault has broken."""
+RESPONSE_TIMEOUT_S: Final = 5.0
+FIRST_FRESH_ELEMENT: Final = 1_000_001
+"""The workload numbers the elements of each set from 0."""
 UNCONFIRMED_LIMITS: Final = 2
 """If reads or polls fail, no pause is ever confirmed. A wait then ends after this many times its limit."""
 
@@ -49,9 +52,10 @@ class ProgressWait:
         self.backlog = Backlog(min_pause_s=terms.work_limit_s or terms.limit_s)
         self.lag = ReplicaLag(terms.limit_s)
         self._probes = count()
-        self._fresh_requests_ns: list[int] = []
-        self._elements: dict[Key, int] = {}
-        """The highest element that was sent for each key."""
+        self._elements = count(FIRST_FRESH_ELEMENT)
+        self._latest_key: Key = None
+        """The set that has most recently accepted an element."""
+        self._is_answered = False
         recorder.subscribe(self.lag.observe)
         if terms.work_limit_s is not None:
             recorder.subscribe(self.backlog.observe)
@@ -73,7 +77,9 @@ class ProgressWait:
 
     async def between_faults(self) -> bool:
         """Waits until work and replicas have advanced since the last fault. Returns False if one has stalled."""
-        await self._wait_while(self._awaits_fresh_work, self.terms.work_limit_s or 0)
+        if self.lacks_fresh_request:
+            await self.send_fresh_request()
+        await self._wait_while(self._awaits_fresh_work, UNCONFIRMED_LIMITS * (self.terms.work_limit_s or 0))
         return not self.has_stalled and await self.for_replicas()
 
     async def for_replicas(self) -> bool:
@@ -84,7 +90,7 @@ class ProgressWait:
             pauses = self.lag.pauses().values()
             return not self.lag.stalls and any(lagging.get(str(each.node)) == each.advanced for each in pauses)
 
-        await self._wait_while(is_paused, self.terms.limit_s)
+        await self._wait_while(is_paused, UNCONFIRMED_LIMITS * self.terms.limit_s)
         return not self.lag.stalls
 
     async def unless_stalled(self, hook: Callable[[], Coroutine[Any, Any, None]]) -> None:
@@ -92,45 +98,47 @@ class ProgressWait:
         running = self._world.spawn(hook(), name="hook")
         try:
             while not running.done() and not self.has_stalled:
-                if (request := self.fresh_request()) is not None:
-                    self._send(request)
                 await self._world.sleep(POLL_INTERVAL_S)
             if running.done():
                 await running
         finally:
             running.cancel()
 
-    def fresh_request(self) -> Invocation | None:
-        """Returns a further addition if one is due. If it completes, the requests that still wait are not stalled."""
-        pause, now_ns = self.backlog.pause(), self._world.now()
-        key = next((key for key in self.backlog.waiting() if key in self._elements), None)
-        if key is None or pause is None or not pause.is_stall:
-            return None
-        sent_ns = [time for time in self._fresh_requests_ns if time > pause.quiet_ns]
-        interval_ns = min(1, (self.terms.work_limit_s or 0) / (MAX_FRESH_REQUESTS + 1)) * NS
-        if len(sent_ns) == MAX_FRESH_REQUESTS or now_ns < max([pause.since_ns, *sent_ns]) + interval_ns:
-            return None
-        self._fresh_requests_ns.append(now_ns)
-        return Invocation(f="add", key=key, value=self._elements[key] + 1)
+    @property
+    def lacks_fresh_request(self) -> bool:
+        """True if the run has background work, but no request was accepted since the last fault."""
+        return self._latest_key is not None and self.backlog.newest_accepted_ns < (self.backlog.quiet.since_ns or 0)
+
+    async def send_fresh_request(self) -> None:
+        """Adds one more element. An idle worker shows nothing, and neither do requests that a fault may have lost."""
+        began_ns = self._world.now()
+        for _ in range(MAX_FRESH_REQUESTS):
+            self._is_answered = False
+            if self._send(Invocation(f="add", key=self._latest_key, value=next(self._elements))):
+                await self._wait_while(lambda: not self._is_answered, RESPONSE_TIMEOUT_S)
+            if self.backlog.newest_accepted_ns >= began_ns:
+                return
+            await self._world.sleep(POLL_INTERVAL_S)
 
     def _awaits_fresh_work(self) -> bool:
         """A request that the fault has met may be redelivered much later, so only those after the fault count.
 
         Any advance does too, once the work that was in progress during the fault must have ended."""
         backlog, pause = self.backlog, self.backlog.pause()
-        if pause is None or backlog.newest_accepted_ns < pause.quiet_ns or self.has_stalled:
+        if pause is None or self.lacks_fresh_request or self.has_stalled:
             return False
         return backlog.newest_complete_ns < pause.quiet_ns and backlog.advanced[0] < pause.quiet_ns + IN_PROGRESS_NS
 
-    async def _wait_while(self, is_waiting: Callable[[], bool], limit_s: float) -> None:
-        deadline_ns = self._world.now() + UNCONFIRMED_LIMITS * limit_s * NS
+    async def _wait_while(self, is_waiting: Callable[[], bool], timeout_s: float) -> None:
+        deadline_ns = self._world.now() + timeout_s * NS
         while is_waiting() and self._world.now() < deadline_ns:
             await self._world.sleep(POLL_INTERVAL_S)
 
-    def _send(self, probe: Invocation) -> None:
+    def _send(self, probe: Invocation) -> bool:
         """The processes take turns, because a node may see only the additions that it accepted itself."""
         if free := self._interpreter.free_processes(self._mix.threads_of(probe)):
             self._interpreter.interject(msgspec.structs.replace(probe, process=free[next(self._probes) % len(free)]))
+        return bool(free)
 
     def _observe_polls(self) -> None:
         if self._monitor.leadership.group_statuses():  # the indexes of different groups cannot be compared
@@ -140,5 +148,8 @@ class ProgressWait:
             self.lag.observe_poll(node, sample.time, role, applied)
 
     def _observe_addition(self, event: Event) -> None:
-        if event.f == "add" and event.type is EventType.INVOKE and type(event.value) is int:
-            self._elements[event.key] = max(event.value, self._elements.get(event.key, 0))
+        if event.f != "add" or event.type is EventType.INVOKE or event.key not in self.backlog.reads:
+            return
+        if event.type is EventType.OK:
+            self._latest_key = event.key
+        self._is_answered |= type(event.value) is int and event.value >= FIRST_FRESH_ELEMENT

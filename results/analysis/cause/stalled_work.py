@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NS, Pause
+from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NS, STALLED, Pause
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.cause.account import fault_event
 from raftstorm.results.analysis.cause.disruptions import crash_effect, victims
@@ -66,7 +66,7 @@ def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Ca
     event = fault_event(fault, replica or victims(fault)[0], evidence)
     until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
     claims = [replace(event, text=event.as_sentence()), *logged_reason(stopped_ns, until_ns, replica, evidence)]
-    return cause(UNKNOWN, claims, [position])
+    return replace(cause(UNKNOWN, claims, [position]), circumstance=STALLED)
 
 
 def logged_reason(stopped_ns: int, until_ns: int, replica: str | None, evidence: Evidence) -> list[Claim]:

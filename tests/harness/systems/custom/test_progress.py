@@ -153,7 +153,7 @@ def test_the_next_fault_does_not_wait_for_a_redelivery(run):
 def test_a_later_fault_cures_the_worker(run, monkeypatch, limit_s, expected):
     monkeypatch.setattr(progress, "NOTABLE_PAUSE_S", 0.5)
     attributes = {"convergence_timeout_s": limit_s}
-    verdict = run(Worker(stuck=True), kills=(0.5, 5), condition="", time_limit=6, attributes=attributes)
+    verdict = run(Worker(stuck=True), kills=(0.1, 0.2), condition="begin_when = {writes = 100}", attributes=attributes)
     assert outcome(verdict) == expected
     assert any(
         "Work resumed only after n1 was killed" in each["text"] for each in verdict["gaps"] + verdict["anomalies"]
@@ -183,10 +183,17 @@ def test_one_job_is_lost_if_later_ones_complete(run):
 
 def test_a_fresh_request_shows_that_the_last_jobs_are_lost_and_not_stalled(run):
     class LosesTail(Worker):
-        def healed(self):
-            self.stuck = False
+        is_healed = False
 
-    assert outcome(run(LosesTail(stuck=True), kills=(0.5,), condition="", time_limit=2)) == ("invalid", ["lost"])
+        def enqueue(self, key, element):
+            if self.is_healed or sum(map(len, self.jobs.values())) < 5:
+                super().enqueue(key, element)
+
+        def healed(self):
+            self.is_healed = True
+
+    verdict = run(LosesTail(), kills=(0.5,), condition="", time_limit=2, attributes={"convergence_timeout_s": 4})
+    assert outcome(verdict) == ("invalid", ["lost"])
 
 
 def test_a_job_may_be_redelivered_just_inside_the_limit(run):
@@ -223,3 +230,9 @@ def test_the_final_reads_follow_a_hook_that_fails(run):
 def test_an_attribute_that_no_workload_uses_gets_a_warning():
     options = {"system": system(Worker(), at_least_once=True, isolation="serializable"), "cluster": "local"}
     assert prepare_plan(options)[1] == "warning: isolation has no effect on the workloads of this run (set)."
+
+
+def test_a_stuck_worker_is_noticed_although_the_load_is_paused(run):
+    pause = "begin_when = {all_nodes = true, writes = 15}\n[[load]]\nat = 0.11\nper_second = 0"
+    verdict = run(Worker(stuck=True), condition=pause, time_limit=8)
+    assert outcome(verdict) == ("invalid", ["stalled"])
