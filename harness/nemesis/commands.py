@@ -31,6 +31,8 @@ class Begin:
     """The details for `FaultKind.from_schedule`, used instead of a variant."""
     strict: bool = False
     """Whether its power failures may lose whatever POSIX allows."""
+    any_byte: bool = False
+    """Whether they may end an append at any byte, even if they are not strict."""
 
 
 @dataclass(frozen=True)

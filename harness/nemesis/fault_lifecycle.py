@@ -159,7 +159,8 @@ class FaultLifecycle:
     """The lifecycle of one fault, from its validated `Begin` command until it is healed."""
 
     def __init__(self, context: FaultContext, kind: FaultKind, command: Begin) -> None:
-        self._context = replace(context, capabilities=context.capabilities.with_power_semantics(strict=command.strict))
+        capabilities = context.capabilities.with_power_semantics(strict=command.strict, any_byte=command.any_byte)
+        self._context = replace(context, capabilities=capabilities)
         self._kind = kind
         self._command = command
         self._end_requested = context.world.future()

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.crash_points import LINUX, POSIX, SEMANTICS
+from raftstorm.checkers.crash_points import LINUX, LINUX_ANY_BYTE, POSIX, SEMANTICS
 from raftstorm.checkers.formatting.durations import to_seconds
 from raftstorm.checkers.operations.operation import BLIND_WRITES, OBSERVING
 from raftstorm.harness import plugins
@@ -149,7 +149,7 @@ def _fault(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> Scrip
         details = {key: value for key, value in table.items() if key not in _COMMON_KEYS}
         # Files from before there was a choice name none, and mean POSIX.
         semantics = details.pop(SEMANTICS, POSIX) if cuts_power(name, details) else LINUX
-        if semantics not in (LINUX, POSIX):
+        if semantics not in (LINUX, LINUX_ANY_BYTE, POSIX):
             raise BadInput(f'{SEMANTICS!r} takes "{LINUX}" or "{POSIX}", not {semantics!r}')
         variant, exact = _variant_or_details(table.get("variant"), details, kind)
         check_command(Begin("it", name, variant, exact=exact), {name: kind}, bounds.nodes)
@@ -158,7 +158,8 @@ def _fault(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> Scrip
             raise BadInput("'new_leader' belongs in 'end_when', because it is about the leader before the fault")
         if not isinstance(episode := table.get("episode", ""), str):
             raise BadInput(f"'episode' takes a name, not {episode!r}")
-    return ScriptedFault(at_s, until_s, name, variant, exact, "", begin_when, end_when, episode, semantics == POSIX)
+    strict, any_byte = semantics == POSIX, semantics == LINUX_ANY_BYTE
+    return ScriptedFault(at_s, until_s, name, variant, exact, "", begin_when, end_when, episode, strict, any_byte)
 
 
 def _condition(fault: Mapping[str, Any], key: str) -> Condition | None:

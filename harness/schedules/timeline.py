@@ -33,6 +33,8 @@ class ScriptedFault:
     """Names the kind of episode that begins with this fault. The following faults without a name belong to it."""
     strict: bool = False
     """Whether its power failures may lose whatever POSIX allows, rather than only what ext4 or XFS can."""
+    any_byte: bool = False
+    """Whether they may end an append at any byte, even if they are not strict."""
 
     @property
     def cuts_power(self) -> bool:
@@ -104,5 +106,7 @@ class Script:
 def _begin(name: str, fault: ScriptedFault) -> ScheduledCommand:
     """A fault with any condition has one at its beginning, so that its duration counts from when it took effect."""
     condition = (fault.begin_when or Condition()) if fault.has_conditions else None
-    command = Begin(name, fault.kind, fault.variant, insist=True, exact=fault.exact, strict=fault.strict)
+    command = Begin(
+        name, fault.kind, fault.variant, insist=True, exact=fault.exact, strict=fault.strict, any_byte=fault.any_byte
+    )
     return ScheduledCommand(fault.at_s, command, condition)

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.checkers.crash_points import LINUX, POSIX, SEMANTICS
+from raftstorm.checkers.crash_points import LINUX, LINUX_ANY_BYTE, POSIX, SEMANTICS
 from raftstorm.harness.nemesis.commands import Load, Note
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.schedule import Condition
@@ -38,7 +38,7 @@ def _fault_lines(fault: ScriptedFault) -> Iterator[str]:
     if fault.variant is not None:
         yield f"variant = {toml(fault.variant)}\n"
     if fault.cuts_power:
-        yield f"{SEMANTICS} = {toml(POSIX if fault.strict else LINUX)}\n"
+        yield f"{SEMANTICS} = {toml(POSIX if fault.strict else LINUX_ANY_BYTE if fault.any_byte else LINUX)}\n"
     for name, value in (fault.exact or {}).items():
         is_steps = name == STEPS and isinstance(value, list) and all(isinstance(step, dict) for step in value)
         yield f"{name} = {_step_list(value) if is_steps else toml(value)}\n"

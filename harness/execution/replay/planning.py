@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.crash_points import LINUX_ANY_BYTE, SEMANTICS
 from raftstorm.checkers.history import History
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import prepare_plan
@@ -78,6 +79,8 @@ def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
         inherited = _inherited_options(experiment, overrides, origin)
         options = {name: value for name, value in inherited.items() if name not in _SIMULATOR_OPTIONS}
         script, options["time-limit"] = _recorded_timeline(folder, run, experiment, metadata)
+        if not experiment.simulated and _tore_at_any_byte(run, folder):
+            script = replace(script, faults=tuple(replace(each, any_byte=True) for each in script.faults))
         if not experiment.simulated and metadata.phase(final_restart.PHASE) is not None:
             options["final-restart"] = True  # a schedule turns it off by default
     # "none" removes a recorded option, as in `--bug none`.
@@ -92,6 +95,12 @@ def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
             )
         options |= _schedule_options(_truncate(script, options["time-limit"]), scratch)
     return _prepare(options, overrides, commands)
+
+
+def _tore_at_any_byte(run: Mapping[str, Any], folder: RunFolder) -> bool:
+    """Returns True for a run of release 0.7, whose default disk did so, and for a replay of one."""
+    recorded = (mapping(event.value).get(SEMANTICS) for event in folder.history().nemesis)
+    return str(run.get("version")).startswith("0.7.") or LINUX_ANY_BYTE in recorded
 
 
 def _is_interactive(run: Mapping[str, Any]) -> bool:

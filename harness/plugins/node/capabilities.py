@@ -7,10 +7,12 @@ from what the harness intended. `fault` arguments are fault ids, and `names` are
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from copy import copy
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, Final, Literal, NamedTuple, Protocol, runtime_checkable
 
+from raftstorm.checkers.crash_points import LINUX_ANY_BYTE
 from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.plugins.node.trigger_steps import Step
 from raftstorm.harness.world import Future
@@ -391,9 +393,15 @@ class Capabilities:
     def versions(self) -> Mapping[str, Version] | None:
         return None if self.upgrades is None else self.upgrades.versions
 
-    def with_power_semantics(self, *, strict: bool) -> Capabilities:
+    def with_power_semantics(self, *, strict: bool, any_byte: bool = False) -> Capabilities:
         """Returns capabilities whose power failures are strict, if that is wanted and the backend has the choice."""
-        return replace(self, power=self.power.strict()) if strict and isinstance(self.power, PowerSemantics) else self
+        if not isinstance(self.power, PowerSemantics) or not (strict or any_byte):
+            return self
+        if strict:
+            return replace(self, power=self.power.strict())
+        power = copy(self.power)
+        power.semantics = LINUX_ANY_BYTE
+        return replace(self, power=power)
 
     def without(self, names: Iterable[str]) -> Capabilities:
         """Returns a copy with the named capabilities removed."""

@@ -55,3 +55,9 @@ def test_a_replay_keeps_the_recorded_semantics(kind, details, recorded, strict):
     value = {"action": "begin", **details, **recorded}
     event = Event(index=0, time=1, process=NEMESIS, type=EventType.OK, f=kind, value=value, fault="f1")
     assert script_from_history(History([event]), begins_ns=0, ends_ns=10).has_strict_power == strict
+
+
+def test_the_torn_writes_of_an_earlier_release_can_be_named(read):
+    script = read(write_script(read(f'[[fault]]\nat = 1\nfor = 1\n{DETAILS}\nsemantics = "linux-any-byte"')))
+    begin = script.commands()[0].command
+    assert (begin.strict, begin.any_byte) == (False, True)

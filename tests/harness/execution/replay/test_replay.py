@@ -260,3 +260,15 @@ def test_released_runs_can_be_replayed(run: str, replay: Replay) -> None:
         {kind["kind"] for kind in each.verdict()["faults"] if kind["effective"]} for each in (folder, replayed)
     )
     assert recorded_kinds == replayed_kinds != set()
+
+
+@pytest.mark.parametrize(("version", "any_byte"), [("0.7.0", True), ("0.8.0", False)])
+def test_a_power_failure_is_replayed_with_the_torn_writes_of_its_release(tmp_path, version, any_byte):
+    source = shutil.copytree(ROOT / "tests/released/version_0_7_0/runs/local", tmp_path / "run")
+    run = json.loads((source / "run.json").read_text())
+    run["options"] |= {"cluster": "docker", "schedule": "schedule.toml", "nemesis": ["power"]}
+    (source / "run.json").write_text(json.dumps(run | {"version": version}))
+    fault = '[[fault]]\nat = 0.1\nfor = 0.2\nkind = "power"\nvariant = "all"\nsemantics = "linux"\n'
+    (source / "schedule.toml").write_text(fault)
+    plan, _ = plan_replay(RunFolder(source), {}, tmp_path)
+    assert [(each.strict, each.any_byte) for each in plan.script.faults] == [(False, any_byte)]
