@@ -170,13 +170,15 @@ class Tie(NamedTuple):
     """The event is stated as the cause of an anomaly that has no other."""
     is_weak: bool = False
     """The event is left out of an account that has enough others."""
+    is_always_stated: bool = False
+    """The event is added to any other cause, because leases and failovers depend on it."""
     remark: str = ""
 
 
 TIES: Final = (
     Tie(_Finder.key_named, explains=True),
-    Tie(_Finder.wrong_clock, explains=True),
-    Tie(_Finder.second_leader, explains=True),
+    Tie(_Finder.wrong_clock, explains=True, is_always_stated=True),
+    Tie(_Finder.second_leader, explains=True, is_always_stated=True),
     Tie(_Finder.undone_rename, explains=True),
     Tie(_Finder.lost_copies, explains=True),
     Tie(_Finder.replaced_data, explains=True),
@@ -229,10 +231,10 @@ def with_account(cause: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
 
 
 def _addition(cause: Cause, tied: Sequence[tuple[Tie, Claim]], cites_fault: bool) -> Claim | None:
-    """Returns a wrong clock, on which a lease depends, or the best event for a cause that says little so far."""
+    """Returns an event that must be stated, or the best one for a cause that says little so far."""
     says_little = not cites_fault and len(cause.sentences) == 1
     for tie, event in tied:
-        is_new = all(claim.time != event.time for claim in cause.claims)
-        if is_new and (tie.find is _Finder.wrong_clock or (says_little and not tie.is_weak)):
+        is_told = any(claim.time == event.time or claim.fact == event.fact == "leader" for claim in cause.claims)
+        if not is_told and (tie.is_always_stated or (says_little and not tie.is_weak)):
             return event
     return None

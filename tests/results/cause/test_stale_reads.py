@@ -26,7 +26,8 @@ def output(rule: Any, evidence: Evidence) -> tuple[str, str] | None:
 
 def test_deposed_leader_cause_names_both_terms() -> None:
     evidence = story([WRITE, READ, isolated("n1", 40, None)], {"n1": OLD, "n2": NEW})
-    text = "n1, while it was cut off from the majority (since 0.1 s), still answered as the leader of term 4 while n2 led term 5"
+    text = "n1, while it was cut off from the majority (since 0.1 s), "
+    text += "still answered as the leader of term 4 while n2 led term 5"
     assert output(deposed_leader, evidence) == ("reads-are-confirmed", text)
 
 
