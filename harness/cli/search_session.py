@@ -24,7 +24,7 @@ from raftstorm.harness.exploring.explorer import Explorer
 from raftstorm.harness.exploring.real_search.reduction import Reducer
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
-from raftstorm.harness.exploring.real_search.summary import add_up, avoided_in, warnings
+from raftstorm.harness.exploring.real_search.summary import add_up, avoided_in, service_coverage, warnings
 from raftstorm.harness.exploring.real_search.trials import RealTrials, open_trials
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.strategy import with_choices
@@ -104,9 +104,8 @@ class Session(ABC):
         totals = self.explorer.totals
         conclusive = plural(totals.runs - totals.unknown, "conclusive run")
         if self.verdict is Verdict.VALID:
-            yield f"VALID: no {'unexpected ' if totals.expected else ''}failures in {conclusive}"
-            if totals.unknown:
-                yield self._unknown_summary(totals.describe_unknown())
+            extent = f"VALID, but {plural(totals.unknown, 'run')} unknown" if totals.unknown else "VALID"
+            yield f"{extent}: no {'unexpected ' if totals.expected else ''}failures in {conclusive}"
         elif self.verdict is Verdict.UNKNOWN:
             yield self._unknown_summary(f"UNKNOWN: {totals.inconclusive_reason}")
         else:
@@ -115,6 +114,8 @@ class Session(ABC):
             yield from self._failure_summary(entries, conclusive)
             if totals.errors:
                 yield f"warning: {totals.inconclusive_reason}"
+        if totals.unknown and self.verdict is not Verdict.UNKNOWN:
+            yield self._unknown_summary(totals.describe_unknown())
         yield from self._hints()
         yield from self._expected_summary()
         yield f"{', '.join(self._statistics())}, {self.seconds:.0f} s"
@@ -307,6 +308,7 @@ class RealSession(Session):
             yield f"avoided, and so hardly tested: {plain('; '.join(avoided), 1200)}"
         if self.verdict is not Verdict.INVALID and (coverage := add_up(self.explorer.totals.real).coverage()):
             yield f"tried: {coverage}"
+            yield from (f"  {plain(line)}" for line in service_coverage(self.explorer.totals.real, self.space))
         if texts := self._warnings():
             yield f"warning: {texts[0]}" + (f" The report has {len(texts) - 1} more." if texts[1:] else "")
 

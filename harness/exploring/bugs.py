@@ -133,8 +133,8 @@ def list_bugs(outcomes: Iterable[Outcome], reductions: Sequence[Reduction] = ())
 
 
 def rank(failure: Failure, schedule: ShortSchedule | None) -> tuple[object, ...]:
-    is_strict = bool(schedule and schedule.needs_strict_power)
-    return schedule is None, triggers.rank(failure, failure.trigger, needs_strict_power=is_strict)
+    is_exotic = bool(schedule and (schedule.needs_strict_power or schedule.needs_silent_drop))
+    return schedule is None, triggers.rank(failure, failure.trigger, is_exotic=is_exotic)
 
 
 def _unreliability(reduction: Reduction) -> tuple[float, int, str]:

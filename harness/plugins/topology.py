@@ -30,7 +30,7 @@ class TopologyNode(msgspec.Struct, frozen=True):
     client_ports: Sequence[int] = ()
     peer_ports: Sequence[int] = ()
     guessed: Sequence[str] = ()
-    """Which of "role", "clients" and "port" the backend had to guess."""
+    """Which of "role", "clients", "port" and "faults" the backend had to guess."""
     sidecars: Sequence[str] = ()
     """The services that share its network. A fault that names one can kill, stop or pause it."""
     calls: Sequence[str] = ()

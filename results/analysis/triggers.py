@@ -10,6 +10,7 @@ from collections.abc import Collection
 from enum import IntEnum
 from typing import TYPE_CHECKING, Final
 
+from raftstorm.checkers.cluster.progress import STALLED
 from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED
 from raftstorm.results.storage.stored_verdict import AVAILABILITY, StoredAnomaly
@@ -48,14 +49,14 @@ class Harm(IntEnum):
 def harm_of(failure: Failure) -> Harm:
     if failure.rule == CRASH or failure.kind == NODE_FAILED:
         return Harm.CANNOT_RESTART if failure.cannot_restart else Harm.CRASH
-    if failure.checker == AVAILABILITY or failure.kind in (STUCK_NODE, NO_RECOVERY):
+    if failure.checker == AVAILABILITY or failure.kind in (STUCK_NODE, NO_RECOVERY, STALLED):
         return Harm.UNAVAILABILITY
     return Harm.WRONG_DATA
 
 
-def rank(failure: Failure, circumstance: str = "", *, needs_strict_power: bool = False) -> tuple[bool, Harm, int]:
-    """Returns a sort key that puts the worst failure first. What Linux's file systems prevent comes last."""
-    return needs_strict_power, harm_of(failure), _ORDINARINESS.get(circumstance, 1)
+def rank(failure: Failure, circumstance: str = "", *, is_exotic: bool = False) -> tuple[bool, Harm, int]:
+    """Returns a sort key that puts the worst failure first. One that needs an exotic fault comes last."""
+    return is_exotic, harm_of(failure), _ORDINARINESS.get(circumstance, 1)
 
 
 def circumstances_of(anomaly: StoredAnomaly) -> tuple[str, ...]:

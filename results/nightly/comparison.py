@@ -85,12 +85,14 @@ class CurrentFailure(msgspec.Struct, frozen=True, kw_only=True):
     also_covers: tuple[str, ...] = ()
     """The titles of a search's other bugs that these patterns match."""
     needs_strict_power: bool = False
+    needs_silent_drop: bool = False
 
     @property
     def rank(self) -> tuple[object, ...]:
         """Its most ordinary circumstance counts."""
         circumstances = self.circumstances or [""]
-        return min(rank(self.failure, each, needs_strict_power=self.needs_strict_power) for each in circumstances)
+        is_exotic = self.needs_strict_power or self.needs_silent_drop
+        return min(rank(self.failure, each, is_exotic=is_exotic) for each in circumstances)
 
     @property
     def group(self) -> FailureGroup:
@@ -233,6 +235,7 @@ def _current_failure(
         patterns=tuple(found.patterns if found else _patterns(group.primary, circumstances)),
         also_covers=found.also_covers if found else (),
         needs_strict_power=bool(example.schedule and example.schedule.needs_strict_power),
+        needs_silent_drop=bool(example.schedule and example.schedule.needs_silent_drop),
     )
 
 

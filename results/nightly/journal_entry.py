@@ -80,6 +80,7 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     labels: dict[str, int] = {}
     """If the failure hides others in its run, the labels by which a search can avoid it."""
     needs_strict_power: bool = False
+    needs_silent_drop: bool = False
     specific: Failure | None = None
     """The symptom for which it was reduced, if that says more than `failure`, which is what its runs report."""
 

@@ -20,6 +20,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.events import FINAL_RESTART
+from raftstorm.checkers.fault_effects import SILENT
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.replay.planning import SCHEDULE
@@ -268,5 +269,6 @@ def _short_schedule(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
         symptoms=tuple((failures[each], round(count / len(shrunk.trials), 2)) for each, count in counts.items()),
         labels=dict(labels) if example.finding.hides_others else {},
         needs_strict_power=shrunk.needs_strict_power,
+        needs_silent_drop=any((fault.exact or {}).get(SILENT) for fault in shrunk.schedule.script.faults),
         specific=None if example.failure == example.group.primary else example.failure,
     )

@@ -167,7 +167,7 @@ class RealStrategy:
         timing = estimate_timing(runs, changed)
         choices |= self._unless_given(self._load(number, timing, rng))
         scene = Scene(self._space, timing, self._replicas(choices), rng)
-        if not (wait_s := calibration_s(runs)):
+        if not (wait_s := calibration_s(runs)) or scene.is_application:
             scene = self._with_background(scene, number, choices)
         is_early = number < EARLY_RUNS
         planner = Planner(scene, runs, changed, is_early=is_early)
@@ -178,7 +178,7 @@ class RealStrategy:
                 narrower := Planner(restricted, runs, changed, is_early=is_early)
             ).has_episodes() or not self._space.kinds:
                 scene, planner = restricted, narrower
-        if wait_s and (episodes := _calibration(scene, wait_s)):
+        if wait_s and not scene.is_application and (episodes := _calibration(scene, wait_s)):
             choices["time-limit"] = limit_s = wait_s + 10.0
             choices |= self._unless_given({"final-restart": False})
         else:
@@ -287,6 +287,8 @@ class RealStrategy:
         choices = {name: rng.choice(values) for name, values in LOAD.items()}
         # Requests beyond what the cluster serves only keep the harness from injecting its faults on time.
         choices["rate"] = max(MIN_RATE, round(min(choices["rate"], 2 * timing.served_per_s), -1))
+        if space.keeps_data_elsewhere and space.plan.experiment.read_mode == "eventual":
+            choices["rate"] = MIN_RATE  # a front end accepts far more than its workers can do
         if is_busy:
             choices["concurrency"] = "2n"
         if space.resizable:

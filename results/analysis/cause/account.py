@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.fault_effects import CHILD, SILENT, Effect
 from raftstorm.results.analysis.cause.damaged_files import display_path
 from raftstorm.results.analysis.cause.disruptions import crash_effect, crash_verb, fault_claim, links_of, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -60,8 +60,13 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
     offset_s = number(fault.details.get("offset_s"))
     if Effect.IMPAIRS_DISK in fault.effects and (shape := str(fault.details.get("shape"))) in _DISK_EFFECTS:
         return _DISK_EFFECTS[shape].format(until=until)
+    if fault.details.get(CHILD):
+        return f"had a child process ({plain(fault.evidence_on(node).get('name'), 40)}) killed"
     if crash_effect(fault) is not None:
         return crash_verb(fault, [node])
+    if fault.details.keys() & {SILENT, "every_s"} and links_of(fault):
+        peers = plain(join_and(sorted({end for link in links_of(fault) if node in link for end in link} - {node})), 400)
+        return f"had its connections with {peers} {'silently dropped' if fault.details.get(SILENT) else 'reset'}"
     if Effect.PAUSES_PROCESS in fault.effects:
         return f"was paused {until}"
     if Effect.CUTS_LINKS in fault.effects and links_of(fault):

@@ -79,7 +79,7 @@ def _with_faults(
     if not faults:
         return None
     faults.sort(key=lambda fault: not fault.effects & OUTAGES)  # a slow link rarely leaves work half done
-    events = [fault_event(fault, _victim(fault, found.nodes), evidence) for fault in faults]
+    events = [fault_event(fault, main_victim(fault, found.nodes), evidence) for fault in faults]
     nodes = [*dict.fromkeys([*(str(event.node) for event in events), *found.nodes])]
     claims, explanations = [*found.claims, *_describe_faults(events)], found.explanations + len(faults)
     return found._replace(id=INTERRUPTED_REQUEST, claims=claims, nodes=nodes, explanations=explanations)
@@ -114,7 +114,7 @@ def _passed_ns(updates: Sequence[Operation], evidence: Evidence) -> int:
     return evidence.end_ns
 
 
-def _victim(fault: Fault, servers: Sequence[str]) -> str:
+def main_victim(fault: Fault, servers: Sequence[str]) -> str:
     """Returns the node from whose side a fault is described: one that served the request, or else a sender."""
     senders = [sender for sender, _ in links_of(fault)]
     return min(victims(fault), key=lambda node: (node not in servers, node not in senders))

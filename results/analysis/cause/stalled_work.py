@@ -14,6 +14,7 @@ from raftstorm.results.analysis.cause.account import fault_event
 from raftstorm.results.analysis.cause.disruptions import crash_effect, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time
+from raftstorm.results.analysis.cause.interrupted_requests import main_victim
 from raftstorm.results.analysis.cause.log_messages import NETWORK_ERROR, log_message
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.logs.lines import Line
@@ -63,7 +64,7 @@ def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Ca
     fault = _stopping_fault(stopped_ns, replica, evidence)
     if fault is None:
         return cause(UNKNOWN, [Claim(text="not known: no fault preceded it", fact=NOT_KNOWN)], [position])
-    event = fault_event(fault, replica or victims(fault)[0], evidence)
+    event = fault_event(fault, replica or main_victim(fault, ()), evidence)
     until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
     claims = [replace(event, text=event.as_sentence()), *logged_reason(stopped_ns, until_ns, replica, evidence)]
     return replace(cause(UNKNOWN, claims, [position]), circumstance=STALLED)

@@ -153,7 +153,7 @@ def test_the_next_fault_does_not_wait_for_a_redelivery(run):
 def test_a_later_fault_cures_the_worker(run, monkeypatch, limit_s, expected):
     monkeypatch.setattr(progress, "NOTABLE_PAUSE_S", 0.5)
     attributes = {"convergence_timeout_s": limit_s}
-    verdict = run(Worker(stuck=True), kills=(0.1, 0.2), condition="begin_when = {writes = 100}", attributes=attributes)
+    verdict = run(Worker(stuck=True), kills=(0.1, 0.2), condition="begin_when = {writes = 150}", attributes=attributes)
     assert outcome(verdict) == expected
     assert any(
         "Work resumed only after n1 was killed" in each["text"] for each in verdict["gaps"] + verdict["anomalies"]
