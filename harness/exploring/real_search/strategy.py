@@ -198,7 +198,7 @@ class RealStrategy:
     def _with_background(self, scene: Scene, number: int, choices: dict[str, Any]) -> Scene:
         """Gives a run its background, as far as the user's options allow, and adapts its `choices` to that."""
         background, timing = BACKGROUNDS[number % len(BACKGROUNDS)], scene.timing
-        if not scene.allows(Episode("", "", [scene.latency])):
+        if scene.is_application or not scene.allows(Episode("", "", [scene.latency])):
             background = background._replace(has_latency=False)
         if "rate" not in choices:
             background = Background(has_latency=background.has_latency)

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.progress import STALLED
 from raftstorm.checkers.coverage.fault_coverage import NO_EFFECT
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import CRASHES, OUTAGES, Effect
@@ -68,13 +69,15 @@ def with_circumstances(verdict: dict[str, Any], evidence: Evidence) -> dict[str,
 def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Evidence) -> dict[str, Any]:
     end_ns = whole(anomaly.details.get("time")) or _time_ns(anomaly, evidence) or evidence.end_ns
     operations, circumstance = evidence.operations_at(anomaly.operations), cause.circumstance if cause else ""
-    miss = find_miss(anomaly.kind, operations, evidence)
+    miss = None if anomaly.kind == STALLED else find_miss(anomaly.kind, operations, evidence)
     lost = miss.write if miss and (miss.is_lost or anomaly.kind in _LOSSES) else None
     faults = _faults_during(lost.invoke.time - NEAR_NS if lost else 0, end_ns, evidence)
     in_failover = circumstance in (DEPOSED_LEADER, TWO_LEADERS)
     if lost and in_failover:  # the read that proves a loss may come much later
         faults = evidence.during(lost.invoke.time - NEAR_NS, lost.done_ns + NEAR_NS) or faults
-    if is_application(evidence) and (request := follow_request(anomaly.kind, operations, evidence)):
+    if cause is not None and anomaly.kind == STALLED:
+        faults, operations = cited_faults(cause.claims, evidence), []
+    elif is_application(evidence) and (request := follow_request(anomaly.kind, operations, evidence)):
         faults = cited_faults(request.claims, evidence)
     if not faults:
         return {triggers.AFTER: [triggers.NO_FAULT]}

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NS, STALLED, Pause
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.cause.account import fault_event
-from raftstorm.results.analysis.cause.disruptions import crash_effect, victims
+from raftstorm.results.analysis.cause.disruptions import OUTAGES, crash_effect, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time
 from raftstorm.results.analysis.cause.interrupted_requests import main_victim
@@ -39,7 +39,7 @@ def describe_pause(pause: Pause, evidence: Evidence) -> str:
     if pause.advanced == (0, 0):
         return f"no read had shown any work by {format_time(pause.until_ns)}; {waiting} waiting"
     stopped = f"at {format_time(pause.advanced[0])}"
-    if (fault := _stopping_fault(pause.advanced[0], pause.node, evidence)) is not None:
+    if (fault := _stopping_fault(pause.advanced[0], pause.operations, pause.node, evidence)) is not None:
         event = fault_event(fault, victims(fault)[0], evidence)
         if pause.advanced[0] < event.moment_ns + IN_PROGRESS_NS:
             stopped = f"{event.moment}, when {event.node} {event.text}"
@@ -61,7 +61,7 @@ def describe_resumption(pause: Pause, seen_ns: int, evidence: Evidence) -> str:
 def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
     stopped_ns, node = whole(anomaly.details.get("time")) or 0, anomaly.details.get("node")
     replica = node if isinstance(node, str) else None
-    fault = _stopping_fault(stopped_ns, replica, evidence)
+    fault = _stopping_fault(stopped_ns, anomaly.operations, replica, evidence)
     if fault is None:
         return cause(UNKNOWN, [Claim(text="not known: no fault preceded it", fact=NOT_KNOWN)], [position])
     event = fault_event(fault, replica or main_victim(fault, ()), evidence)
@@ -100,13 +100,16 @@ def _quote(node: str, verb: str, line: Line, exception: str = "") -> Claim:
     return Claim(text=text, fact="logged", time=line.time, node=node, log_line=line.number)
 
 
-def _stopping_fault(stopped_ns: int, replica: str | None, evidence: Evidence) -> Fault | None:
-    """Returns the fault during or soon after which the last advance happened, or else the last one before it."""
-    faults = [fault for fault in evidence.disruptions if fault.in_force and victims(fault)]
+def _stopping_fault(
+    stopped_ns: int, operations: Sequence[int], replica: str | None, evidence: Evidence
+) -> Fault | None:
+    """Returns the first fault between the last advance and the request that waits in vain, or else the last before."""
+    faults = [fault for fault in evidence.disruptions if fault.effective and victims(fault)]
     faults = [fault for fault in faults if replica is None or replica in victims(fault)]
-    meanwhile = [fault for fault in faults if fault.overlaps(stopped_ns, stopped_ns + IN_PROGRESS_NS)]
-    earlier = [fault for fault in faults if fault.from_ns < stopped_ns]
-    return next(iter(meanwhile or earlier[-1:]), None)
+    waiting_ns = [request.done_ns for request in evidence.operations_at(operations)[:1]]
+    meanwhile = evidence.during(stopped_ns, max([stopped_ns, *waiting_ns]) + IN_PROGRESS_NS, faults)
+    outages = [fault for fault in meanwhile if fault.effects & OUTAGES]
+    return next(iter(outages or meanwhile or evidence.during(0, stopped_ns, faults)[-1:]), None)
 
 
 def _last_end(pause: Pause, evidence: Evidence) -> str:
