@@ -218,7 +218,8 @@ class ShellPower(DiskCapability):
         return strict
 
     async def cut(self, names: Collection[str], *, after_effects: int | None = None, torn: Torn = False) -> Evidence:
-        return await self._each(names, lambda node: self._cut(node, after_effects, torn), "cut")
+        everywhere = self._nodes.keys() <= set(names)
+        return await self._each(names, lambda node: self._cut(node, after_effects, torn, everywhere), "cut")
 
     async def restore(self, names: Collection[str]) -> Evidence:
         return await self._restart_after(await self._each(names, self._switch_on, "restore"), names)
@@ -226,8 +227,10 @@ class ShellPower(DiskCapability):
     async def verify_healed(self) -> Evidence:
         return await self._each(self._nodes, self._verify, "verify")
 
-    async def _cut(self, node: Node, after_effects: int | None, torn: Torn) -> Details:
-        if node.layout.data_optional and not await self._is_disk_used(node):
+    async def _cut(self, node: Node, after_effects: int | None, torn: Torn, everywhere: bool) -> Details:
+        """A cache that has written nothing does not make the power failure of a whole stack ineffective."""
+        may_be_unused = node.layout.data_optional or (everywhere and node.layout.supporting_ports is not None)
+        if may_be_unused and not await self._is_disk_used(node):
             after_effects, torn = None, False  # there is no disk operation to wait for
         else:
             await self._check_disk_used(node)

@@ -26,5 +26,5 @@ services:
     volumes: [/data]
   nats:
     <<: *image
+    # Without a volume, a power failure only kills it. With one, it loses orders: NATS 2.9 acknowledges before it syncs.
     command: nats-server --jetstream --store_dir /data
-    volumes: [/data]

@@ -88,6 +88,7 @@ WORKER = """
     image: IMAGE
     command: bash -c 'sleep 1.5; until exec 3< /dev/tcp/db/8080; do sleep 0.1; done; sleep 600'
     depends_on: {db: {condition: service_started}}
+  cache: {image: IMAGE, command: python3 -m http.server 81, volumes: [/data]}
 """
 
 
@@ -95,17 +96,18 @@ def test_a_worker_is_up_once_it_has_connected_and_a_power_failure_kills_it(tmp_p
     if fuse_check.is_missing():
         pytest.skip(fuse_check.MISSING)
     text = PROJECT.replace("    user:", "    volumes: [/data]\n    user:") + WORKER
-    cluster = create_cluster(tmp_path, text, name, node_image, nodes=["db:8080", "worker"], faulty_disks=True)
+    cluster = create_cluster(tmp_path, text, name, node_image, nodes=["db:8080", "worker", "cache"], faulty_disks=True)
 
     async def exercise() -> None:
         try:
             await cluster.up()
-            db, worker = cluster.nodes
+            db, worker, _ = cluster.nodes
             power = cluster.capabilities(RealWorld(1), SimpleNamespace(startup_timeout_s=120)).power
             assert (await power.cut(["worker"], torn=True)).effective
             assert (await power.restore(["worker"])).effective
             assert (await read_sockets(worker)).established == {(db.peer_address.partition(":")[0], 8080)}
             assert "written nothing" in (await power.cut(["db"])).reason
+            assert (await power.cut(["cache", "db", "worker"])).reason.count("written nothing") == 1
         finally:
             await cluster.down()
 
