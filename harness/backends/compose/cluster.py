@@ -301,6 +301,9 @@ class ComposeCluster(DockerCluster):
             self._notify(f"warning: {override} is not read, unlike under Compose: add --compose-override {override}")
         if hosts := outbound.outside_hosts(self._open, project.host_names):
             self._notify(f"warning: services can reach {outbound.format_hosts(hosts)}: --block-outbound prevents that")
+        closed = [each for each in project.services.values() if (each.network_of or each.name) in self._closed]
+        if hosts := outbound.outside_hosts(closed, project.host_names):
+            self._notify(f"outside hosts that are blocked: {outbound.format_hosts(hosts)}")
         if self._faulty_disks and self._diskless:
             self._notify(f"without a data directory, so that a power failure is a kill: {', '.join(self._diskless)}")
         if project.unset_variables:
