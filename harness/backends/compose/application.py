@@ -46,6 +46,10 @@ class Rank(NamedTuple):
     """False for a stub or mail server, which others call, and which calls nothing."""
     publishes_api: bool
     has_port: bool
+    may_listen: bool
+    """Without a port in the file, an image's default command is more likely to serve than another one."""
+    is_gateway: bool
+    """A gateway often finds the services behind it through a registry, and not through the file."""
     is_outermost: bool
     services_behind: int
 
@@ -210,6 +214,8 @@ class Stack:
             is_not_only_called=len(behind) > 1 or not fronts,
             publishes_api=bool(self._services[name].published) and not self._is_page(name),
             has_port=self._has_port(name),
+            may_listen=self._has_port(name) or not arguments(self._services[name]),
+            is_gateway="gateway" in words(name) and len(behind) > 1 and not fronts,
             is_outermost=not fronts,
             services_behind=len(behind),
         )

@@ -24,7 +24,9 @@ _CLIENT_SETTING: Final = re.compile(r"client|sql|external|(^|[-_.])api")
 _LOCAL_HOSTS: Final = frozenset({"", "0.0.0.0", "[::]", "*"})
 _ADDRESS: Final = re.compile(r"(?:(\w+)://)?(?:[^\s,/@]*@)?([\w.-]*|\[::\]|\*):(\d{2,5})\b(?![.:]\d)")
 _OWN_PORT: Final = re.compile(r"(^|[-_.]|client)port(_number)?$")
-_REMOTE_PORT: Final = re.compile(r"master|primary|backend|upstream|remote|announce|advertise|(^|_)(db|database)_")
+_REMOTE_PORT: Final = re.compile(
+    r"master|primary|backend|upstream|remote|announce|advertise|(^|_)(db|database|smtp|e?mail)_"
+)
 
 
 @dataclass(frozen=True)
@@ -86,7 +88,7 @@ def _uses(source: Service, target: Service) -> Iterator[tuple[str, int, bool]]:
     """Yields each port of `target` in the settings of `source`, with the setting's name and whether they are one."""
     own = source is target
     for key, value in settings(source):
-        if own and value.isdecimal() and _OWN_PORT.search(key) and not _REMOTE_PORT.search(key):
+        if own and value.isdecimal() and _OWN_PORT.search(key) and not _is_remote(key, source):
             found = [("", value)]
         else:
             found = [
@@ -96,3 +98,12 @@ def _uses(source: Service, target: Service) -> Iterator[tuple[str, int, bool]]:
             ]
         # The scheme of a Kafka listener is its name, as in CONTROLLER://:9093.
         yield from ((f"{key} {scheme}", int(port), own) for scheme, port in found if 0 < int(port[:6]) < 65536)
+
+
+def _is_remote(key: str, service: Service) -> bool:
+    """Returns True for the port of another server, such as SMTP_PORT beside SMTP_HOST=mail."""
+    hosts = [
+        value for name, value in settings(service) if name in (key.replace("port", word) for word in ("host", "server"))
+    ]
+    is_elsewhere = any(host not in (*_LOCAL_HOSTS, *service.host_names, "localhost", "127.0.0.1") for host in hosts)
+    return is_elsewhere or bool(_REMOTE_PORT.search(key))

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from enum import IntEnum
 from itertools import dropwhile, takewhile
 from pathlib import Path
@@ -61,7 +62,7 @@ _TOOL: Final = re.compile(
     r"alertmanager|cadvisor|jaeger|zipkin|kibana|dashboards|cerebro|kafdrop|akhq|kowl|portainer|dozzle|\w*insight|"
     r"commander|mongo express|zoonavigator|vision|tispark|schema registry|kafka (connect|rest|manager)|ksql\w*|"
     r"control center|logstash|(file|metric|heart|packet|audit)beat|promtail|telegraf|workbench|studio|"
-    r"flower)\b"
+    r"flower|certbot|watchtower|autoheal|ngrok)\b"
 )
 _TOOL_VENDORS: Final = ("grafana", "prom", "jaegertracing", "otel", "openzipkin")
 _TIER_NAME: Final = re.compile(
@@ -121,14 +122,18 @@ def settings(service: Service) -> Iterator[tuple[str, str]]:
         option = "" if word else option
 
 
-def exposed_ports(service: Service) -> tuple[int, ...]:
-    """Returns the TCP ports that the built stage of a service's Dockerfile exposes, or inherits from another stage."""
+def _dockerfile(service: Service) -> str:
     build = service.build or {}
     try:
         path = Path(build["context"], build.get("dockerfile", "Dockerfile"))
-        text = build.get("dockerfile_inline") or path.read_text("utf-8-sig", errors="replace")
+        return str(build.get("dockerfile_inline") or path.read_text("utf-8-sig", errors="replace"))
     except (KeyError, OSError):  # it has no build, or a remote one
-        return ()
+        return ""
+
+
+def exposed_ports(service: Service) -> tuple[int, ...]:
+    """Returns the TCP ports that the built stage of a service's Dockerfile exposes, or inherits from another stage."""
+    build, text = service.build or {}, _dockerfile(service)
     stages: dict[str, list[int]] = {}
     ports: list[int] = []
     for line in re.sub(r"\\\s*\n", " ", text.lower()).splitlines():
@@ -152,8 +157,11 @@ def _image_words(service: Service) -> list[str]:
 
 def is_tool_image(service: Service) -> bool:
     """Returns True for a well-known tool, whatever the service's name. Celery's dashboard runs from any image."""
+    if service.build:  # it may only add a configuration to the tool's image
+        bases = re.findall(r"^\s*from\s+(?:--\S+\s+)*(\S+)", _dockerfile(service), re.IGNORECASE | re.MULTILINE)
+        service = replace(service, image=bases[-1] if bases else None)
     is_known = vendor(service) in _TOOL_VENDORS or bool(_TOOL.search(" ".join(_image_words(service))))
-    return (is_known and not service.build) or "flower" in arguments(service)
+    return is_known or "flower" in arguments(service)
 
 
 def recognise(service: Service) -> Software:

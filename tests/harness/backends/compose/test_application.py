@@ -83,6 +83,25 @@ CASES = {
         {"api": service("db", "k1", port=80), "mailer": service("k1", command="mail"), **series("k", 2, "kafka"), **DB},
         "api/api:80 db/db kafka/k1 kafka/k2 mailer/mailer",
     ),
+    "only the override file would publish a port": (
+        {
+            "site": service("db", "redis", environment={"CACHE_HOST": "redis", "CACHE_PORT": 6379, "PORT": 80}),
+            "tasks": service("site", command="work"),
+            **DB,
+            **REDIS,
+        },
+        "db/db redis/redis site/site:80? tasks/tasks",
+    ),
+    "a gateway finds its services through a registry": (
+        {
+            "api-gateway": service("registry", port=80),
+            "orders": service("registry", "db", port=81),
+            "registry": service(port=82),
+            "charts": {"build": {"context": "/", "dockerfile_inline": "FROM grafana/grafana"}, "ports": ["83:83"]},
+            **DB,
+        },
+        "api-gateway/api-gateway:80? db/db orders/orders registry/registry",
+    ),
     "a cluster has a sample client": (
         {"demo": service("r1", port=80), **series("r", 2, "redis")},
         "demo/demo redis/r1:6379 redis/r2:6379",
