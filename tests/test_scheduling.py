@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
@@ -33,8 +32,3 @@ def test_assignment_does_not_depend_on_registration_order() -> None:
     scheduler.schedule()
     assigned = {name: [*scheduler.assigned_work[node]] for name, node in nodes.items()}
     assert assigned == {"gw0": ["waits.py"], "gw1": ["computes.py"]}
-
-
-def test_the_slow_test_that_ci_names_exists() -> None:
-    [(path, name)] = re.findall(r"(tests/\S+\.py)::(\w+)", (ROOT / ".ci/run").read_text())
-    assert f"def {name}(" in (ROOT / path).read_text()

@@ -142,7 +142,6 @@ class UnusedFields(Choices):
     def _suspects(self, name: str, sizes: Counter[Group], seen: Counter[Group]) -> list[Group]:
         """Returns the groups that may not have succeeded."""
         good = self._successful_values(name)
-        on_updates = {group.text for group in sizes if group.f not in RETURNING}
         # A value that only one kind of update has may mark its success, so the values that it shares are in doubt too.
         marked_kinds = {group.f for group in sizes if group.text not in good and group.f not in RETURNING}
 
@@ -155,17 +154,19 @@ class UnusedFields(Choices):
             if group.text in good:
                 is_usual = seen[group] >= MIN_EVIDENCE and sizes[group] > sum(others)
                 return group.f in marked_kinds and bool(others) and not is_usual
-            if others:
-                return True
-            # All operations of the kind have this value. It describes the kind, unless they may all have failed.
-            if group.f in RETURNING:
-                return len(on_updates) > 1 and group.text in on_updates
-            if group.f in CONDITIONAL and group.text in FLAGS and _is_response(sizes):
-                return True
-            may_be_answer = len(on_updates) > 1 or group.text in FLAGS or (group.f == "cas" and bool(group.text))
-            return may_be_answer and not seen[group] and not self._names_kind(group)
+            return bool(others) or self._may_all_have_failed(group, sizes, seen)
 
         return sorted(filter(is_suspect, sizes))
+
+    def _may_all_have_failed(self, group: Group, sizes: Counter[Group], seen: Counter[Group]) -> bool:
+        """All operations of the group's kind have its value. Unless they may all have failed, it describes the kind."""
+        on_updates = {each.text for each in sizes if each.f not in RETURNING}
+        if group.f in RETURNING:
+            return len(on_updates) > 1 and group.text in on_updates
+        if group.f in CONDITIONAL and group.text in FLAGS and _is_response(sizes):
+            return True
+        may_be_answer = len(on_updates) > 1 or group.text in FLAGS or (group.f == "cas" and bool(group.text))
+        return may_be_answer and not seen[group] and not self._names_kind(group)
 
     def _successful_values(self, name: str) -> set[str]:
         """Returns the values of reads with results. A few reads prove nothing about a flag or a word."""

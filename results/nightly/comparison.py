@@ -196,27 +196,21 @@ def _current_failure(
 ) -> CurrentFailure:
     now, past = current.conclusive, [run for run in past if run.could_show(group)]
     failing = [run for run in now if any(map(group.is_same, run.groups))]
-    key = group.primary.group_key
-    # The example is a run in which this failure has the same name, preferably a stored and shrunk one.
-    examples = [(run, own) for run in failing for own in run.groups if own.primary.group_key == key]
-    examples.sort(key=lambda example: (example[0].run is None, example[0].shrunk_size is None))
+    examples = _examples(group, failing)
     example, example_group = examples[0]
     cells = tuple(dict.fromkeys(run.cell for run in failing))
-    # A short schedule fails more often than the cell's own runs, so its replays count only if nothing else failed.
-    counted = [run for run in now if run.cell in cells and run.schedule is None]
-    if all(run.schedule is not None for run in failing):
-        counted = [run for run in now if run.cell in cells]
+    counted = _counted_runs(now, failing, cells)
     found = example.found or next((run.found for run in failing if run.found), None)
     circumstances = _circumstances(group, failing)
     status, first = _classify(group, failing, _comparable(current, earlier), past)
-    return CurrentFailure(
+    failure = CurrentFailure(
         status=Status.KNOWN if expected else status,
         failure=group.primary,
         evidence=group.evidence,
         expected=expected,
         cells=cells,
-        seen=found.seen if found else sum(any(map(group.is_same, run.groups)) for run in counted),
-        of=found.of if found else len(counted),
+        seen=sum(any(map(group.is_same, run.groups)) for run in counted),
+        of=len(counted),
         first_seen=first.ended,
         since=first.tested,
         before=_previous_revision(first, past),
@@ -229,14 +223,38 @@ def _current_failure(
         tested=example.tested,
         shrunk_size=example.shrunk_size,
         shrink_error=None if example.shrunk_size else next(filter(None, (run.shrink_error for run in failing)), None),
-        trigger=found.trigger if found else example.schedule.recipe if example.schedule else "",
-        possibly_same_as=found.possibly_same_as if found else "",
+        trigger=example.schedule.recipe if example.schedule else "",
         circumstances=circumstances,
-        patterns=tuple(found.patterns if found else _patterns(group.primary, circumstances)),
-        also_covers=found.also_covers if found else (),
+        patterns=tuple(_patterns(group.primary, circumstances)),
         needs_strict_power=bool(example.schedule and example.schedule.needs_strict_power),
         needs_silent_drop=bool(example.schedule and example.schedule.needs_silent_drop),
     )
+    if found is None:
+        return failure
+    return msgspec.structs.replace(  # what a search has stored takes precedence
+        failure,
+        seen=found.seen,
+        of=found.of,
+        trigger=found.trigger,
+        possibly_same_as=found.possibly_same_as,
+        patterns=tuple(found.patterns),
+        also_covers=found.also_covers,
+    )
+
+
+def _examples(group: FailureGroup, failing: Sequence[JournalEntry]) -> list[tuple[JournalEntry, FailureGroup]]:
+    """Returns the runs in which this failure has the same name, the stored and shrunk ones first."""
+    key = group.primary.group_key
+    runs = sorted(failing, key=lambda run: (run.run is None, run.shrunk_size is None))
+    return [(run, own) for run in runs for own in run.groups if own.primary.group_key == key]
+
+
+def _counted_runs(
+    runs: Sequence[JournalEntry], failing: Sequence[JournalEntry], cells: Collection[str]
+) -> list[JournalEntry]:
+    """A short schedule fails more often than the cell's own runs, so its replays count only if nothing else failed."""
+    only_replays_failed = all(run.schedule is not None for run in failing)
+    return [run for run in runs if run.cell in cells and (only_replays_failed or run.schedule is None)]
 
 
 def _classify(

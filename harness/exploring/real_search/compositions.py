@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from functools import partial
-from itertools import product
+from itertools import chain, product
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.crash_points import CrashPoint
@@ -401,22 +401,31 @@ def _can_occur(moment: Moment, state: State, scene: Scene) -> bool:
 
 def compositions(scene: Scene, moments: list[Moment]) -> Iterator[Composition]:
     """Yields the compositions that suit the cluster, in the order of the tables."""
-    states, victims = [*_states(scene)], VICTIMS.keys() if scene.followers else {NODE, ALL}
+    victims = VICTIMS.keys() if scene.followers else {NODE, ALL}
     roles = dict.fromkeys(scene.space.roles[node] for node in scene.replicas) if scene.space.supporting_roles else ()
-    replicas = " and ".join(roles)
-    for state, action in product(states, AT_ONCE_KINDS):
+    for each in chain(_at_once(scene), _in_requests(scene, moments), _at_moments(scene, moments)):
+        if each.victim in victims:
+            yield each._replace(replicas=" and ".join(roles))
+
+
+def _at_once(scene: Scene) -> Iterator[Composition]:
+    for state, action in product(_states(scene), AT_ONCE_KINDS):
         if STEADY in state.situations and state.watched != LEADER:
-            usable = [each for each in ACTIONS[action].victims if each in victims and each != NODE]
-            yield from (Composition(state, None, action, victim, replicas) for victim in usable)
+            yield from (Composition(state, None, action, each) for each in ACTIONS[action].victims if each != NODE)
+
+
+def _in_requests(scene: Scene, moments: list[Moment]) -> Iterator[Composition]:
     if scene.followers and any(moment.point and moment.point.call == "write" for moment in moments):
         for action in scene.space.actions:
             during = (Composition(HEALTHY, ANY_WRITE, action, victim) for victim in _action(action).victims)
             yield from (each for each in during if each.is_in_request)
-    for moment, state in product(moments, [*states, *_states_of_roles(scene)]):
-        if _can_occur(moment, state, scene):
-            for action, kind in scene.space.actions.items():
-                if state.role and not scene.space.can_target(kind, state.role):
-                    continue
-                for victim in _action(action).victims:
-                    if victim in victims and _applies(action, victim, moment, state):
-                        yield Composition(state, moment, action, victim, replicas)
+
+
+def _at_moments(scene: Scene, moments: list[Moment]) -> Iterator[Composition]:
+    for moment, state in product(moments, [*_states(scene), *_states_of_roles(scene)]):
+        if not _can_occur(moment, state, scene):
+            continue
+        for action, kind in scene.space.actions.items():
+            if not state.role or scene.space.can_target(kind, state.role):
+                victims = [each for each in _action(action).victims if _applies(action, each, moment, state)]
+                yield from (Composition(state, moment, action, victim) for victim in victims)

@@ -41,7 +41,7 @@ from raftstorm.harness.schedules.observed_conditions import scripted_id, with_ob
 from raftstorm.harness.schedules.timeline import TimedCommand
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
 from raftstorm.results.analysis.triggers import SUSPECT
-from raftstorm.results.storage.claims import Claim
+from raftstorm.results.storage.claims import Cause, Claim
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
 from raftstorm.results.storage.untrusted_values import mappings, plain, whole
@@ -205,8 +205,6 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure, positions: 
     # The first cause is about the failure itself. Later ones may be about another symptom of the same kind.
     blamed = _blamed_faults(causes[0].claims if causes else (), history)
     anomalies = [verdict.anomalies[position] for position in positions]
-    suspected = [plain(each.details[SUSPECT], 40) for each in anomalies[:1] if each.details.get(SUSPECT)]
-    cited = [each.fault for cause in causes[:1] for each in (*cause.claims, *cause.account) if each.fault]
     times_ns = _times_of(anomalies, history)
     moments_s = [(time_ns - begins_ns) / NS for time_ns in times_ns if begins_ns <= time_ns <= ends_ns]
     tiers = _tiers(metadata)
@@ -236,8 +234,18 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure, positions: 
         blamed=blamed,
         effects={event.f: effects_of(event) for event in history.nemesis if event.effects},
         episodes=_played_episodes(replay.script, history, ends_ns) if replay.script else (),
-        related=[*dict.fromkeys([*suspected, *cited])],
+        related=_related_faults(anomalies, causes),
     )
+
+
+def _related_faults(anomalies: Sequence[StoredAnomaly], causes: Sequence[Cause]) -> list[str]:
+    """Returns the likeliest fault of the first anomaly, and then those that its cause mentions."""
+    faults = []
+    if anomalies and (suspect := anomalies[0].details.get(SUSPECT)):
+        faults.append(plain(suspect, 40))
+    if causes:
+        faults += [claim.fault for claim in (*causes[0].claims, *causes[0].account) if claim.fault]
+    return [*dict.fromkeys(faults)]
 
 
 def _played_episodes(script: Script, history: History, ends_ns: int) -> list[Episode]:

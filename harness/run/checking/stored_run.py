@@ -20,6 +20,7 @@ from raftstorm.checkers.checker import Checker, Recording
 from raftstorm.checkers.cluster.version_changes import describe_changes, version_changes
 from raftstorm.checkers.coverage.evidence import assess_run
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
+from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.checkers.history import History, HistoryError, Operation
 from raftstorm.checkers.invariants import Availability, UnhandledExceptions
@@ -139,20 +140,32 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
         exits = [each for each in metadata.exits if each.time <= known_ns]
         results.insert(0, check_exits(exits, recording.history.nemesis, recording.logs))
     if outline is not None:
-        if outline.overloaded:
-            results = [excuse_slow_recovery(result) for result in results]
-        crashed = {each.details["node"] for result in results if result.checker == EXITS for each in result.anomalies}
-        if unrecovered := check_final_recovery(recording, outline, stored.experiment.longest_recovery, crashed):
-            results.append(unrecovered)
-        if progress is not None and (advanced := progress.result(has_crashed=bool(crashed))):
-            # Its reason says why the checkers of the workloads could not decide.
-            results.insert(0 if advanced.verdict is Verdict.UNKNOWN else len(results), advanced)
+        results = _with_recovery(results, recording, outline, progress, stored.experiment.longest_recovery)
     incomplete = incomplete_run_results(metadata.trouble, metadata.interrupted)
     # A search prints only the first reason, and the others follow from an accident.
     results = [*incomplete, *results] if accident else [*results, *incomplete]
     if missing is not None:
         results.append(missing)
     return results
+
+
+def _with_recovery(
+    results: list[Result],
+    recording: Recording,
+    outline: RunOutline,
+    progress: ProgressCheck | None,
+    max_recovery_s: float | None,
+) -> list[Result]:
+    """Adds the checks that the nodes served, and that work advanced, once the faults had ended."""
+    if outline.overloaded:
+        results = [excuse_slow_recovery(result) for result in results]
+    crashed = {each.details["node"] for result in results if result.checker == EXITS for each in result.anomalies}
+    if unrecovered := check_final_recovery(recording, outline, max_recovery_s, crashed):
+        results = [*results, unrecovered]
+    if progress is None or (advanced := progress.result(has_crashed=bool(crashed))) is None:
+        return results
+    # Its reason says why the checkers of the workloads could not decide.
+    return [advanced, *results] if advanced.verdict is Verdict.UNKNOWN else [*results, advanced]
 
 
 def _build_verdict(stored: _StoredRun, results: Sequence[Result], began: float) -> dict[str, Any]:

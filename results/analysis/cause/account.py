@@ -64,19 +64,10 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
         return f"had a child process ({plain(fault.evidence_on(node).get('name'), 40)}) killed"
     if crash_effect(fault) is not None:
         return crash_verb(fault, [node])
-    if fault.details.keys() & {SILENT, "every_s"} and links_of(fault):
-        peers = plain(join_and(sorted({end for link in links_of(fault) if node in link for end in link} - {node})), 400)
-        return f"had its connections with {peers} {'silently dropped' if fault.details.get(SILENT) else 'reset'}"
     if Effect.PAUSES_PROCESS in fault.effects:
         return f"was paused {until}"
-    if Effect.CUTS_LINKS in fault.effects and links_of(fault):
-        return f"{_describe_cut(fault, node)} {until}"
-    if "connection" in fault.details and (receivers := [to for sender, to in links_of(fault) if sender == node]):
-        return f"had a connection to {plain(join_and(receivers), 400)} held {until}"
-    if Effect.IMPAIRS_LINKS in fault.effects and (
-        how := [w for key, w in _IMPAIRMENTS.items() if key in fault.details]
-    ):
-        return f"had packets {join_and(how)} {until}"
+    if on_links := _effect_on_links(fault, node, until):
+        return on_links
     if Effect.CUTS_CLIENTS in fault.effects:
         lossy = "probability" in fault.details
         return f"{'had its responses to clients dropped' if lossy else 'was cut off from clients'} {until}"
@@ -87,6 +78,21 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
     variant = fault.variant.partition("@")[0]
     name = variant if "-" in variant else fault.details.get("shape") or fault.kind
     return f"was under the fault {plain(name, 40)} {until}"
+
+
+def _effect_on_links(fault: Fault, node: str, until: str) -> str | None:
+    if fault.details.keys() & {SILENT, "every_s"} and links_of(fault):
+        peers = plain(join_and(sorted({end for link in links_of(fault) if node in link for end in link} - {node})), 400)
+        return f"had its connections with {peers} {'silently dropped' if fault.details.get(SILENT) else 'reset'}"
+    if Effect.CUTS_LINKS in fault.effects and links_of(fault):
+        return f"{_describe_cut(fault, node)} {until}"
+    if "connection" in fault.details and (receivers := [to for sender, to in links_of(fault) if sender == node]):
+        return f"had a connection to {plain(join_and(receivers), 400)} held {until}"
+    if Effect.IMPAIRS_LINKS in fault.effects and (
+        how := [w for key, w in _IMPAIRMENTS.items() if key in fault.details]
+    ):
+        return f"had packets {join_and(how)} {until}"
+    return None
 
 
 def _describe_cut(fault: Fault, node: str) -> str:

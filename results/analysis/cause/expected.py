@@ -46,6 +46,7 @@ NEAR_NS: Final = 2_000_000_000
 RECONNECTION_NS: Final = 1_000_000_000
 """A node may take this long after a fault to rejoin the others."""
 _LOSSES: Final = ("lost-write", "lost-element")
+_FAILOVERS: Final = (DEPOSED_LEADER, TWO_LEADERS)
 _TERMS: Final = {
     **dict.fromkeys(CRASHES - {Effect.IMPAIRS_DISK}, triggers.RESTART),
     **dict.fromkeys((Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES), triggers.DISK_FAULT),
@@ -69,16 +70,11 @@ def with_circumstances(verdict: dict[str, Any], evidence: Evidence) -> dict[str,
 def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Evidence) -> dict[str, Any]:
     end_ns = whole(anomaly.details.get("time")) or _time_ns(anomaly, evidence) or evidence.end_ns
     operations, circumstance = evidence.operations_at(anomaly.operations), cause.circumstance if cause else ""
-    miss = None if anomaly.kind == STALLED else find_miss(anomaly.kind, operations, evidence)
+    if anomaly.kind == STALLED:  # its operations only show that work was waiting
+        operations = []
+    miss = find_miss(anomaly.kind, operations, evidence)
     lost = miss.write if miss and (miss.is_lost or anomaly.kind in _LOSSES) else None
-    faults = _faults_during(lost.invoke.time - NEAR_NS if lost else 0, end_ns, evidence)
-    in_failover = circumstance in (DEPOSED_LEADER, TWO_LEADERS)
-    if lost and in_failover:  # the read that proves a loss may come much later
-        faults = evidence.during(lost.invoke.time - NEAR_NS, lost.done_ns + NEAR_NS) or faults
-    if cause is not None and anomaly.kind == STALLED:
-        faults, operations = cited_faults(cause.claims, evidence), []
-    elif is_application(evidence) and (request := follow_request(anomaly.kind, operations, evidence)):
-        faults = cited_faults(request.claims, evidence)
+    faults = _possible_faults(anomaly, cause, lost, end_ns, evidence)
     if not faults:
         return {triggers.AFTER: [triggers.NO_FAULT]}
     miss = _missed_delete(operations, evidence) or miss
@@ -88,10 +84,26 @@ def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Eviden
     faults = failed_by or _implicated(anomaly, circumstance, miss, faults, evidence) or faults
     after = {_TERMS[effect] for fault in faults for effect in fault.effects & _TERMS.keys()}
     after |= {triggers.FAULT, triggers.harshest_class(after), *(fault.kind for fault in faults)}
-    if circumstance != LOST_IN_POWER_LOSS and (in_failover or _has_election(faults, lost, end_ns, evidence)):
+    if circumstance != LOST_IN_POWER_LOSS and (
+        circumstance in _FAILOVERS or _has_election(faults, lost, end_ns, evidence)
+    ):
         after.add(triggers.FAILOVER)
     deleted = {triggers.MISSED_DELETE: True} if miss and _is_delete(miss.write) else {}
     return {triggers.AFTER: sorted(after), triggers.SUSPECT: suspect, **deleted}
+
+
+def _possible_faults(
+    anomaly: StoredAnomaly, cause: Cause | None, lost: Operation | None, end_ns: int, evidence: Evidence
+) -> Sequence[Fault]:
+    if cause is not None and anomaly.kind == STALLED:
+        return cited_faults(cause.claims, evidence)
+    operations = evidence.operations_at(anomaly.operations)
+    if is_application(evidence) and (request := follow_request(anomaly.kind, operations, evidence)):
+        return cited_faults(request.claims, evidence)
+    faults = _faults_during(lost.invoke.time - NEAR_NS if lost else 0, end_ns, evidence)
+    if lost and cause and cause.circumstance in _FAILOVERS:  # the read that proves a loss may come much later
+        return evidence.during(lost.invoke.time - NEAR_NS, lost.done_ns + NEAR_NS) or faults
+    return faults
 
 
 def _effective(faults: Sequence[Fault]) -> list[Fault]:

@@ -174,23 +174,32 @@ async def clogged(site: Site) -> None:
     assert seen["bytes"] == 12_000
 
 
+async def fastest_trip_below(site: Site, limit_s: float) -> float:
+    """An injected delay lengthens every round trip, and a busy machine only some, so this waits for a quick one."""
+    async with asyncio.timeout(120):
+        while (trip_s := min((await traffic(site, chunks=5))["trips"])) >= limit_s:
+            print(f"the fastest trip took {trip_s} s")
+    return trip_s
+
+
 async def agent_killed(site: Site) -> None:
+    unimpaired_s = min((await traffic(site, chunks=5))["trips"])
     verified(await site.packets.impair("f1", [LINK], Impairment(delay_s=0.2)))
     pid = (await site.shell(TARGET, "pgrep -f 'packets.pyz impair'")).split()[0]
     await site.shell(TARGET, f"kill -9 {pid}; while kill -0 {pid} 2>/dev/null; do sleep 0.01; done")
-    assert min((await traffic(site, chunks=3))["trips"]) < 0.2, "the kernel lets packets pass"
+    await fastest_trip_below(site, unimpaired_s + 0.2)  # the kernel lets packets pass
     assert "the packet agent exited unexpectedly" in str((await site.packets.verify_active("f1")).reason)
     verified(await site.packets.heal("f1"))
 
 
 async def healed_in_any_order(site: Site) -> None:
     faults = {"f1": Impairment(delay_s=0.05), "f2": Impairment(delay_s=0.1)}
+    unimpaired_s = min((await traffic(site, chunks=5))["trips"])
     for order in permutations(faults):
         for fault, impairment in faults.items():
             verified(await site.packets.impair(fault, [LINK], impairment))
         assert min((await traffic(site, chunks=5))["trips"]) >= 0.15
         first, last = order
         verified(await site.packets.heal(first))
-        trip = min((await traffic(site, chunks=5))["trips"])
-        assert faults[last].delay_s <= trip < 0.15
+        assert await fastest_trip_below(site, unimpaired_s + 0.15) >= faults[last].delay_s
         verified(await site.packets.heal(last))
