@@ -190,8 +190,10 @@ class Stack:
 
     def may_be_outsider(self, name: str) -> bool:
         """Returns True if a service could as well be a job or an unknown tool."""
-        if name in self.stores or any(self._is_own_code(other) for other in self._callers(name)):
-            return name in self._programs and not (self._is_own_code(name) or self._needs[name])
+        if name in self.stores:  # a store's image may also run a command, or only hold a volume
+            return bool(program(self._services[name])) and not (self._has_port(name) or self._callers(name))
+        if any(map(self._is_own_code, self._callers(name))):
+            return not (self._is_own_code(name) or self._needs[name])
         keeps_running = self._has_port(name) or self._services[name].restart_policy.on_success
         return not (keeps_running and self._is_own_code(name) and self._needs[name] & self.stores)
 

@@ -121,8 +121,9 @@ def test_a_declared_port_selects_the_store():
 def test_a_service_that_may_be_a_job_or_a_tool_is_a_guess():
     services = {"api": service("db", port=80), "worker": service("db", restart="always"), **DB}
     services |= {"fill": service("db", command="fill"), "browser": service("db", port=81, image="other/browser")}
+    services["holder"] = service(image="postgres", command="true")
     topology = infer_topology(load(services), DeclaredPorts())
-    assert [node.name for node in topology if "faults" in node.guessed] == ["browser", "fill"]
+    assert [node.name for node in topology if "faults" in node.guessed] == ["browser", "fill", "holder"]
 
 
 class Orders(BaseHTTPRequestHandler):
