@@ -52,7 +52,12 @@ class Fault(FaultInterval):
     @property
     def name(self) -> str:
         """A short label such as "#3 partition isolate-leader n2"."""
-        return shorten(" ".join(part for part in (self.label, self.kind, self.variant, self.targets) if part), 400)
+        doubt = "(never confirmed)" if self.uncertain else ""
+        return shorten(" ".join(filter(None, (self.label, self.kind, self.variant, self.targets, doubt))), 400)
+
+    def certain_period(self, end_ns: int) -> tuple[int, int]:
+        """Returns the period that is drawn as a fact. It is empty for a fault that was never confirmed."""
+        return self.surely_ns(end_ns) if self.effective else (self.from_ns, self.from_ns)
 
 
 def pair(nemesis: Iterable[Event]) -> list[Fault]:

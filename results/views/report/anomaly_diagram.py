@@ -58,7 +58,7 @@ class Bar:
 
 @dataclass
 class Band:
-    """A fault in the diagram, drawn as a labelled bar at the top and a shaded area over the rows."""
+    """A fault in the diagram, drawn as a labelled bar at the top, and shaded over the rows where it is certain."""
 
     x: float
     width: float
@@ -69,6 +69,7 @@ class Band:
     colour: int
     id: str
     title: str
+    sure: list[float]
 
 
 @dataclass
@@ -317,6 +318,7 @@ def draw_faults(picture: Drawing, scene: Scene, scale: Scale) -> None:
                 colour=scene.colours[fault.kind],
                 id=fault.id,
                 title=_fault_title(fault, scene.end_ns),
+                sure=[*map(scale.at, fault.certain_period(scene.end_ns))],
             )
         )
     used = sum(limit > 0 for limit in free)
@@ -327,7 +329,10 @@ def draw_faults(picture: Drawing, scene: Scene, scale: Scale) -> None:
 
 def _fault_title(fault: Fault, end_ns: int) -> str:
     lifted = f"to {seconds_text(fault.to_ns(end_ns))} s" if fault.lifted else "and never confirmed healed"
-    return f"{fault.name}, active from {seconds_text(fault.from_ns)} s {lifted}"
+    onset = fault.onset()
+    earliest = "" if onset.is_precise else f"sometime between {seconds_text(onset.earliest)} s and "
+    state = "active" if fault.effective else "perhaps active"
+    return f"{fault.name}, {state} from {earliest}{seconds_text(onset.latest)} s {lifted}"
 
 
 def faults_within(scene: Scene, begin_ns: int, end_ns: int) -> list[Fault]:

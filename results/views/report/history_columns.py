@@ -115,7 +115,7 @@ def fault_rows(faults: Sequence[Fault], colours: Mapping[str, int], end_ns: int)
             "colour": colours[fault.kind],
             "from": microseconds(fault.from_ns),
             "to": microseconds(fault.to_ns(end_ns)),
-            "sure": [microseconds(moment) for moment in fault.surely_ns(end_ns)],
+            "sure": [microseconds(moment) for moment in fault.certain_period(end_ns)],
             "lifted": fault.lifted,
             "indexes": [event.index for event in fault.events],
         }
