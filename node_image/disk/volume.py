@@ -533,7 +533,10 @@ def _leaves_zeros(node: Node, surviving: Sequence[Change]) -> bool:
     """A file that would have holes even with all of its changes does not count."""
 
     def has_holes(changes: Sequence[Change]) -> bool:
-        return size_after(node.stored_size, changes) > node.stored_size + written_bytes(changes)
+        filled = node.stored_size
+        for change in changes:
+            filled = min(filled, change.size) if isinstance(change, Resize) else filled + written_bytes([change])
+        return size_after(node.stored_size, changes) > filled
 
     return has_holes(surviving) and not has_holes(node.changes)
 

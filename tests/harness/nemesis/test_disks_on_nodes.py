@@ -139,7 +139,7 @@ for seed in range(30):
         contents.append(file.read())
 torn = [each for each in contents if each not in (b"", b"x" * 100)]
 assert 15 <= len(torn) and b"x" * 100 in contents, contents
-assert bytes(100) in torn and any(len(each) < 100 for each in torn), contents
+assert set(torn) == {{bytes(100)}}, contents  # a short append cannot end early
 """
 
 

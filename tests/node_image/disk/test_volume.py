@@ -188,6 +188,15 @@ def test_synced_file_in_an_unsynced_directory_may_vanish_only_under_posix() -> N
     assert outcomes(create) == {((b"a", b"x"),)}
 
 
+def test_zeros_in_a_rewritten_file_are_reported() -> None:
+    disk = volume()
+    inode = durable(disk, b"a", b"old state")
+    disk.resize(inode, 0)
+    disk.write(inode, 0, b"new state")
+    [loss] = disk.lose_power(Random(1), tear=True).files
+    assert (content(disk, inode), loss.left_zeros) == (bytes(9), True)
+
+
 def test_rename_is_atomic() -> None:
     def replace(disk: Volume) -> None:
         durable(disk, b"a", b"old")
