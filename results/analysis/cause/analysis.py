@@ -218,10 +218,7 @@ def _odd_member(held: Mapping[str, object]) -> str | None:
 
 
 def _attribute_remaining(remaining: Sequence[int], records: Sequence[StoredAnomaly], found: Found) -> Sequence[int]:
-    """Attributes unexplained anomalies to a known cause that corrupts state or explains anomalies of the same kind.
-
-    Returns those still unexplained.
-    """
+    """Attributes anomalies to a cause that corrupts state or explains others of their kind, and returns the rest."""
     for rule in sorted(found, key=lambda rule: -len(found[rule])):
         kinds = {records[position].kind for position, _ in found[rule]}
         same = {position for position in remaining if rule in SPREADING or records[position].kind in kinds}

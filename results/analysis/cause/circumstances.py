@@ -354,8 +354,7 @@ def _served_in_split(operations: Sequence[Operation], evidence: Evidence) -> Cir
         for operation in served:
             node, (begin, end) = operation.node or "", operation.span_ns
             cut = evidence.isolation_at(node, end)
-            fault = next((fault for fault in evidence.faults if cut is not None and fault.id == cut.fault), None)
-            if cut is not None and fault is not None and fault.surely_ns(end)[0] <= begin:
+            if cut is not None and cut.onset.latest <= begin:
                 claims, nodes = [_served(operation), isolation_claim(node, cut, end)], [node]
                 old = serving_leader(node, begin, evidence)
                 last = max(other.done_ns for other in served)
@@ -399,9 +398,8 @@ def _applied_twice(operations: Sequence[Operation], evidence: Evidence) -> Circu
     repeated = operation_claim(f", and had taken effect more than once by {format_time(read.done_ns)}", read)
     for attempt in attempts:
         if attempt.outcome is EventType.INFO and attempt.completion is not None and (node := attempt.node):
-            text = f"{describe_operation(attempt)} got no definite response from {node}"
-            why = f" at {format_time(attempt.done_ns)} ({plain(attempt.completion.error or 'no reason given', 400)})"
-            return Circumstance(TIMED_OUT, attempt, [operation_claim(text + why, attempt), repeated], [node])
+            unanswered = operation_claim(f"{describe_operation(attempt)} {describe_response(attempt, False)}", attempt)
+            return Circumstance(TIMED_OUT, attempt, [unanswered, repeated], [node])
     if len(attempts) != 1 or (attempt := attempts[0]).outcome is not EventType.OK or read.f in REMOVALS:
         return None  # a queue may have delivered one element twice
     done = attempt.done_ns

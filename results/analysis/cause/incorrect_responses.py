@@ -36,33 +36,20 @@ def acknowledged_before_commit(operation: Operation, evidence: Evidence) -> Caus
     applied = later.applied >= index
     verb = "applied and acknowledged" if applied else "acknowledged"
     action = f"{leadership.node} {verb} {describe_operation(operation)}, entry {index:,}"
-    return cause(
-        APPLIED if applied else ANSWERED,
-        [
-            operation_claim(action, operation),
-            trace_claim(
-                f", though at {format_time(later.time, 3)} it knew only {later.commit:,} to be committed", later
-            ),
-        ],
-    )
+    known = f", though at {format_time(later.time, 3)} it knew only {later.commit:,} to be committed"
+    return cause(APPLIED if applied else ANSWERED, [operation_claim(action, operation), trace_claim(known, later)])
 
 
 def read_behind_client(operation: Operation, evidence: Evidence) -> Cause | None:
-    """Detects a sequential read that was served from a state older than the log index that its client had
-    already seen.
-    """
+    """Detects a sequential read from a state that is older than the log index that its client had already seen."""
     completion, index = operation.completion, operation.log_index
     if operation.invoke.read != "sequential" or operation.outcome is not EventType.OK or completion is None:
         return None
     if index is None or completion.min_index is None or index >= completion.min_index:
         return None
-    return cause(
-        CLIENTS_INDEX,
-        [
-            operation_claim(f"{operation.node or 'a node'} answered a read from entry {index:,}", operation),
-            operation_claim(f", though the client had asked for entry {completion.min_index:,} or later", operation),
-        ],
-    )
+    answered = f"{operation.node or 'a node'} answered a read from entry {index:,}"
+    asked = f", though the client had asked for entry {completion.min_index:,} or later"
+    return cause(CLIENTS_INDEX, [operation_claim(answered + asked, operation)])
 
 
 def read_index_ahead_of_state(operation: Operation, evidence: Evidence) -> Cause | None:
@@ -81,15 +68,9 @@ def read_index_ahead_of_state(operation: Operation, evidence: Evidence) -> Cause
     later = (other for other in on_key if other.invoked > operation.returned and other.node == node)
     if not any(_is_after(other, last, on_key) for other in later):
         return None
-    written = last.log_index
-    return cause(
-        NAMED_INDEX,
-        [
-            operation_claim(f"{node} answered a read from the state before entry {written:,}", operation),
-            operation_claim(f", {describe_operation(last)},", last),
-            operation_claim(f" and reported that it had applied entry {index:,}", operation),
-        ],
-    )
+    answered = operation_claim(f"{node} answered a read from the state before entry {last.log_index:,}", operation)
+    reported = operation_claim(f" and reported that it had applied entry {index:,}", operation)
+    return cause(NAMED_INDEX, [answered, operation_claim(f", {describe_operation(last)},", last), reported])
 
 
 def _is_after(read: Operation, write: Operation, on_key: Sequence[Operation]) -> bool:

@@ -46,9 +46,7 @@ class Losses:
         self.found = sorted(found, key=lambda loss: loss.back.time)
 
     def explain(self, operations: Sequence[Operation]) -> Cause | None:
-        """Returns the cause for a restart that lost one of the anomaly's operations, or else for the first loss before
-        they ended.
-        """
+        """Returns the restart that lost one of the anomaly's operations, or else the first loss before they ended."""
         end = end_of(operations, self._evidence)
         before = [loss for loss in self.found if loss.back.time <= end]
         taken = (

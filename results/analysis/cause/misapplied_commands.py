@@ -49,13 +49,8 @@ def executed_twice(operation: Operation, evidence: Evidence) -> Cause | None:
     entries = sorted({at for other in sent if (at := other.log_index) is not None})
     where = f", as entries {join_and([f'{at:,}' for at in entries])}" if len(entries) == times else ""
     key = "" if operation.key is None else f" of {plain(operation.key, 40)}"
-    return cause(
-        ONCE,
-        [
-            operation_claim(f"request {plain(value, 40)}{key} was sent {_times(len(sent))}", sent[0]),
-            operation_claim(f" and took effect {_times(times)}{where}", operation),
-        ],
-    )
+    request = operation_claim(f"request {plain(value, 40)}{key} was sent {_times(len(sent))}", sent[0])
+    return cause(ONCE, [request, operation_claim(f" and took effect {_times(times)}{where}", operation)])
 
 
 def conflicting_retry_responses(operation: Operation, evidence: Evidence) -> Cause | None:
@@ -70,13 +65,8 @@ def conflicting_retry_responses(operation: Operation, evidence: Evidence) -> Cau
             if may_be_lost_unseen(first, second, evidence):
                 continue
             name = f"request {plain(operation.invoke.value, 40)} of {plain(operation.key, 40)}"
-            return cause(
-                ONCE,
-                [
-                    operation_claim(f"{name} took effect as entry {first.log_index:,}", first),
-                    operation_claim(f" and, sent again, as entry {second.log_index:,}", second),
-                ],
-            )
+            once = operation_claim(f"{name} took effect as entry {first.log_index:,}", first)
+            return cause(ONCE, [once, operation_claim(f" and, sent again, as entry {second.log_index:,}", second)])
     return None
 
 
@@ -141,12 +131,6 @@ def compared_too_early(operation: Operation, evidence: Evidence) -> Cause | None
     one, other = evidence.serving_leadership(before), evidence.serving_leadership(operation)
     if one is None or other is None or (one.node, one.term) != (other.node, other.term):
         return None
-    return cause(
-        IN_ORDER,
-        [
-            operation_claim(f"{other.node} let {describe_operation(operation)} match at entry {index:,}", operation),
-            operation_claim(
-                f", though {describe_operation(before)} had replaced that at entry {before.log_index:,}", before
-            ),
-        ],
-    )
+    matched = f"{other.node} let {describe_operation(operation)} match at entry {index:,}"
+    replaced = f", though {describe_operation(before)} had replaced that at entry {before.log_index:,}"
+    return cause(IN_ORDER, [operation_claim(matched, operation), operation_claim(replaced, before)])

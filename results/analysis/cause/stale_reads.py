@@ -45,11 +45,7 @@ def deposed_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     old, lease = stale.leadership, operation.invoke.read == "lease"
     begin, end = operation.span_ns
     begin, end = max(begin, old.begin), min(end, old.end)
-    newer = [
-        leadership
-        for leadership in evidence.leaderships
-        if leadership.term > old.term and leadership.begin <= end and leadership.end >= begin
-    ]
+    newer = [each for each in evidence.leaderships if each.term > old.term and each.begin <= end and each.end >= begin]
     newer.sort(key=lambda leadership: leadership.term)
     if not newer or not (lease or _may_be_unconfirmed(old, end, evidence)):
         return None
@@ -109,9 +105,7 @@ def _unconfirmed_read(leadership: Leadership, begin: int, end: int, evidence: Ev
 
 
 def _stale_read(operation: Operation, evidence: Evidence) -> StaleRead | None:
-    """Returns the details of a stale read, or None unless the read missed a write and exactly one leader can have
-    served it.
-    """
+    """Returns None unless the read missed a write, and exactly one leader can have served it."""
     node, index = operation.node, operation.log_index
     asks = operation.f in OBSERVING and operation.outcome is EventType.OK
     if not asks or operation.invoke.read not in (None, "linearizable", "lease") or node is None or index is None:

@@ -30,11 +30,7 @@ def with_causes(verdict: Mapping[str, Any], evidence: Evidence) -> dict[str, Any
     """Returns the verdict object with `cause` and `other_causes` inserted after `verdict`."""
     found = find_causes(verdict, evidence)
     serialized = [msgspec.to_builtins(each) for each in found]
-    first = {
-        "verdict": verdict.get("verdict"),
-        "cause": serialized[0] if serialized else None,
-        "other_causes": serialized[1:],
-    }
+    first = {"verdict": verdict.get("verdict"), "cause": next(iter(serialized), None), "other_causes": serialized[1:]}
     rest = {name: value for name, value in verdict.items() if name not in first}
     if found:
         anomalies = [_with_return(anomaly, evidence) for anomaly in verdict["anomalies"]]
@@ -103,24 +99,13 @@ def find_causes(checked: AnyVerdict, evidence: Evidence) -> list[Cause]:
         return causes(anomalies, evidence, stale_reads(verdict, evidence))
     except Exception as error:
         what = f"not known: the analysis failed with {type(error).__name__}: {error}"
-        return [msgspec.structs.replace(cause(UNKNOWN, [Claim(text=what)]), anomalies=tuple(range(len(anomalies))))]
-
-
-# Builds the URL fragment that shows a claim's evidence in the report, such as t=61.70-61.82&op=9947&q=key:r8.
-
-
-def stretch(claim: Claim) -> tuple[int, int] | None:
-    """Returns the time range to show in nanoseconds, or None if the claim has no time."""
-    if claim.time is None:
-        return None
-    until = claim.time if claim.until is None else claim.until
-    return max(0, claim.time - AROUND_NS), max(until, claim.time) + AROUND_NS
+        return [cause(UNKNOWN, [Claim(text=what)], range(len(anomalies)))]
 
 
 def address(claim: Claim) -> str:
-    """Returns the URL fragment for a claim's evidence, without "#". It is empty if the claim has no evidence."""
-    shown = stretch(claim)
-    parts = [] if shown is None else [f"t={shown[0] / 1e9:.3f}-{shown[1] / 1e9:.3f}"]
+    """Returns the fragment of the report's URL that shows a claim's evidence, such as t=61.70-61.82&op=9947, or ""."""
+    begin, end = max(0, claim.span_ns[0] - AROUND_NS), max(claim.span_ns) + AROUND_NS
+    parts = [] if claim.time is None else [f"t={begin / 1e9:.3f}-{end / 1e9:.3f}"]
     parts += [] if claim.operation is None else [f"op={claim.operation}"]
     parts += [] if claim.key is None else [f"q=key:{quote(claim.key, safe='')}"]
     parts += [] if claim.log_line is None else [f"log={quote(claim.node or '')}:{claim.log_line}"]

@@ -73,7 +73,7 @@ CASES = [
     ("stale-read", [WRITE, STALE, hit("pause", 1000, 2005, "n3")], STEADY, "paused-node", "around the time it resumed"),
     ("stale-read", [WRITE, STALE, hit("kill", 1000, 1900, "n3")], STEADY, "restarted-node", "after it restarted"),
     ("stale-read", [WRITE, STALE, CAUGHT_UP], STEADY, "lagging-node", "showed it 100 ms later. No fault was active"),
-    ("duplicated", [TIMED_OUT, TWICE], STEADY, "applied-twice-after-timeout", "no definite response from n1"),
+    ("duplicated", [TIMED_OUT, TWICE], STEADY, "applied-twice-after-timeout", "no definite response through n1"),
     ("duplicated", [ADD, TWICE, hit("kill", 1500, 2000, "n1")], STEADY, "applied-twice-after-crash", "410 ms before"),
     # Faults that merely coincide explain nothing, but they are never denied.
     ("lost", [ADD, MISSED], STEADY, "", "not known: no fault had been injected"),
