@@ -96,7 +96,9 @@ def test_a_worker_is_up_once_it_has_connected_and_a_power_failure_kills_it(tmp_p
     if fuse_check.is_missing():
         pytest.skip(fuse_check.MISSING)
     text = PROJECT.replace("    user:", "    volumes: [/data]\n    user:") + WORKER
-    cluster = create_cluster(tmp_path, text, name, node_image, nodes=["db:8080", "worker", "cache"], faulty_disks=True)
+    cluster = create_cluster(
+        tmp_path, text, name, node_image, nodes=["db:8080", "worker", "cache=cache"], faulty_disks=True
+    )
 
     async def exercise() -> None:
         try:
