@@ -219,37 +219,20 @@ APPLICATION_OPERATIONS: Final = 'operations = ("set_add", "set_read")\n    read_
 def init(compose: tuple[str, ...], services: str, client: str | None, debug: bool) -> None:
     """Write system.py, raftstorm.toml and night.toml, to test your own system. Existing files are never overwritten."""
     entries, path = services.replace(",", " ").split(), compose[0]
-    overrides = [os.path.relpath(file, os.path.dirname(path) or ".") for file in compose[1:]]
-    if not overrides and (usual := default_override(path)):
-        overrides = [usual]
+    overrides = _overrides(path, compose[1:])
     service = client if client and _is_service(client, path, overrides) else None
     project = read_project(path, entries, client=service, overrides=overrides)
     topology = infer_topology(project, DeclaredPorts())
     is_application = project.application is not None and not any(map(project.is_store, topology.client_nodes))
     if is_application and not project.selected:
         entries = [*_role_entries(topology), *entries]
-    options = {
-        "compose": path,
-        "compose-override": overrides,
-        "services": entries,
-        "system": "system.py",
-        "block-outbound": True,
-    }
-    settings = {key: f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in options.items() if value}
-    commented = [line + COMMENTS.get(key, "") for key, line in settings.items()]
-    files = {
-        "system.py": (PROGRAM_CLIENT if client else APPLICATION_CLIENT if is_application else CLIENT).format(
-            program=f"{'service' if service else 'command'} = {json.dumps(client, ensure_ascii=False)}",
-            ports="()  # `services` in raftstorm.toml has the port"
-            if is_application
-            else _ports_line(project, topology),
-            operations=APPLICATION_OPERATIONS if is_application else CLUSTER_OPERATIONS,
-        ),
-        "raftstorm.toml": EXPERIMENT.format(system="\n".join(commented if entries else [*commented, NO_SERVICES])),
-        "night.toml": NIGHT.format(
-            system="\n".join(settings.values()), partition='"partition", ' if len(topology.names) > 1 else ""
-        ),
-    }
+    template = PROGRAM_CLIENT if client else APPLICATION_CLIENT if is_application else CLIENT
+    system = template.format(
+        program=f"{'service' if service else 'command'} = {json.dumps(client, ensure_ascii=False)}",
+        ports="()  # `services` in raftstorm.toml has the port" if is_application else _ports_line(project, topology),
+        operations=APPLICATION_OPERATIONS if is_application else CLUSTER_OPERATIONS,
+    )
+    files = {"system.py": system, **_option_files(path, overrides, entries, topology)}
     missing = [name for name in files if not Path(name).exists()]
     if not missing:
         raise BadInput("system.py, raftstorm.toml and night.toml already exist: remove them to start again.")
@@ -264,6 +247,25 @@ def init(compose: tuple[str, ...], services: str, client: str | None, debug: boo
             _create(name, text)
         echo(f"Wrote {name}." if name in missing else f"Kept the existing {name}.")
     echo(NEXT_STEPS.format(recipe=shlex.quote(str(examples_directory() / "ci" / "github-actions.yml"))))
+
+
+def _overrides(path: str, named: tuple[str, ...]) -> list[str]:
+    """Returns the further files, relative to the first. As with Compose, the usual one counts unless any is named."""
+    if not named and (usual := default_override(path)):
+        return [usual]
+    return [os.path.relpath(file, os.path.dirname(path) or ".") for file in named]
+
+
+def _option_files(path: str, overrides: list[str], entries: list[str], topology: Topology) -> dict[str, str]:
+    options = {"compose": path, "compose-override": overrides, "services": entries, "system": "system.py"}
+    lines = {key: f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in options.items() if value}
+    lines["block-outbound"] = "block-outbound = true"
+    commented = [line + COMMENTS.get(key, "") for key, line in lines.items()]
+    partition = '"partition", ' if len(topology.names) > 1 else ""
+    return {
+        "raftstorm.toml": EXPERIMENT.format(system="\n".join(commented if entries else [*commented, NO_SERVICES])),
+        "night.toml": NIGHT.format(system="\n".join(lines.values()), partition=partition),
+    }
 
 
 def _role_entries(topology: Topology) -> list[str]:

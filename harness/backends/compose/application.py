@@ -130,23 +130,28 @@ class Stack:
         users = [name for name in self._programs if not self._is_proxy(name) and not self._services[name].network_of]
         kinds = {recognise(self._services[name]) for name in self.stores - self._jobs.keys()}
         databases = {kind.name for kind in kinds if kind.tier == Tier.STORE}
-        published = {name for name, service in self._services.items() if service.published}
-        is_linked = any(self._needs[name] or self._callers(name) or self._services[name].build for name in users)
-        if not is_linked and (published.isdisjoint(users) or published & self.stores):
+        if not self._belong_to_stack(users):
             return False
-        roles = group_services(self._services, self._are_alike).values()
-        if any(kind.tier in (Tier.INTERNAL, Tier.FRONT) for kind in kinds) or any(
-            map(self._is_replicated_store, roles)
-        ):
+        roles = self.roles().values()
+        has_tiers = any(kind.tier in (Tier.INTERNAL, Tier.FRONT) for kind in kinds)
+        if has_tiers or any(map(self._is_replicated_store, roles)):
             callers = [role for role in roles if role[0] in users and self._needs[role[0]] & self.stores]
             return len(callers) > 1 and len(databases) > 1
+        return self._are_clients(users, has_store=bool(kinds), has_database=bool(databases))
+
+    def _belong_to_stack(self, users: Sequence[str]) -> bool:
+        """Returns False if the programs only stand beside stores that are published for use from outside."""
+        published = {name for name, service in self._services.items() if service.published}
+        is_linked = any(self._needs[name] or self._callers(name) or self._services[name].build for name in users)
+        return is_linked or (published.isdisjoint(self.stores) and not published.isdisjoint(users))
+
+    def _are_clients(self, users: Sequence[str], *, has_store: bool, has_database: bool) -> bool:
+        """Returns False if the programs are a cluster of unknown software, as replicas without a database are."""
         groups = [names for names in group_services(self._services).values() if len(names) > 1 and names[0] in users]
-        if any(self._list_each_other(names) for names in groups):
-            return False
-        if databases or groups:  # replicas are a cluster of unknown software, unless their data is in a database
-            return bool(databases)
+        if groups:
+            return has_database and not any(map(self._list_each_other, groups))
         is_built = any(self._services[name].build for name in users)
-        return bool(kinds) or (is_built and not any(self._shares_image(name, users) for name in users))
+        return has_store or (is_built and not any(self._shares_image(name, users) for name in users))
 
     def _is_replicated_store(self, names: Sequence[str]) -> bool:
         return len(names) > 1 and names[0] in self.stores and names[0] not in find_jobs(self._services)
