@@ -297,6 +297,16 @@ class ComposeCluster(DockerCluster):
             self._notify(f"warning: the port {min(pinned)} in `services` overrides {declared[0]} in `client_ports`")
         for name in sorted(project.others.keys() - project.services.keys()):
             self._notify(f"{name} is {project.others[name]}")
+        self._describe_outside()
+        if self._faulty_disks and self._diskless:
+            self._notify(f"without a data directory, so that a power failure is a kill: {', '.join(self._diskless)}")
+        if project.unset_variables:
+            self._notify(f"warning: {project.path} uses unset variables: {', '.join(project.unset_variables)}")
+        if copied := sorted({path for name in project.services for path in self._volumes.copied_directories(name)}):
+            self._notify(f"services start with private copies of {', '.join(copied)}")
+
+    def _describe_outside(self) -> None:
+        project = self._project
         if override := project.unread_override:
             self._notify(f"warning: {override} is not read, unlike under Compose: add --compose-override {override}")
         if hosts := outbound.outside_hosts(self._open, project.host_names):
@@ -304,12 +314,6 @@ class ComposeCluster(DockerCluster):
         closed = [each for each in project.services.values() if (each.network_of or each.name) in self._closed]
         if hosts := outbound.outside_hosts(closed, project.host_names):
             self._notify(f"outside hosts that are blocked: {outbound.format_hosts(hosts)}")
-        if self._faulty_disks and self._diskless:
-            self._notify(f"without a data directory, so that a power failure is a kill: {', '.join(self._diskless)}")
-        if project.unset_variables:
-            self._notify(f"warning: {project.path} uses unset variables: {', '.join(project.unset_variables)}")
-        if copied := sorted({path for name in project.services for path in self._volumes.copied_directories(name)}):
-            self._notify(f"services start with private copies of {', '.join(copied)}")
 
     def _address_pools(self) -> IPAMConfig | None:
         if (subnet := self._project.subnet) is None:
