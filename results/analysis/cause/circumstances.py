@@ -3,7 +3,7 @@
 These sentences name no violated invariant, since nothing shows what the servers did internally. Each states facts about
 the nodes that served the anomaly's operations; a fault that hit other nodes at that time explains nothing. A client may
 be forwarded or redirected, so a node is said to acknowledge a write only if it was the leader. Polls are samples, so a
-node "was leader by" a time.
+node "was first seen as leader" at a time.
 """
 
 from __future__ import annotations
