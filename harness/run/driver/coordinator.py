@@ -356,7 +356,8 @@ class Coordinator:
             if traits(self._system).expected_exit_codes and self._capabilities.processes is not None:
                 await self._capabilities.processes.restart(names)  # one may be waiting for the watchdog
             strict = self._plan.script is not None and self._plan.script.has_strict_power
-            capabilities = self._capabilities.with_power_semantics(strict=strict)
+            any_byte = self._plan.script is not None and any(fault.any_byte for fault in self._plan.script.faults)
+            capabilities = self._capabilities.with_power_semantics(strict=strict, any_byte=any_byte)
             await final_restart.restart_all(
                 names, capabilities, self._recorder, power_loss=power_loss, simulated=self._plan.backend.simulated
             )
