@@ -33,7 +33,6 @@ from raftstorm.harness.exploring.scenario import Scenario
 from raftstorm.harness.exploring.shrink import FailingRun, Shrinker, capture_failing_run
 from raftstorm.harness.exploring.stored_plan import load_plan
 from raftstorm.harness.exploring.trial import findings_in
-from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.run.config.experiment import BOOKKEEPING_OPTIONS, OPTIONS, run_command
 from raftstorm.harness.run.config.loading import read_schedule
@@ -252,7 +251,8 @@ def _summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: R
         yield f"     {plain(shrunk.schedule.recipe, 2000)}: {shrunk.rate}"
     else:
         for fault in script.faults:
-            yield f"     {fault.at_s:g} s to {fault.until_s:g} s: {fault.kind}, {_describe_details(fault.exact or {})}"
+            details = ", ".join(f"{name} = {toml(value)}" for name, value in (fault.exact or {}).items())
+            yield f"     {fault.at_s:g} s to {fault.until_s:g} s: {fault.kind}, {plain(details, 300)}"
         if script.has_conditions:
             yield "     these times are postponed while the schedule waits for writes"
     if kept := [each.flags for each in shrinker.recording.settings if each not in shrunk.schedule.removed]:
@@ -268,13 +268,6 @@ def _summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: R
     yield f"  {portable_path(folder.report_path)}"
     yield f"This {shrunk.rate}:"
     yield f"  {folder.run()['command']}"
-
-
-def _describe_details(details: Mapping[str, Any]) -> str:
-    steps = details.get(STEPS, ())
-    if len(steps) > 1 and all(step == steps[0] for step in steps):
-        return f"up to {len(steps)} times {toml(steps[0])}"
-    return ", ".join(f"{name} = {toml(value)}" for name, value in details.items())
 
 
 def _as_json(

@@ -41,7 +41,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     search_runs: int
     schedule: ShortSchedule | None
     trials: int
-    """How many trials were spent on its failures."""
+    """How many trials were spent on its failures in vain."""
     patterns: list[str]
     also_covers: list[int]
     """The other entries with a failure that the patterns match."""
@@ -183,7 +183,7 @@ def _entry(bug: Bug, bugs: dict[int, Bug], store: SearchStore, reductions: Seque
         seeds=[outcome.seed for outcome in bug.outcomes],
         search_runs=runs,
         schedule=bug.schedule,
-        trials=sum(each.trials for each in reductions if any(map(each.was_for, occurrences))),
+        trials=sum(each.trials for each in reductions if not each.schedule and any(map(each.was_for, occurrences))),
         patterns=patterns,
         also_covers=[number for number, other in others.items() if _is_covered(other, patterns)],
         possibly_same_as=None if bug.schedule else next(showing, None),
@@ -196,13 +196,13 @@ def _entry(bug: Bug, bugs: dict[int, Bug], store: SearchStore, reductions: Seque
 def _described(bug: Bug, paths: Sequence[Path | None]) -> ObservedFailure:
     """Returns a bug's failure as one of these runs describes it, if possible with a cause. A journal has none."""
     named = [each.group for each in bug.occurrences if each.failure.has_name_of(bug.failure)]
-    reported = named[0].evidence[0] if named else ObservedFailure(bug.failure, "")
+    reported = named[0].evidence[0] if named else ObservedFailure(replace(bug.failure, trigger=""), "")
     described = []
     for path in filter(None, paths):
         with suppress(StoreError):
-            stored = [each for each in failure_groups({}, RunFolder(path).verdict() or {}) if not each.primary.pattern]
-            described += [each.evidence[0] for each in stored if each.primary.symptom == reported.failure.symptom]
-    best = min(described, key=lambda each: not each.cause, default=reported)
+            described += [each.evidence[0] for each in failure_groups({}, RunFolder(path).verdict() or {})]
+    alike = [each for each in described if replace(each.failure, system="").group_key == reported.failure.group_key]
+    best = min(alike, key=lambda each: not each.cause, default=reported)
     return replace(best, failure=replace(bug.failure, system=""))
 
 

@@ -1,7 +1,8 @@
 """Groups the failures of a search into bugs, by three rules:
 
 1. A failure's key is its symptom and the class of its trigger.
-2. Two keys of one class are one bug if a reduced schedule for one produces the other in at least half of its runs.
+2. Two keys of one class are one bug if a reduced schedule for one produces the other in at least half of its runs,
+   and does not seem to set off two bugs (`ShortSchedule.produced`).
 3. Nothing else merges.
 
 A bug that is listed twice costs its reader a minute, but merging two bugs hides one. So add no rule that shortens the

@@ -92,13 +92,6 @@ class Failure(msgspec.Struct, frozen=True, order=True):
             return self.rule, self.site
         return (_SYNONYMS[self.kind],) if self.kind in _SYNONYMS else (self.workload, self.kind)
 
-    def is_related(self, other: Failure) -> bool:
-        """Returns True if one bug commonly has both symptoms, such as a counter that is too high and one too low."""
-        if self.has_name_of(other) or self.may_be(other):
-            return True
-        same_workload = bool(self.workload) and (self.system, self.workload) == (other.system, other.workload)
-        return same_workload and _agree(self.rule, other.rule)
-
     @property
     def name_key(self) -> tuple[str, ...]:
         """The root cause, or else the kind of anomaly, regardless of the checker."""
@@ -181,10 +174,6 @@ class FailureGroup:
     def matches(self, other: FailureGroup) -> bool:
         """Returns True if two groups, usually from different runs, can be the same bug."""
         return self.primary.has_name_of(other.primary) or self.includes(other.primary) or other.includes(self.primary)
-
-    def is_related(self, other: FailureGroup) -> bool:
-        """Like `matches`, but also accepts another anomaly of the same workload. That suits a replay."""
-        return any(own.is_related(symptom) for own in self.symptoms for symptom in other.symptoms)
 
     def is_same(self, other: FailureGroup) -> bool:
         """Like `matches`, for the runs of one night. What a search has listed is the same only as itself."""

@@ -20,6 +20,8 @@ from raftstorm.results.storage.recorded_cluster import bundled_backend
 
 BUILD: Final = "build"
 """The checker name under which a system that cannot be built or started is reported."""
+UNCLASSIFIED: Final = "not-linearizable"
+"""A checker gives this kind to the violations that fit none of its others."""
 
 
 class Outcome(StrEnum):
@@ -95,8 +97,13 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def produced(self) -> set[tuple[str, ...]]:
-        """The symptom for which it was reduced, and those that at least half of its runs have shown."""
-        return {self.group.primary.symptom, *(each.symptom for each, share in self.symptoms if share >= 1 / 2)}
+        """The symptom for which it was reduced, and those that at least half of its runs have shown.
+
+        One fault can set off two bugs. Two different anomalies in one workload suggest that, so none counts then."""
+        usual = [each for each, share in self.symptoms if share >= 1 / 2]
+        anomalies = {(each.workload, each.symptom) for each in usual if each.workload and each.kind != UNCLASSIFIED}
+        is_ambiguous = len(anomalies) > len({workload for workload, _ in anomalies})
+        return {self.group.primary.symptom, *(each.symptom for each in usual if not is_ambiguous)}
 
     def of_system(self, system: str) -> ShortSchedule:
         """The signatures of a night have the name of the system, and those of a search have none."""

@@ -45,7 +45,7 @@ from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.results.analysis import triggers
-from raftstorm.results.analysis.failure_signature import Failure, signatures
+from raftstorm.results.analysis.failure_signature import signatures
 from raftstorm.results.nightly.artifacts import REPRODUCER
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.errors import StoreError
@@ -226,16 +226,16 @@ class Reducer:
     def _harsher_crashes(self, occurrence: Occurrence, recording: Recording) -> dict[str, str]:
         """Silent damage has more chances on all nodes. An unreadable file may have been torn by chance.
 
-        Wrong data that came before every restart owes nothing to the run's crashes."""
+        Only a kind of fault that may have caused the failure is made harsher, since another would change its class."""
         has_crash_point = any(fault.pinned_steps for fault in recording.faults)
-        is_wrong_data = triggers.harm_of(occurrence.failure) is triggers.Harm.WRONG_DATA
         if occurrence.failure.cannot_restart and not has_crash_point:
             variant = TORN_ON_ONE
-        elif is_wrong_data and triggers.RESTART in occurrence.after:
+        elif triggers.harm_of(occurrence.failure) is triggers.Harm.WRONG_DATA and triggers.RESTART in occurrence.after:
             variant = ALL
         else:
             return {}
-        return {name: variant for name, kind in self.space.kinds.items() if variant in kind.variants}
+        kinds = self.space.kinds
+        return {name: variant for name in occurrence.after if name in kinds and variant in kinds[name].variants}
 
 
 def _short_schedule(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
@@ -246,14 +246,10 @@ def _short_schedule(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
     usual_class = mode(each.key.trigger for each in known)
     common = set.intersection(*({*each.after} for each in known if each.key.trigger == usual_class))
     classes = (triggers.harshest_class(common), triggers.UNKNOWN)
-    counts: Counter[tuple[str, ...]] = Counter()
-    failures: dict[tuple[str, ...], Failure] = {}
-    for trial in shrunk.trials if len(shrunk.trials) > 1 else ():  # one run shows no rate
-        shown = {
-            each.key.symptom: each.failure for each in occurrences_in([trial.outcome]) if each.key.trigger in classes
-        }
-        counts.update(shown.keys())
-        failures |= shown
+    trials = shrunk.trials if len(shrunk.trials) > 1 else []  # one run shows no rate
+    shown = [each for each in occurrences_in(trial.outcome for trial in trials) if each.key.trigger in classes]
+    runs = Counter(symptom for symptom, _ in {(each.key.symptom, each.outcome.number) for each in shown})
+    shares = {each.failure: round(runs[each.key.symptom] / len(trials), 2) for each in shown}
     played = source.outcome.reach.episodes if source.outcome.reach else ()
     labels = next((each.labels for each in played if each.name in names), source.suspect if names else {})
     return ShortSchedule(
@@ -266,7 +262,7 @@ def _short_schedule(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
         recipe=shrunk.schedule.recipe,
         episodes=tuple(names),
         circumstances=tuple(sorted(common)),
-        symptoms=tuple((failures[each], round(count / len(shrunk.trials), 2)) for each, count in counts.items()),
+        symptoms=tuple(shares.items()),
         labels=dict(labels) if example.finding.hides_others else {},
         needs_strict_power=shrunk.needs_strict_power,
         needs_silent_drop=any((fault.exact or {}).get(SILENT) for fault in shrunk.schedule.script.faults),

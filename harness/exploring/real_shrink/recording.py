@@ -184,7 +184,10 @@ def main_failure(folder: RunFolder) -> Failure:
 
 def is_same_failure(symptom: Failure, target: Failure) -> bool:
     """One bug shows as related anomalies, such as a counter that is too high or too low. An expected one is another."""
-    return symptom.is_related(target) and bool(target.pattern or not symptom.pattern)
+    rules = {symptom.rule, target.rule} - {""}
+    is_related = bool(target.workload) and symptom.workload == target.workload and len(rules) <= 1
+    is_alike = is_related or symptom.has_name_of(target) or symptom.may_be(target)
+    return is_alike and bool(target.pattern or not symptom.pattern)
 
 
 def read_recording(folder: RunFolder, replay: Plan, target: Failure, positions: Sequence[int] = ()) -> Recording:

@@ -30,6 +30,7 @@ CRASH = {"checker": "server-exits", "kind": "node-failed", "rule": "nodes-keep-r
 SYMPTOMS = {
     "lost": {"checker": "set: set-full", "kind": "lost"},
     "stale": {"checker": "register: linearizable", "kind": "stale-read"},
+    "gone": {"checker": "register: linearizable", "kind": "lost-write"},
     "vague": {"checker": "set: linearizable", "kind": "not-linearizable"},
     "high": {"checker": "counter: bounds", "kind": "counter-too-high"},
     "low": {"checker": "counter: bounds", "kind": "counter-too-low"},
@@ -108,6 +109,9 @@ def listing(outcomes, reductions=()):
         ),
         (["lost/mixed", "lost/mixed"], [reduced("lost", "power")], "lost/power:1 lost/?:1"),
         (["lost/mixed stale/mixed"], [reduced("lost", "power", stale=1)], "lost+stale/power:1"),
+        (["lost/cut vague/cut"], [reduced("lost", "cut", vague=1)], "lost+vague/net:1"),
+        (["stale/cut gone/cut"], [reduced("stale", "cut", gone=0.7)], "stale/net:1 gone/net:1"),
+        (["lost/cut gone/cut"], [reduced("lost", "cut", stale=1, gone=1)], "lost/net:1 gone/net:1"),
         (["lost/power"], [reduced("lost", "cut")], "/net:0 lost/power:1"),
     ],
 )

@@ -144,7 +144,9 @@ def test_three_bugs_are_three_entries_worst_first_each_with_its_schedule(tmp_pat
     assert all("sync vote" in text for text in avoided_in(search.outcomes)) and avoided_in(search.outcomes)  # noqa: PT018
 
 
-@pytest.mark.parametrize(("after", "variants"), [(("failover", "fault"), set()), (("fault", "restart"), {"all"})])
+@pytest.mark.parametrize(
+    ("after", "variants"), [(("failover", "fault"), set()), (("fault", "kill", "restart"), {"all"})]
+)
 def test_wrong_data_is_tried_with_a_crash_of_all_nodes_only_if_it_came_after_a_restart(after, variants):
     lost = data("register", "lost-write", after=(after,))
     [occurrence] = occurrences_in([Outcome(seed=1, verdict=Verdict.INVALID, findings=(lost,))])
@@ -289,6 +291,16 @@ def test_a_loss_in_a_power_failure_gets_its_own_schedule_beside_one_at_a_failove
         (["set: lost after a failover"], False, []),
         (["set: lost after a power failure"], True, []),
     ]
+
+
+def test_two_bugs_that_one_episode_sets_off_in_one_workload_keep_their_entries(tmp_path):
+    both = (
+        data("set", "element-of-failed-add"),
+        data("register", "read-of-failed-write"),
+        data("register", "lost-write"),
+    )
+    entries = Search(tmp_path / "search", [FAILED_WRITE._replace(symptoms=both, chance=1)], minutes=10).entries
+    assert sorted(len(entry.evidence) for entry in entries) == [1, 2]
 
 
 def test_two_crashes_after_one_episode_are_reduced_once(tmp_path):
