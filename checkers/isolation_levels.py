@@ -1,7 +1,7 @@
 """The lattice of isolation levels, and the anomalies that each level forbids.
 
 An anomaly rules out a level if it, or a more general anomaly (IMPLIES), is forbidden (FORBIDS) by that level or by a
-weaker one (STRONGER).
+weaker one (WEAKER_LEVELS).
 
 Sources: Adya, "Weak Consistency" (1999), for the levels PL-1 to PL-3 and what lies between; Bailis et al., "Highly
 Available Transactions" (VLDB 2014); Cerone, Bernardi and Gotsman, "A Framework for Transactional Consistency Models

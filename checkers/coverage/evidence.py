@@ -1,4 +1,4 @@
-"""Works out what a run really tested. Finding no anomaly means little unless anomalies could have been seen.
+"""Works out what a run really tested. CoverageNote no anomaly means little unless anomalies could have been seen.
 
 Each question below yields a fact or a gap. A gap is harmless if the run still tested what it was asked to, and then it
 is only stated. Any other gap makes the verdict unknown. Checkers add their own harmless gaps as `details["warnings"]`.
@@ -17,7 +17,7 @@ from raftstorm.checkers.cluster.leadership import ReplicationGroup, polled_group
 from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership
 from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS, key_groups
 from raftstorm.checkers.cluster.version_changes import assess_changes
-from raftstorm.checkers.coverage.gaps import Finding, unread_gap
+from raftstorm.checkers.coverage.gaps import CoverageNote, unread_gap
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.coverage.unread_writes import Key, read_keys, unread_writes, written_keys
 from raftstorm.checkers.events import FINAL_RESTART, NOT_LEADER, EventType
@@ -36,7 +36,7 @@ NOT_CONNECTED: Final = ("connect", "connection-refused", "no-hello")
 """The errors of requests that never left the client."""
 
 
-def assess_run(recording: Recording, run: RunOutline) -> Iterator[Finding]:
+def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     yield from _planned_steps(recording.history, run)
     if not run.simulated:
         yield from _read_back(recording.history, run)
@@ -58,7 +58,7 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[Finding]:
         )
 
 
-def _planned_steps(history: History, run: RunOutline) -> Iterator[Finding]:
+def _planned_steps(history: History, run: RunOutline) -> Iterator[CoverageNote]:
     skipped: dict[tuple[str, bool], list[str]] = defaultdict(list)
     for step in run.steps:
         reason = step.skipped or "no reason was recorded"
@@ -87,7 +87,7 @@ def _describe_final_reads(history: History, run: RunOutline) -> str:
     return ", ".join(parts)
 
 
-def _read_back(history: History, run: RunOutline) -> Iterator[Finding]:
+def _read_back(history: History, run: RunOutline) -> Iterator[CoverageNote]:
     """Only the final reads count: an earlier one may have come from a leader whose writes were rolled back."""
     if run.final_reads_ns is None:  # the run is unknown already
         return
@@ -115,7 +115,7 @@ def _reads(op: Operation) -> Sequence[Key]:
     return read_keys(op.invoke)
 
 
-def _nodes_reached(recording: Recording, run: RunOutline) -> Iterator[Finding]:
+def _nodes_reached(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     """A node that serves nothing is still reached if it answers, like a follower that rejects requests."""
     by_node: dict[str | None, list[Operation]] = defaultdict(list)
     for op in recording.history.operations:
@@ -189,7 +189,7 @@ def _commonest_error(operations: Iterable[Operation]) -> str:
     return errors.most_common(1)[0][0] if errors else "no response"
 
 
-def _leader_changes(recording: Recording, run: RunOutline) -> Iterator[Finding]:
+def _leader_changes(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     groups = polled_groups(recording.statuses, recording.history.nemesis)
     disturbed = any(event.fault is not None and event.type is EventType.OK for event in recording.history.nemesis)
     remedy = "lengthen your faults" if run.chosen_faults else "raise --nemesis-interval and --time-limit"
@@ -208,7 +208,9 @@ def _leader_changes(recording: Recording, run: RunOutline) -> Iterator[Finding]:
         yield Gap("undisturbed-leader", f"No failover was tested in {_listed(kept)}. {advice}", count=len(kept))
 
 
-def _single_leader_changes(group: ReplicationGroup, run: RunOutline, disturbed: bool, advice: str) -> Iterator[Finding]:
+def _single_leader_changes(
+    group: ReplicationGroup, run: RunOutline, disturbed: bool, advice: str
+) -> Iterator[CoverageNote]:
     if len(group.usual_leaders) > 1:
         yield Gap("undeclared-groups", f"{len(group.usual_leaders)} nodes led without any fault. {DECLARE_GROUPS}")
     if disturbed and _changed_leader(group, run):
@@ -234,7 +236,7 @@ def _changed_leader(group: ReplicationGroup, run: RunOutline) -> bool:
     return any(each.begin > group.first_fault_ns for each in _during_main(elections, run))
 
 
-def _groups_used(groups: Sequence[str], used: Sequence[str]) -> Iterator[Finding]:
+def _groups_used(groups: Sequence[str], used: Sequence[str]) -> Iterator[CoverageNote]:
     if not used:
         text = "No key could be placed in a group, so outages and failovers were not measured per group."
         yield Gap("unlocated-keys", f"{text} The client's group_of(key) must return a name that status() reports.")
@@ -250,7 +252,7 @@ def _listed(groups: Sequence[str]) -> str:
     return f"group{'s' if len(groups) > 1 else ''} {', '.join(groups[:3] if more else groups)}{more}"
 
 
-def _outage(operations: Sequence[Operation], run: RunOutline) -> Iterator[Finding]:
+def _outage(operations: Sequence[Operation], run: RunOutline) -> Iterator[CoverageNote]:
     begin, end = run.main
     gap = longest_gap([op for op in operations if op.invoke.time <= end and is_write(op)])
     length_s, main_s = (min(gap.end, end) - gap.begin) / NS, (end - begin) / NS

@@ -9,11 +9,11 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Gap, Result
 
-Finding = str | Gap
+CoverageNote = str | Gap
 """A sentence about what was tested, or a gap."""
 
 
-def assess_file(history: History) -> Iterator[Finding]:
+def assess_file(history: History) -> Iterator[CoverageNote]:
     """Another tool decided what to read, so its unread writes are only counted."""
     if history.functions >= {"send", "poll"} and "read" not in history.functions:
         return  # the offset checks count the messages that nobody saw

@@ -43,7 +43,7 @@ _SPARSE: Final = 8
 
 # Assigns dense codes to integer and null values, without creating Python objects.
 #
-# `Names` (operations/event_columns.py) numbers values of all kinds, and is the reference for this in the tests.
+# `Interner` (operations/event_columns.py) numbers values of all kinds, and is the reference for this in the tests.
 
 
 class IntegerCodes:

@@ -40,7 +40,7 @@ class Effort(NamedTuple):
     variants: int
     """The maximum number of configurations that differ only in their indeterminate additions."""
     slack: int
-    """How many more indeterminate additions a configuration may use than the most frugal one."""
+    """How many more indeterminate additions a configuration may use than the one that uses fewest."""
 
 
 EXACT: Final = Effort(NO_LIMIT, NO_LIMIT, NO_LIMIT)
@@ -294,7 +294,7 @@ class _Sweep:
         return True
 
     def _narrow(self, found: list[Configuration], event: _Return) -> list[Configuration]:
-        """Drops dominated configurations, and keeps the most frugal of the rest."""
+        """Drops dominated configurations, and keeps those of the rest that use the fewest indeterminate additions."""
         if len(found) == 1:
             return found
         reads = sum(bit for bit, _ in event.reads)

@@ -36,7 +36,7 @@ from raftstorm.checkers.transactions.exact.counterexample import Counterexample
 from raftstorm.checkers.transactions.exact.decide import SearchLimit, minimize, refute
 from raftstorm.checkers.transactions.exact.problem import LEVELS, TooLarge, build_problem
 from raftstorm.checkers.transactions.explain import EdgeExplainer, explain
-from raftstorm.checkers.transactions.findings import Finding
+from raftstorm.checkers.transactions.findings import AnomalyCount
 from raftstorm.checkers.transactions.graph import Edges
 from raftstorm.checkers.transactions.list_version_order import Lists
 from raftstorm.checkers.transactions.register_version_order import Registers
@@ -144,7 +144,7 @@ class _Analysis:
     """What the reads of a history reveal, before any level is considered."""
 
     versions: Versions
-    findings: Sequence[Finding]
+    findings: Sequence[AnomalyCount]
     edges: Edges
     explain_edge: EdgeExplainer
     orders: Sequence[str]

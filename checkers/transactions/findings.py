@@ -20,15 +20,15 @@ Steps: TypeAlias = Sequence[Sequence[Any]]
 
 
 @dataclass(frozen=True)
-class Finding:
+class AnomalyCount:
     kind: str
     count: int
     examples: Sequence[Anomaly]
 
 
-def finding(kind: str, count: int, examples: Iterable[Anomaly]) -> list[Finding]:
-    """Returns a list with one Finding, or an empty list if the count is 0. Examples are consumed lazily."""
-    return [Finding(kind, count, list(islice(examples, MAX_DESCRIBED)))] if count else []
+def finding(kind: str, count: int, examples: Iterable[Anomaly]) -> list[AnomalyCount]:
+    """Returns a list with one AnomalyCount, or an empty list if the count is 0. Examples are consumed lazily."""
+    return [AnomalyCount(kind, count, list(islice(examples, MAX_DESCRIBED)))] if count else []
 
 
 def build_anomaly(table: Table, kind: str, txns: Iterable[int], text: str, key: Any = None) -> Anomaly:

@@ -22,13 +22,19 @@ from itertools import chain
 import numpy as np
 
 from raftstorm.checkers.transactions import transaction_text as fmt
-from raftstorm.checkers.transactions.findings import Finding, build_anomaly, finding, future_read, internal_of_lists
+from raftstorm.checkers.transactions.findings import (
+    AnomalyCount,
+    build_anomaly,
+    finding,
+    future_read,
+    internal_of_lists,
+)
 from raftstorm.checkers.transactions.list_version_order import Lists
 from raftstorm.checkers.transactions.transaction_table import FAIL, INFO, NOWHERE, OK, Bools, Integers
 from raftstorm.checkers.verdict import Anomaly
 
 
-def find(lists: Lists) -> list[Finding]:
+def find(lists: Lists) -> list[AnomalyCount]:
     repeated = lists.element_read[lists.repeated]
     garbage = np.flatnonzero(lists.element_writer < 0)
     return [
@@ -45,7 +51,9 @@ def find(lists: Lists) -> list[Finding]:
     ]
 
 
-def _unexpected_elements(kind: str, lists: Lists, reads: Integers, positions: Integers, what: str) -> list[Finding]:
+def _unexpected_elements(
+    kind: str, lists: Lists, reads: Integers, positions: Integers, what: str
+) -> list[AnomalyCount]:
     """Reports one anomaly for each element that should not be in its list."""
 
     def examples() -> Iterator[Anomaly]:
@@ -59,7 +67,7 @@ def _unexpected_elements(kind: str, lists: Lists, reads: Integers, positions: In
     return finding(kind, len(reads), examples())
 
 
-def _incompatible(lists: Lists) -> list[Finding]:
+def _incompatible(lists: Lists) -> list[AnomalyCount]:
     divergent = np.flatnonzero(~lists.agrees)
 
     def examples() -> Iterator[Anomaly]:
@@ -104,7 +112,7 @@ def _describe_reordering(lists: Lists, first: int, second: int) -> Anomaly:
     return build_anomaly(table, "incompatible-order", txns, text, _raw_key(lists, read))
 
 
-def _aborted(lists: Lists) -> list[Finding]:
+def _aborted(lists: Lists) -> list[AnomalyCount]:
     """Reports every read that contains an element of a failed transaction."""
     table = lists.table
     failed = np.flatnonzero((lists.element_writer >= 0) & (table.outcome[table.txn[lists.element_writer]] == FAIL))
@@ -137,7 +145,7 @@ def _failed_element(lists: Lists, read: int) -> tuple[int, str]:
     return int(table.txn[writers[at]]), fmt.value(lists.shown(read)[at])
 
 
-def _intermediate(lists: Lists) -> list[Finding]:
+def _intermediate(lists: Lists) -> list[AnomalyCount]:
     table = lists.table
     known = np.flatnonzero(lists.last_writer >= 0)
     writer = lists.last_writer[known]
@@ -156,7 +164,7 @@ def _intermediate(lists: Lists) -> list[Finding]:
     return finding("G1b", len(reads), examples())
 
 
-def _dirty_updates(lists: Lists) -> list[Finding]:
+def _dirty_updates(lists: Lists) -> list[AnomalyCount]:
     """Reports each failed append that is followed by a committed one."""
     table = lists.table
     steps = table.write_steps[lists.position[table.write_steps] >= 0]
@@ -181,7 +189,7 @@ def _dirty_updates(lists: Lists) -> list[Finding]:
     return finding("dirty-update", len(pairs), examples())
 
 
-def _internal_anomalies(lists: Lists) -> list[Finding]:
+def _internal_anomalies(lists: Lists) -> list[AnomalyCount]:
     table = lists.table
     internal: list[Anomaly] = []
     future: list[Anomaly] = []
@@ -243,7 +251,7 @@ def _out_of_place(read: Bools, number: Integers, strict: Bools) -> Bools:
     return np.where(strict, exact, loose)
 
 
-def _lost_updates(lists: Lists) -> list[Finding]:
+def _lost_updates(lists: Lists) -> list[AnomalyCount]:
     """Reports pairs of transactions that first read the same version of a key and then appended to it."""
     table = lists.table
     steps = table.by_key

@@ -19,13 +19,19 @@ from typing import Any
 import numpy as np
 
 from raftstorm.checkers.transactions import transaction_text as fmt
-from raftstorm.checkers.transactions.findings import Finding, build_anomaly, finding, future_read, internal_of_registers
+from raftstorm.checkers.transactions.findings import (
+    AnomalyCount,
+    build_anomaly,
+    finding,
+    future_read,
+    internal_of_registers,
+)
 from raftstorm.checkers.transactions.register_version_order import Registers
 from raftstorm.checkers.transactions.transaction_table import FAIL, OK, Bools, Integers
 from raftstorm.checkers.verdict import Anomaly
 
 
-def find(registers: Registers) -> list[Finding]:
+def find(registers: Registers) -> list[AnomalyCount]:
     table, writer = registers.table, registers.writer
     known = writer >= 0
     failed = known & (table.outcome[table.txn[writer]] == FAIL) if len(table.txn) else known
@@ -50,7 +56,7 @@ def find(registers: Registers) -> list[Finding]:
     ]
 
 
-def _report_reader(kind: str, registers: Registers, reads: Integers, problem: str) -> list[Finding]:
+def _report_reader(kind: str, registers: Registers, reads: Integers, problem: str) -> list[AnomalyCount]:
     def examples() -> Iterator[Anomaly]:
         for read in reads.tolist():
             text = f"T1 read {_read(registers, read)}, {problem}"
@@ -59,7 +65,7 @@ def _report_reader(kind: str, registers: Registers, reads: Integers, problem: st
     return finding(kind, len(reads), examples())
 
 
-def _report_reader_and_writer(kind: str, registers: Registers, reads: Integers, problem: str) -> list[Finding]:
+def _report_reader_and_writer(kind: str, registers: Registers, reads: Integers, problem: str) -> list[AnomalyCount]:
     def examples() -> Iterator[Anomaly]:
         for read in reads.tolist():
             txns = [int(registers.txn[read]), int(registers.table.txn[registers.writer[read]])]
@@ -83,7 +89,7 @@ def _written_after(registers: Registers) -> Bools:
     return follows
 
 
-def _internal_anomalies(registers: Registers) -> list[Finding]:
+def _internal_anomalies(registers: Registers) -> list[AnomalyCount]:
     table = registers.table
     internal: list[Anomaly] = []
     future: list[Anomaly] = []
@@ -117,7 +123,7 @@ def suspects(registers: Registers) -> Integers:
     return np.unique(np.concatenate([table.txn[steps[1:][wrong]], registers.txn[early]]))
 
 
-def _lost_updates(registers: Registers) -> list[Finding]:
+def _lost_updates(registers: Registers) -> list[AnomalyCount]:
     """Reports pairs of transactions that first read the same version of a key and then wrote it."""
     reads = np.flatnonzero((registers.seen >= 0) & _written_after(registers) & _first(registers))
     order = reads[np.argsort(registers.seen[reads], kind="stable")]
@@ -144,7 +150,7 @@ def _first(registers: Registers) -> Bools:
     return opens
 
 
-def _cyclic_versions(registers: Registers) -> list[Finding]:
+def _cyclic_versions(registers: Registers) -> list[AnomalyCount]:
     labels = registers.cyclic_labels
     groups = np.unique(labels)
 

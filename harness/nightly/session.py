@@ -19,8 +19,8 @@ from raftstorm.harness.nightly.runners import open_runners
 from raftstorm.harness.nightly.scheduler import Scheduler
 from raftstorm.harness.nightly.shrinking import find_short_schedule, record_shrink_error, replay_of, shrink_failures
 from raftstorm.harness.nightly.store import NightlyStore, result_folders
-from raftstorm.results.nightly.comparison import absent_episodes, compare_results
-from raftstorm.results.nightly.fix_detection import Episode, clean_runs_needed
+from raftstorm.results.nightly.comparison import absent_periods, compare_results
+from raftstorm.results.nightly.fix_detection import FailurePeriod, clean_runs_needed
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, ShortSchedule, format_counts
 from raftstorm.results.nightly.reader import BISECTIONS, PAIRS, NightlyResult, read_result, read_results
 from raftstorm.results.storage.store import RunFolder
@@ -156,7 +156,7 @@ def plan_replays(
     result: NightlyResult, earlier: Sequence[NightlyResult], planned: Sequence[PlannedRun]
 ) -> list[PlannedRun]:
     seeds = (
-        seed for episode in absent_episodes(result, earlier) for seed in _failing_seeds(episode, planned)[:MAX_REPLAYS]
+        seed for episode in absent_periods(result, earlier) for seed in _failing_seeds(episode, planned)[:MAX_REPLAYS]
     )
     return [*_further_runs(seeds, result, planned)]
 
@@ -184,7 +184,7 @@ def plan_confirmations(
 ) -> list[PlannedRun]:
     """Plans the clean runs that each failure still needs, unless it was so rare that they are too many."""
     needed: Counter[str] = Counter()
-    for episode in absent_episodes(result, earlier):
+    for episode in absent_periods(result, earlier):
         cells = Counter(cell for cell, _ in _failing_seeds(episode, planned))
         if cells and episode.clean and (missing := episode.runs_missing) <= MAX_SEEDS:
             needed |= {cells.most_common(1)[0][0]: missing}
@@ -197,7 +197,7 @@ def plan_confirmations(
     return [*_further_runs(seeds, result, planned)]
 
 
-def _failing_seeds(episode: Episode, planned: Sequence[PlannedRun]) -> list[tuple[str, int]]:
+def _failing_seeds(episode: FailurePeriod, planned: Sequence[PlannedRun]) -> list[tuple[str, int]]:
     """Returns the simulated cells and seeds that showed the failure and can run now, most recent first."""
     if episode.fails_every_run:
         return []

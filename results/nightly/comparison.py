@@ -20,7 +20,7 @@ from raftstorm.results.analysis.failure_signature import (
     restore_groups,
 )
 from raftstorm.results.analysis.triggers import NO_FAULT, rank
-from raftstorm.results.nightly.fix_detection import Episode, distinct_runs, latest_episode
+from raftstorm.results.nightly.fix_detection import FailurePeriod, distinct_runs, latest_period
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression, confirmed_regressions
@@ -150,8 +150,8 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
     merged = merge_by_first_bad_commit(groups, [*earlier, current], covered)
     names = {group.primary for group in covered}
     failures = [_current_failure(group, current, earlier, past, group.primary in names) for group in merged]
-    episodes = absent_episodes(current, earlier, expected)
-    absent = [_absent_failure(episode, expected) for episode in episodes if episode.clean]
+    periods = absent_periods(current, earlier, expected)
+    absent = [_absent_failure(period, expected) for period in periods if period.clean]
     return Comparison(
         sorted(failures, key=_urgency),
         sorted(absent, key=lambda each: (each.more, each.failure)),
@@ -273,10 +273,10 @@ def _classify(
     # The same symptom without any fault is another bug.
     is_new_without_fault = before and NO_FAULT not in before and NO_FAULT in _circumstances(group, failing)
     if first is not None and not is_new_without_fault:
-        if (episode := latest_episode(group, nights)) is None:  # it occurred in cells that no longer run
+        if (period := latest_period(group, nights)) is None:  # it occurred in cells that no longer run
             return Status.KNOWN, first
-        returned = episode.returns_in(failing)
-        return (Status.BACK, returned[0]) if returned else (Status.KNOWN, episode.failing[0])
+        returned = period.returns_in(failing)
+        return (Status.BACK, returned[0]) if returned else (Status.KNOWN, period.failing[0])
     if not baseline:
         return Status.FOUND, failing[0]
     return (Status.NEW, changed[0]) if changed and tested else (Status.RARE, failing[0])
@@ -288,30 +288,30 @@ def _previous_revision(first: JournalEntry, past: Sequence[JournalEntry]) -> Rev
     return None if previous is None or version_key(previous) == version_key(first.tested) else previous
 
 
-def absent_episodes(
+def absent_periods(
     current: NightlyResult, earlier: Sequence[NightlyResult], expected: Sequence[str] = ()
-) -> Iterator[Episode]:
+) -> Iterator[FailurePeriod]:
     """Yields the earlier failures that have not recurred in `current`, except those already reported as gone."""
     nights, present = _comparable(current, earlier), groups_in(current.conclusive)
     groups = groups_in(run for night in nights for run in night)
     for group in merge_by_first_bad_commit(groups, earlier, expected_groups(groups, expected)):
-        episode = None if any(map(group.matches, present)) else latest_episode(group, nights)
-        if episode is not None and episode.runs_missing:
-            cells = {run.cell for run in episode.failing}
-            episode.add_clean_night([run for run in current.runs if run.cell in cells and run.could_show(group)])
-            yield episode
+        period = None if any(map(group.matches, present)) else latest_period(group, nights)
+        if period is not None and period.runs_missing:
+            cells = {run.cell for run in period.failing}
+            period.add_clean_night([run for run in current.runs if run.cell in cells and run.could_show(group)])
+            yield period
 
 
-def _absent_failure(episode: Episode, expected: Sequence[str]) -> AbsentFailure:
-    seen, of, clean = episode.evidence
+def _absent_failure(period: FailurePeriod, expected: Sequence[str]) -> AbsentFailure:
+    seen, of, clean = period.evidence
     return AbsentFailure(
-        failure=episode.group.primary,
-        expected=bool(expected_groups([episode.group], expected)),
-        last_seen=episode.failing[-1].ended,
+        failure=period.group.primary,
+        expected=bool(expected_groups([period.group], expected)),
+        last_seen=period.failing[-1].ended,
         seen=seen,
         of=of,
         clean=clean,
-        more=episode.runs_missing,
+        more=period.runs_missing,
     )
 
 
@@ -334,9 +334,9 @@ def latest_bisection(group: FailureGroup, results: Sequence[NightlyResult]) -> B
     for result in reversed(results):
         for step in reversed(result.bisections):
             if _is_about(step, group):
-                episode = latest_episode(group, [each.conclusive for each in results])
+                period = latest_period(group, [each.conclusive for each in results])
                 failing = next((run for run in result.runs if run.shows(group)), None)
-                return step if episode is not None and failing in episode.affected else None
+                return step if period is not None and failing in period.affected else None
     return None
 
 

@@ -29,7 +29,7 @@ class Evidence(NamedTuple):
 
 
 @dataclass
-class Episode:
+class FailurePeriod:
     """The runs since a failure began, or since it last came back, in the cells where it occurs."""
 
     group: FailureGroup
@@ -85,26 +85,26 @@ class Episode:
             (self.affected if version_key(run.tested) in unfixed else self.clean).append(run)
 
 
-def latest_episode(group: FailureGroup, nights: Sequence[Sequence[JournalEntry]]) -> Episode | None:
+def latest_period(group: FailureGroup, nights: Sequence[Sequence[JournalEntry]]) -> FailurePeriod | None:
     """Follows a failure through the runs of consecutive nightly results. Returns None if it never occurred."""
     cells = {run.cell for night in nights for run in night if run.shows(group)}
-    episode: Episode | None = None
+    period: FailurePeriod | None = None
     earlier: list[JournalEntry] = []
     for night in nights:
         runs = [run for run in night if run.cell in cells and run.could_show(group)]
         failing = [run for run in runs if run.shows(group)]
         versions = version_keys(failing) - {None}
         if not failing:
-            if episode is not None:
-                episode.add_clean_night(runs)
-        elif episode is None:
-            episode = Episode(group, [*(run for run in earlier if version_key(run.tested) in versions), *runs])
-        elif episode.returns_in(failing):
-            episode = Episode(group, runs)
+            if period is not None:
+                period.add_clean_night(runs)
+        elif period is None:
+            period = FailurePeriod(group, [*(run for run in earlier if version_key(run.tested) in versions), *runs])
+        elif period.returns_in(failing):
+            period = FailurePeriod(group, runs)
         else:
-            episode = Episode(group, [*episode.affected, *episode.clean, *runs])
+            period = FailurePeriod(group, [*period.affected, *period.clean, *runs])
         earlier += runs
-    return episode
+    return period
 
 
 def distinct_runs(runs: Iterable[JournalEntry]) -> list[JournalEntry]:

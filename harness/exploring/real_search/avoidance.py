@@ -33,7 +33,7 @@ Labels = Mapping[str, int]
 def labels_of(episode: Episode, *, to_blame: bool = False) -> dict[str, int]:
     """Returns an episode's labels with their levels, narrowest first.
 
-    A strike at a moment is not blamed on the faults that only set its scene, but it is avoided because of them."""
+    A strike at a moment is not blamed on the faults that only prepare it, but it is avoided because of them."""
     labels = dict(zip(episode.aim, (EXACT, SIMILAR), strict=True)) if episode.aim else {episode.name: EXACT}
     for fault in episode.faults:
         if fault.actions or not (to_blame and episode.aim):

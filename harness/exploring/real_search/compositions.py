@@ -23,7 +23,7 @@ from raftstorm.harness.exploring.real_search.episodes import (
     CRASH,
     FAILOVER,
     ISOLATE_LEADER,
-    Scene,
+    RunContext,
     isolate,
     single_fault,
     strike,
@@ -68,7 +68,7 @@ class State(NamedTuple):
     clause: str
     situations: tuple[str, ...]
     """A moment can occur in this state if it has been seen in one of these."""
-    setup: Callable[[Scene], Setup]
+    setup: Callable[[RunContext], Setup]
     phase: str = ""
     """Names the family of the simple crash points in this state. Without it, no composition is simple."""
     needs_leader: bool = False
@@ -78,50 +78,50 @@ class State(NamedTuple):
     """The role is at work and calls others, so that a line of its log may come between two calls."""
 
 
-def _healthy(scene: Scene) -> Setup:
+def _healthy(context: RunContext) -> Setup:
     return Setup()
 
 
-def _election(scene: Scene) -> Setup:
-    away = scene.any_outage(LEADER)
-    return Setup(after=[away, scene.timing.failed_over, Heal(away)])
+def _election(context: RunContext) -> Setup:
+    away = context.any_outage(LEADER)
+    return Setup(after=[away, context.timing.failed_over, Heal(away)])
 
 
-def _catching_up(scene: Scene) -> Setup:
-    away = scene.any_outage(scene.any_follower(), ("kill", "partition", "power", "pause"))
-    return Setup([away, *scene.missed_writes()], [Heal(away)])
+def _catching_up(context: RunContext) -> Setup:
+    away = context.any_outage(context.any_follower(), ("kill", "partition", "power", "pause"))
+    return Setup([away, *context.missed_writes()], [Heal(away)])
 
 
-def _catching_up_after_restart(scene: Scene) -> Setup:
+def _catching_up_after_restart(context: RunContext) -> Setup:
     """Servers keep entries in memory for a follower that lags, and some compact their log only when they stop."""
-    away = scene.any_outage(scene.any_follower(), ("kill", "power", "terminate"))
-    restart = Fault(scene.rng.choice(("kill", "kill", "terminate")), ALL)
-    return Setup([away, *scene.missed_writes(), restart, Heal(restart), scene.timing.served], [Heal(away)])
+    away = context.any_outage(context.any_follower(), ("kill", "power", "terminate"))
+    restart = Fault(context.rng.choice(("kill", "kill", "terminate")), ALL)
+    return Setup([away, *context.missed_writes(), restart, Heal(restart), context.timing.served], [Heal(away)])
 
 
-def _restarting(scene: Scene) -> Setup:
-    away = scene.any_outage(scene.any_follower(), ("kill", "power", "terminate"))
-    return Setup([away, scene.timing.served], [Heal(away)])
+def _restarting(context: RunContext) -> Setup:
+    away = context.any_outage(context.any_follower(), ("kill", "power", "terminate"))
+    return Setup([away, context.timing.served], [Heal(away)])
 
 
-def _restarting_in(role: str, scene: Scene) -> Setup:
-    node = scene.rng.choice([name for name, own in scene.space.roles.items() if own == role])
-    away = scene.any_outage(node, ("kill", "power", "terminate"))
+def _restarting_in(role: str, context: RunContext) -> Setup:
+    node = context.rng.choice([name for name, own in context.space.roles.items() if own == role])
+    away = context.any_outage(node, ("kill", "power", "terminate"))
     return Setup([away], [Heal(away)])
 
 
-def _behind(scene: Scene) -> Setup:
+def _behind(context: RunContext) -> Setup:
     """The replica returns only after the strike."""
-    before, after = _catching_up(scene)
+    before, after = _catching_up(context)
     return Setup(before, [SETTLE_S, *after])
 
 
-def _deposed(scene: Scene) -> Setup:
-    return Setup([ISOLATE_LEADER, scene.timing.served], [scene.timing.elected, Heal(ISOLATE_LEADER)])
+def _deposed(context: RunContext) -> Setup:
+    return Setup([ISOLATE_LEADER, context.timing.served], [context.timing.elected, Heal(ISOLATE_LEADER)])
 
 
-def _during(kind: str, scene: Scene) -> Setup:
-    fault, duration_s = single_fault(kind, scene)
+def _during(kind: str, context: RunContext) -> Setup:
+    fault, duration_s = single_fault(kind, context)
     assert isinstance(fault, Fault)
     return Setup(after=[fault, duration_s, Heal(fault)])
 
@@ -249,7 +249,7 @@ class Composition(NamedTuple):
             return ()
         if self.moment.point is not None and self.action in CALL_ACTIONS:
             return self.moment.point.call != "write", -self.moment.occurrences
-        return (-self.moment.occurrences,) if self._is_between_calls else self.moment.rarity
+        return (-self.moment.occurrences,) if self._is_between_calls else self.moment.crash_order
 
     @property
     def name(self) -> str:
@@ -262,38 +262,38 @@ class Composition(NamedTuple):
         victim, subject = (state.subject, "it") if self.victim == NODE else (victims[self.victim], state.subject)
         return f"{verb} {victim} when {subject} {_predicate(self.moment)} {state.clause}".strip()
 
-    def episode(self, scene: Scene) -> Episode:
-        steps = self._strike_once(scene)
+    def episode(self, context: RunContext) -> Episode:
+        steps = self._strike_once(context)
         if self.moment is not None and self.moment.replaces_a_file:
             steps *= REPLACEMENT_STRIKES
         elif self._is_between_calls:
-            steps = [*steps, scene.timing.served, SETTLE_S] * (CALL_STRIKES - 1) + steps
+            steps = [*steps, context.timing.served, SETTLE_S] * (CALL_STRIKES - 1) + steps
         elif self.is_in_request:
-            steps = self._strike_requests(scene)
+            steps = self._strike_requests(context)
         return Episode(self.family, self.name, steps, self.choices, self._aim())
 
-    def _strike_requests(self, scene: Scene) -> list[Step]:
+    def _strike_requests(self, context: RunContext) -> list[Step]:
         """Under a trickle, no other request competes with the one that is hit, and no compaction hides its traces."""
-        background = scene.background
+        background = context.background
         can_slow_down = background.rate > background.trickle_rate
         if can_slow_down:
-            scene = scene.with_background(background._replace(is_trickle=True, is_idle=False))
-        steps = self._strike_once(scene)
+            context = context.with_background(background._replace(is_trickle=True, is_idle=False))
+        steps = self._strike_once(context)
         for _ in range(CALL_STRIKES - 1):
-            steps += [scene.timing.ready, *self._strike_once(scene)]
-        return [Load(scene.background.rate), *steps, Load(background.rate)] if can_slow_down else steps
+            steps += [context.timing.ready, *self._strike_once(context)]
+        return [Load(context.background.rate), *steps, Load(background.rate)] if can_slow_down else steps
 
-    def _strike_once(self, scene: Scene) -> list[Step]:
-        before, after = self.state.setup(scene)
+    def _strike_once(self, context: RunContext) -> list[Step]:
+        before, after = self.state.setup(context)
         if self.moment is None:
-            fault, until = self._fault(scene), self._until(scene)
+            fault, until = self._fault(context), self._until(context)
             # A replica that is behind returns after the strike, and a node that was away before it.
             steps = [*after, fault, *until] if self.state.watched == ABSENT else [fault, *after, *until]
         else:
-            fault = self._trigger(self.moment, scene)
-            fired = Condition(fired=True, timeout_s=min(scene.timing.outage_s + 0.5, MAX_WAIT_S))
+            fault = self._trigger(self.moment, context)
+            fired = Condition(fired=True, timeout_s=min(context.timing.outage_s + 0.5, MAX_WAIT_S))
             steps = [fault, *([ARMING_S, *after] if after else []), fired]
-        return [*before, *self._quietly([*steps, Heal(fault)], scene)]
+        return [*before, *self._quietly([*steps, Heal(fault)], context)]
 
     def _aim(self) -> tuple[str, str] | None:
         if self.moment is None:
@@ -303,44 +303,46 @@ class Composition(NamedTuple):
             general = general._replace(point=CrashPoint(general.point.call, general.point.path))
         return f"{self.action} when a node {_predicate(self.moment)}", f"any strike when a node {_predicate(general)}"
 
-    def _quietly(self, steps: Steps, scene: Scene) -> Steps:
+    def _quietly(self, steps: Steps, context: RunContext) -> Steps:
         """Pauses the load around the strike in an idle background, unless only requests can bring the moment about."""
-        background = scene.background
+        background = context.background
         if not background.is_idle:
             return steps
         needs_requests = self.moment is not None and {*self.state.situations} <= {STEADY, OUTAGE}
         quiet = Load(background.trickle_rate if needs_requests else 0)
         return [quiet, SETTLE_S, *steps, SETTLE_S, Load(background.rate), SETTLE_S]
 
-    def _fault(self, scene: Scene) -> Fault:
+    def _fault(self, context: RunContext) -> Fault:
         kind = AT_ONCE_KINDS[self.action]
         if kind != ISOLATE_LEADER.kind:
             return Fault(kind, FOLLOWERS if self.victim == OTHERS else self.victim)
-        return ISOLATE_LEADER if self.victim == LEADER else isolate(*scene.followers)
+        return ISOLATE_LEADER if self.victim == LEADER else isolate(*context.followers)
 
-    def _until(self, scene: Scene) -> Steps:
+    def _until(self, context: RunContext) -> Steps:
         if self.victim == LEADER:
-            return [scene.timing.failed_over]
-        return [scene.timing.outage_s] if _action(self.action).lasts else []
+            return [context.timing.failed_over]
+        return [context.timing.outage_s] if _action(self.action).lasts else []
 
-    def _trigger(self, moment: Moment, scene: Scene) -> Fault:
+    def _trigger(self, moment: Moment, context: RunContext) -> Fault:
         keys: dict[str, Any] = {"node": self.state.watched, "target": self.victim}
         event = moment.event
         if moment is ANY_WRITE:
             if self.action in DISK_ERRORS:  # successive writes may store records of different kinds
-                keys["skip"] = scene.rng.randint(0, MAX_SKIPPED)
+                keys["skip"] = context.rng.randint(0, MAX_SKIPPED)
         elif moment.point is not None:
             event, keys["points"] = POINT.strip(), [str(moment.point)]
             is_only_chance = moment.replaces_a_file or moment.completes_a_rename
             if moment.point.unsynced and not is_only_chance:
-                keys["skip"] = scene.rng.randint(0, MAX_SKIPPED)  # the later the sync, the more may depend on the thing
-        elif scene.rng.random() < 0.5:
-            keys["after"] = round(log_uniform(scene.rng, *DELAY_S), 4)
-        seconds = scene.timing.outage_s if _action(self.action).lasts or self.victim == LEADER else BRIEF_S
+                keys["skip"] = context.rng.randint(
+                    0, MAX_SKIPPED
+                )  # the later the sync, the more may depend on the thing
+        elif context.rng.random() < 0.5:
+            keys["after"] = round(log_uniform(context.rng, *DELAY_S), 4)
+        seconds = context.timing.outage_s if _action(self.action).lasts or self.victim == LEADER else BRIEF_S
         steps = [strike(event, self.action, seconds, **keys)]
-        if self.action in DISK_ERRORS and "kill" in scene.space.actions:
+        if self.action in DISK_ERRORS and "kill" in context.space.actions:
             # What a server has made of an error shows when it next reads its files, unless it has replaced them.
-            delay_s = min(WRITES_AFTER_ERROR / max(scene.timing.writes_per_s, 1.0), SETTLE_S)
+            delay_s = min(WRITES_AFTER_ERROR / max(context.timing.writes_per_s, 1.0), SETTLE_S)
             steps.append(strike(APPLIED, "kill", after=round(delay_s, 3)))
         return trigger(*steps)
 
@@ -366,20 +368,20 @@ def _applies(action: str, victim: str, moment: Moment, state: State) -> bool:
     return victim != NODE or moment.point.call in _action(action).calls
 
 
-def _states(scene: Scene) -> Iterator[State]:
+def _states(context: RunContext) -> Iterator[State]:
     """A kind of fault that starts a task in a server, such as a compaction, is a state too."""
-    table = (HEALTHY,) if scene.is_application else STATES
-    yield from (state for state in table if scene.followers or not state.needs_leader)
-    for kind in scene.space.kinds:
-        if kind not in scene.space.staged_kinds:
+    table = (HEALTHY,) if context.is_application else STATES
+    yield from (state for state in table if context.followers or not state.needs_leader)
+    for kind in context.space.kinds:
+        if kind not in context.space.staged_kinds:
             yield State("any", "a node", f"during {kind}", (kind,), partial(_during, kind), OTHER_TIMES)
 
 
-def _states_of_roles(scene: Scene) -> Iterator[State]:
+def _states_of_roles(context: RunContext) -> Iterator[State]:
     """Yields the states of the roles whose nodes are neither leaders nor followers, in a cluster of several."""
-    space = scene.space
+    space = context.space
     callers = {caller for caller, _ in space.dependencies}
-    for role in space.supporting_roles if scene.followers else dict.fromkeys(space.roles.values()):
+    for role in space.supporting_roles if context.followers else dict.fromkeys(space.roles.values()):
         state = State(role, role, "", (STEADY, CATCH_UP, OUTAGE), _healthy, OTHER_TIMES, role=role)
         yield state._replace(makes_calls=role in callers)
         if role in space.supporting_roles:
@@ -388,44 +390,46 @@ def _states_of_roles(scene: Scene) -> Iterator[State]:
             )
 
 
-def _can_occur(moment: Moment, state: State, scene: Scene) -> bool:
+def _can_occur(moment: Moment, state: State, context: RunContext) -> bool:
     """Returns whether a moment has been seen in a state's situations, and on the nodes that it watches."""
     if moment.situations.isdisjoint(state.situations):
         return False
     if state.role:
         return moment.event not in ROLE_CHANGES and (state.role in moment.roles or not moment.roles)
-    if state is HEALTHY and scene.space.roles and not scene.followers:  # the replicas have the state of their role
+    if state is HEALTHY and context.space.roles and not context.followers:  # the replicas have the state of their role
         return False
-    return state.watched == "any" or not moment.roles or not moment.roles.issubset(scene.space.supporting_roles)
+    return state.watched == "any" or not moment.roles or not moment.roles.issubset(context.space.supporting_roles)
 
 
-def compositions(scene: Scene, moments: list[Moment]) -> Iterator[Composition]:
+def compositions(context: RunContext, moments: list[Moment]) -> Iterator[Composition]:
     """Yields the compositions that suit the cluster, in the order of the tables."""
-    victims = VICTIMS.keys() if scene.followers else {NODE, ALL}
-    roles = dict.fromkeys(scene.space.roles[node] for node in scene.replicas) if scene.space.supporting_roles else ()
-    for each in chain(_at_once(scene), _in_requests(scene, moments), _at_moments(scene, moments)):
+    victims = VICTIMS.keys() if context.followers else {NODE, ALL}
+    roles = (
+        dict.fromkeys(context.space.roles[node] for node in context.replicas) if context.space.supporting_roles else ()
+    )
+    for each in chain(_at_once(context), _in_requests(context, moments), _at_moments(context, moments)):
         if each.victim in victims:
             yield each._replace(replicas=" and ".join(roles))
 
 
-def _at_once(scene: Scene) -> Iterator[Composition]:
-    for state, action in product(_states(scene), AT_ONCE_KINDS):
+def _at_once(context: RunContext) -> Iterator[Composition]:
+    for state, action in product(_states(context), AT_ONCE_KINDS):
         if STEADY in state.situations and state.watched != LEADER:
             yield from (Composition(state, None, action, each) for each in ACTIONS[action].victims if each != NODE)
 
 
-def _in_requests(scene: Scene, moments: list[Moment]) -> Iterator[Composition]:
-    if scene.followers and any(moment.point and moment.point.call == "write" for moment in moments):
-        for action in scene.space.actions:
+def _in_requests(context: RunContext, moments: list[Moment]) -> Iterator[Composition]:
+    if context.followers and any(moment.point and moment.point.call == "write" for moment in moments):
+        for action in context.space.actions:
             during = (Composition(HEALTHY, ANY_WRITE, action, victim) for victim in _action(action).victims)
             yield from (each for each in during if each.is_in_request)
 
 
-def _at_moments(scene: Scene, moments: list[Moment]) -> Iterator[Composition]:
-    for moment, state in product(moments, [*_states(scene), *_states_of_roles(scene)]):
-        if not _can_occur(moment, state, scene):
+def _at_moments(context: RunContext, moments: list[Moment]) -> Iterator[Composition]:
+    for moment, state in product(moments, [*_states(context), *_states_of_roles(context)]):
+        if not _can_occur(moment, state, context):
             continue
-        for action, kind in scene.space.actions.items():
-            if not state.role or scene.space.can_target(kind, state.role):
+        for action, kind in context.space.actions.items():
+            if not state.role or context.space.can_target(kind, state.role):
                 victims = [each for each in _action(action).victims if _applies(action, each, moment, state)]
                 yield from (Composition(state, moment, action, victim) for victim in victims)

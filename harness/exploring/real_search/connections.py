@@ -12,7 +12,7 @@ from functools import partial
 from itertools import product
 from typing import Final, NamedTuple
 
-from raftstorm.harness.exploring.real_search.episodes import LAST_STAGE, TIMERS_S, Row, Scene, exact
+from raftstorm.harness.exploring.real_search.episodes import LAST_STAGE, TIMERS_S, Row, RunContext, exact
 from raftstorm.harness.exploring.real_search.schedule import Fault, Heal, Steps
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.schedule import Condition
@@ -27,26 +27,26 @@ AFTERMATH_S: Final = 0.5
 """The requests that are sent in this time after a fault show whether work goes on."""
 
 
-def _under_load(fault: Fault, scene: Scene) -> Steps:
+def _under_load(fault: Fault, context: RunContext) -> Steps:
     return [fault, AWAY_S, Heal(fault), AFTERMATH_S]
 
 
-def _idle(fault: Fault, scene: Scene) -> Steps:
-    return [Load(0), SETTLE_S, fault, AWAY_S, Heal(fault), Load(scene.rate), AFTERMATH_S]
+def _idle(fault: Fault, context: RunContext) -> Steps:
+    return [Load(0), SETTLE_S, fault, AWAY_S, Heal(fault), Load(context.rate), AFTERMATH_S]
 
 
-def _busy(fault: Fault, scene: Scene) -> Steps:
-    burst = Load(BURST_FACTOR * max(scene.rate, scene.background.full_rate))
-    return [burst, SETTLE_S, fault, Load(scene.rate), AWAY_S, Heal(fault), AFTERMATH_S]
+def _busy(fault: Fault, context: RunContext) -> Steps:
+    burst = Load(BURST_FACTOR * max(context.rate, context.background.full_rate))
+    return [burst, SETTLE_S, fault, Load(context.rate), AWAY_S, Heal(fault), AFTERMATH_S]
 
 
-def _for_long(fault: Fault, scene: Scene) -> Steps:
-    return [fault, scene.timing.failover_s + TIMERS_S]
+def _for_long(fault: Fault, context: RunContext) -> Steps:
+    return [fault, context.timing.failover_s + TIMERS_S]
 
 
 class State(NamedTuple):
     clause: str
-    steps: Callable[[Fault, Scene], Steps]
+    steps: Callable[[Fault, RunContext], Steps]
 
 
 UNDER_LOAD: Final = State("under load", _under_load)
@@ -99,14 +99,14 @@ AT_CONNECTIONS: Final = (
 # fmt: on
 
 
-def _restart_during_recovery(worker: str, dependency: str, scene: Scene) -> Steps:
+def _restart_during_recovery(worker: str, dependency: str, context: RunContext) -> Steps:
     away = _kill(worker)
-    return [away, SETTLE_S, Heal(away), scene.timing.served, *_under_load(_kill(dependency), scene)]
+    return [away, SETTLE_S, Heal(away), context.timing.served, *_under_load(_kill(dependency), context)]
 
 
-def _shut_down_during_outage(worker: str, dependency: str, scene: Scene) -> Steps:
+def _shut_down_during_outage(worker: str, dependency: str, context: RunContext) -> Steps:
     outage, stop = _kill(dependency), _shut_down(worker)
-    return [outage, stop, AWAY_S, Heal(outage), Condition(timeout_s=scene.timing.timeout_s), Heal(stop), AFTERMATH_S]
+    return [outage, stop, AWAY_S, Heal(outage), Condition(timeout_s=context.timing.timeout_s), Heal(stop), AFTERMATH_S]
 
 
 OF_PAIRS: Final = {
@@ -116,16 +116,16 @@ OF_PAIRS: Final = {
 TWO_FAULTS: Final = "faults in several services"
 
 
-def connection_rows(scene: Scene, observed: Collection[tuple[str, str]]) -> Iterator[Row]:
+def connection_rows(context: RunContext, observed: Collection[tuple[str, str]]) -> Iterator[Row]:
     """Yields the rows for the calls that the configuration shows, and for those that runs have `observed`."""
-    space = scene.space
+    space = context.space
     calls = sorted({*space.dependencies, *observed})
     has_containers = space.plan.backend.provides_servers
-    strikes = (*AT_CALLS, *AT_CONNECTIONS) if scene.is_application and has_containers else AT_CALLS
+    strikes = (*AT_CALLS, *AT_CONNECTIONS) if context.is_application and has_containers else AT_CALLS
     for pair in calls:
         for row in _rows("calls from {} to {}".format(*pair), strikes, *pair):
-            yield row if scene.is_application else row._replace(stage=LAST_STAGE)
-    if not scene.is_application:
+            yield row if context.is_application else row._replace(stage=LAST_STAGE)
+    if not context.is_application:
         return
     workers = [role for role in space.supporting_roles if any(caller == role for caller, _ in calls)]
     for role in space.supporting_roles:

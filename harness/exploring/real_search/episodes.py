@@ -63,8 +63,8 @@ class Background(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Scene:
-    """A scene holds what the rows need to know about one run."""
+class RunContext:
+    """What the rows need to know about one run."""
 
     space: SearchSpace
     timing: Timing
@@ -92,7 +92,7 @@ class Scene:
         """The usual rate of requests in this run."""
         return self.background.rate or self.space.plan.experiment.rate or UNLIMITED_RATE
 
-    def with_background(self, background: Background) -> Scene:
+    def with_background(self, background: Background) -> RunContext:
         """Under a trickle, the episodes wait for fewer writes."""
         writes_per_s = min(self.timing.writes_per_s, background.rate / 2 if background.is_trickle else inf)
         return replace(self, timing=replace(self.timing, writes_per_s=writes_per_s), background=background)
@@ -126,7 +126,7 @@ class Scene:
 class Row(NamedTuple):
     family: str
     name: str
-    steps: Callable[[Scene], Steps]
+    steps: Callable[[RunContext], Steps]
     needs_leader: bool = True
     stage: int = LAST_STAGE
     """Until it has been played, a row comes before all of a later stage (connections.py)."""
@@ -135,11 +135,11 @@ class Row(NamedTuple):
     def choices(self) -> tuple[str, ...]:
         return (self.name,)
 
-    def kinds(self, scene: Scene) -> list[str]:
-        return [fault.kind for fault in self.episode(scene).faults]
+    def kinds(self, context: RunContext) -> list[str]:
+        return [fault.kind for fault in self.episode(context).faults]
 
-    def episode(self, scene: Scene) -> Episode:
-        return Episode(self.family, self.name, self.steps(scene), self.choices)
+    def episode(self, context: RunContext) -> Episode:
+        return Episode(self.family, self.name, self.steps(context), self.choices)
 
 
 def exact(kind: str, **details: Any) -> Fault:
@@ -168,90 +168,96 @@ PAUSE_LEADER: Final = Fault("pause", "leader")
 STALL_LEADER: Final = exact("disk", nodes=["leader"], shape="stall")
 
 
-def _mute_leader(scene: Scene) -> Fault:
-    return exact("partition", links=[["leader", each] for each in scene.followers])
+def _mute_leader(context: RunContext) -> Fault:
+    return exact("partition", links=[["leader", each] for each in context.followers])
 
 
-def _deafen_leader(scene: Scene) -> Fault:
-    return exact("partition", links=[[each, "leader"] for each in scene.followers])
+def _deafen_leader(context: RunContext) -> Fault:
+    return exact("partition", links=[[each, "leader"] for each in context.followers])
 
 
-def _hold_connection(scene: Scene) -> Fault:
+def _hold_connection(context: RunContext) -> Fault:
     return exact(
-        "packets", links=[["leader", each] for each in scene.followers], connection=scene.rng.choice((1, 1, 2))
+        "packets", links=[["leader", each] for each in context.followers], connection=context.rng.choice((1, 1, 2))
     )
 
 
-def _skew(scene: Scene, target: str) -> Fault:
-    return Fault("clock", f"{scene.rng.choice(('jump-back', 'jump-forward', 'strobe'))}-{target}")
+def _skew(context: RunContext, target: str) -> Fault:
+    return Fault("clock", f"{context.rng.choice(('jump-back', 'jump-forward', 'strobe'))}-{target}")
 
 
-def _failover(scene: Scene, *faults: Fault) -> Steps:
-    return [*faults, scene.timing.failed_over]
+def _failover(context: RunContext, *faults: Fault) -> Steps:
+    return [*faults, context.timing.failed_over]
 
 
-def _late_delivery(scene: Scene) -> Steps:
+def _late_delivery(context: RunContext) -> Steps:
     """The leader gives up on a connection and continues on another. It is gone soon after the old one delivers."""
-    hold = _hold_connection(scene)
-    return [hold, scene.timing.outage_s, scene.timing.served, Heal(hold), *_failover(scene, scene.any_outage("leader"))]
+    hold = _hold_connection(context)
+    return [
+        hold,
+        context.timing.outage_s,
+        context.timing.served,
+        Heal(hold),
+        *_failover(context, context.any_outage("leader")),
+    ]
 
 
-def _stall_and_isolate(scene: Scene) -> Steps:
+def _stall_and_isolate(context: RunContext) -> Steps:
     """A leader that is waiting for its disk may not get to step down."""
-    seconds = scene.timing.outage_s
+    seconds = context.timing.outage_s
     stall = strike("disk sync *", "stall", seconds + 0.5, node="leader")
-    return [trigger(stall, strike(APPLIED, "isolate", seconds)), scene.timing.fired]
+    return [trigger(stall, strike(APPLIED, "isolate", seconds)), context.timing.fired]
 
 
-def _second_failover(scene: Scene) -> Steps:
-    first: Steps = [ISOLATE_LEADER, scene.timing.elected, Heal(ISOLATE_LEADER)]
-    return [*first, *_failover(scene, scene.any_outage("leader"))]
+def _second_failover(context: RunContext) -> Steps:
+    first: Steps = [ISOLATE_LEADER, context.timing.elected, Heal(ISOLATE_LEADER)]
+    return [*first, *_failover(context, context.any_outage("leader"))]
 
 
-def _lag_then_lead(kind: str, scene: Scene) -> Steps:
+def _lag_then_lead(kind: str, context: RunContext) -> Steps:
     """A node misses writes, and then forms a majority with each half of the others in turn.
 
     The first majority makes it catch up. In the second, it has the longest log, so it leads and serves its state."""
-    victim, *others = scene.rng.sample(scene.replicas, len(scene.replicas))
-    away, timing = outage(kind, victim), scene.timing
+    victim, *others = context.rng.sample(context.replicas, len(context.replicas))
+    away, timing = outage(kind, victim), context.timing
     first, second = isolate(*others[::2]), isolate(*others[1::2])
-    return [away, *scene.missed_writes(), Heal(away), first, timing.served, second, Heal(first), timing.fell_behind]
+    return [away, *context.missed_writes(), Heal(away), first, timing.served, second, Heal(first), timing.fell_behind]
 
 
-def _interrupted_recovery(scene: Scene) -> Steps:
+def _interrupted_recovery(context: RunContext) -> Steps:
     """A follower crashes again and again while it catches up, each time at another sync. The others keep serving."""
-    away = scene.any_outage(scene.any_follower(), ("partition", "kill", "power"))
+    away = context.any_outage(context.any_follower(), ("partition", "kill", "power"))
     strikes = trigger(*[strike("disk sync", "power", node=ABSENT)] * RECOVERY_STRIKES)
-    return [away, *scene.missed_writes(), strikes, ARMING_S, Heal(away), scene.timing.fired]
+    return [away, *context.missed_writes(), strikes, ARMING_S, Heal(away), context.timing.fired]
 
 
-def _power_off_in_turn(scene: Scene) -> Steps:
+def _power_off_in_turn(context: RunContext) -> Steps:
     """Two followers lose what they had not synced, and must then continue without the leader."""
     strikes = trigger(
         strike("disk sync *", "power", 1.0, node="follower"),
         strike("disk sync *", "power", 0.2, node="follower"),
-        strike(APPLIED, "power", 1.0 + scene.timing.outage_s, target="others"),
+        strike(APPLIED, "power", 1.0 + context.timing.outage_s, target="others"),
     )
-    return [strikes, scene.timing.fired]
+    return [strikes, context.timing.fired]
 
 
-def _failed_sync(scene: Scene) -> Steps:
+def _failed_sync(context: RunContext) -> Steps:
     """The restarted server reads data that is only in the page cache, and loses it in the power failure."""
     strikes = trigger(
         strike("disk sync *", "eio"),
         strike(HEALED, "kill"),
-        strike(HEALED, "power", after=scene.timing.outage_s),
+        strike(HEALED, "power", after=context.timing.outage_s),
     )
-    return [strikes, scene.timing.outage_s, scene.timing.fired]
+    return [strikes, context.timing.outage_s, context.timing.fired]
 
 
-def _long_outage(fault: Fault, scene: Scene) -> Steps:
-    return [fault, scene.timing.failover_s + TIMERS_S]
+def _long_outage(fault: Fault, context: RunContext) -> Steps:
+    return [fault, context.timing.failover_s + TIMERS_S]
 
 
-def _quiet_period(scene: Scene) -> Steps:
-    away = scene.any_outage("leader")
-    return [*_failover(scene, away), Heal(away), TIMERS_S]
+def _quiet_period(context: RunContext) -> Steps:
+    away = context.any_outage("leader")
+    return [*_failover(context, away), Heal(away), TIMERS_S]
 
 
 FAILOVER: Final = "failover"
@@ -308,23 +314,23 @@ TABLE: Final = (
 # fmt: on
 
 
-def single_fault(kind: str, scene: Scene, role: str | None = None) -> Steps:
+def single_fault(kind: str, context: RunContext, role: str | None = None) -> Steps:
     """Returns the steps for a random variant of a kind of fault, within `role` if that is given."""
-    variants = scene.space.kinds[kind].variants
+    variants = context.space.kinds[kind].variants
     names = [name for name in variants if role in (None, name.partition(IN_ROLE)[2])]
-    nodes = [*scene.space.roles.values()].count(role) if role else len(scene.replicas)
+    nodes = [*context.space.roles.values()].count(role) if role else len(context.replicas)
     names = [name for name in names if variants[name].min_nodes <= nodes] or names
-    [name] = scene.rng.choices(names, [variants[each].weight for each in names])
-    variant, seconds = variants[name], scene.timing.outage_s
+    [name] = context.rng.choices(names, [variants[each].weight for each in names])
+    variant, seconds = variants[name], context.timing.outage_s
     if variant.brief:
-        seconds *= scene.rng.random()
+        seconds *= context.rng.random()
     elif variant.long:
         seconds *= 2
     return [Fault(kind, name), max(seconds, variant.min_duration_s)]
 
 
-def _with_failover(kind: str, scene: Scene) -> Steps:
-    return [scene.any_outage("leader"), *single_fault(kind, scene), scene.timing.served]
+def _with_failover(kind: str, context: RunContext) -> Steps:
+    return [context.any_outage("leader"), *single_fault(kind, context), context.timing.served]
 
 
 def _rows_of_kinds(space: SearchSpace) -> Iterator[Row]:
@@ -346,9 +352,9 @@ def _rows_of_kinds(space: SearchSpace) -> Iterator[Row]:
                 yield Row(family, f"inject {name}", steps, needs_leader=False)
 
 
-def _failover_in_role(fault: Fault, scene: Scene) -> Steps:
+def _failover_in_role(fault: Fault, context: RunContext) -> Steps:
     """No run measures how long this takes, so it lasts until writes are served again."""
-    return [fault, scene.timing.outage_s, replace(scene.timing.served, timeout_s=CALIBRATION_S[-1])]
+    return [fault, context.timing.outage_s, replace(context.timing.served, timeout_s=CALIBRATION_S[-1])]
 
 
 def _rows_of_roles(space: SearchSpace) -> Iterator[Row]:
@@ -359,9 +365,9 @@ def _rows_of_roles(space: SearchSpace) -> Iterator[Row]:
             yield Row(f"failover in {role}", f"{verb} the leader of {role}", steps, needs_leader=False)
 
 
-def applicable_rows(scene: Scene, further: Iterable[Row] = ()) -> list[Row]:
+def applicable_rows(context: RunContext, further: Iterable[Row] = ()) -> list[Row]:
     """Returns the rows that suit the cluster, and whose faults the search may inject."""
-    table = [row for row in TABLE if not (scene.is_application and row.family == LAG)]
-    rows = [*table, *_rows_of_kinds(scene.space), *_rows_of_roles(scene.space), *further]
-    rows = [row for row in rows if scene.followers or not row.needs_leader]
-    return [row for row in rows if scene.allows(row.episode(scene))]
+    table = [row for row in TABLE if not (context.is_application and row.family == LAG)]
+    rows = [*table, *_rows_of_kinds(context.space), *_rows_of_roles(context.space), *further]
+    rows = [row for row in rows if context.followers or not row.needs_leader]
+    return [row for row in rows if context.allows(row.episode(context))]

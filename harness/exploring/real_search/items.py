@@ -46,7 +46,7 @@ class Moment(NamedTuple):
         return self.point is not None and _completes_a_rename(self.point)
 
     @property
-    def rarity(self) -> tuple[int, ...]:
+    def crash_order(self) -> tuple[int, ...]:
         """A sort key. What only a recovery does comes before what is routine, unless it has never recurred.
 
         It is the other way round with an unsynced thing, since a rare one is left over from another task by chance."""

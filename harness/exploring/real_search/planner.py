@@ -18,7 +18,7 @@ from typing import Final
 from raftstorm.checkers.fault_effects import CRASHES
 from raftstorm.harness.exploring.real_search.compositions import COINCIDENCES, Composition, compositions
 from raftstorm.harness.exploring.real_search.connections import connection_rows
-from raftstorm.harness.exploring.real_search.episodes import LAST_STAGE, Row, Scene, applicable_rows, single_fault
+from raftstorm.harness.exploring.real_search.episodes import LAST_STAGE, Row, RunContext, applicable_rows, single_fault
 from raftstorm.harness.exploring.real_search.items import list_moments
 from raftstorm.harness.exploring.real_search.log_events import LOG
 from raftstorm.harness.exploring.real_search.schedule import Episode, compile_episodes
@@ -40,20 +40,22 @@ class Planner:
 
     An early run has no coincidences, so that a shallow bug is found first."""
 
-    def __init__(self, scene: Scene, runs: Sequence[Observed], changed: frozenset[str], *, is_early: bool) -> None:
-        self._scene, space = scene, scene.space
+    def __init__(
+        self, context: RunContext, runs: Sequence[Observed], changed: frozenset[str], *, is_early: bool
+    ) -> None:
+        self._context, space = context, context.space
         declared = [LOG + pattern for pattern in traits(space.plan.system).log_events.values()]
         observed_calls = {pair for run in runs for pair in run.reach.connections}
-        rows = applicable_rows(scene, connection_rows(scene, observed_calls))
-        scene.rng.shuffle(rows)
-        composed = sorted(compositions(scene, list_moments(runs, changed, declared)), key=lambda each: each.priority)
+        rows = applicable_rows(context, connection_rows(context, observed_calls))
+        context.rng.shuffle(rows)
+        composed = sorted(compositions(context, list_moments(runs, changed, declared)), key=lambda each: each.priority)
         self._families: defaultdict[str, dict[Choices, Entry]] = defaultdict(dict)
         """The order of a family's entries decides between those that are tied."""
         entries: list[Entry] = [*composed, *rows]
         for entry in entries:
             if not (is_early and entry.family in COINCIDENCES):
                 self._families[entry.family][entry.choices] = entry
-        self._order = scene.rng.sample([*self._families], len(self._families))
+        self._order = context.rng.sample([*self._families], len(self._families))
         """This order decides between families that are tied."""
         self._tries: Counter[Choices] = Counter()
         self._pairs: defaultdict[str, set[Choices]] = defaultdict(set)
@@ -69,7 +71,7 @@ class Planner:
                 self._count_try(played.family, choices)
                 if age < RECENT_RUNS:
                     self._spent_s[played.family] += played.seconds
-                    self._rounds[choices] += run.reach.background == scene.background.name
+                    self._rounds[choices] += run.reach.background == context.background.name
                     if run.changed == changed:
                         self._lengths_s[played.name].append(played.seconds)
 
@@ -94,12 +96,12 @@ class Planner:
     def plan(self, length_s: float, limit_s: float) -> list[Episode]:
         """Returns episodes that should take about `length_s` together, and each fit into a run of `limit_s`."""
         episodes = []
-        interval_s = self._scene.space.plan.experiment.nemesis_interval or 0.0
+        interval_s = self._context.space.plan.experiment.nemesis_interval or 0.0
         while length_s > 0 and (episode := self._next_episode(limit_s)):
             self.count(episode)
             length_s -= interval_s + self._expected_s(episode)
             episodes.append(episode)
-        if not self._scene.is_application:
+        if not self._context.is_application:
             # A restart wipes out a wrong state in a server's memory, which needs time to show.
             episodes.sort(key=self._restarts_servers)
         for position, staged in enumerate(self._staged_episodes()):
@@ -107,15 +109,15 @@ class Planner:
         return episodes[:1] + [episode._replace(steps=[interval_s, *episode.steps]) for episode in episodes[1:]]
 
     def _next_episode(self, limit_s: float) -> Episode | None:
-        scene = self._scene
+        context = self._context
         while usable := self.families:
             family = min(usable, key=lambda name: (self._first_stage(name), self._charged_s(name)))
             entries = self._families[family]
             for choices in sorted(entries, key=lambda each: self._rank(entries[each], each)):
-                episode = entries[choices].episode(scene)
+                episode = entries[choices].episode(context)
                 # A family whose episodes are too long to be played would otherwise always have had the least time.
-                fits = bool(compile_episodes([episode], scene.timing.ready, limit_s).faults)
-                if fits and scene.allows(episode):
+                fits = bool(compile_episodes([episode], context.timing.ready, limit_s).faults)
+                if fits and context.allows(episode):
                     return episode
                 del entries[choices]
         return None
@@ -133,21 +135,21 @@ class Planner:
     def _rank(self, entry: Entry, choices: Choices) -> tuple[int, ...]:
         tried: Collection[Choices] = self._pairs[entry.family]
         new_pairs = sum(pair not in tried for pair in combinations(choices, 2))
-        is_new_kind = isinstance(entry, Row) and not self._used_kinds.issuperset(entry.kinds(self._scene))
+        is_new_kind = isinstance(entry, Row) and not self._used_kinds.issuperset(entry.kinds(self._context))
         return self._stage(entry), self._tries[choices], -new_pairs, not is_new_kind
 
     def _expected_s(self, episode: Episode) -> float:
         waits = max(1, sum(isinstance(step, Condition) for step in episode.steps))
-        guess_s = sum(step for step in episode.steps if isinstance(step, float)) + waits * self._scene.timing.outage_s
+        guess_s = sum(step for step in episode.steps if isinstance(step, float)) + waits * self._context.timing.outage_s
         return max(MIN_EPISODE_S, median(self._lengths_s[episode.name] or [guess_s]))
 
     def _restarts_servers(self, episode: Episode) -> bool:
-        kinds = self._scene.space.kinds
+        kinds = self._context.space.kinds
         return any(fault.actions or effects_of_kind(kinds[fault.kind]) & CRASHES for fault in episode.faults)
 
     def _staged_episodes(self) -> list[Episode]:
         """Returns the faults that must visit every node in each run, such as upgrades."""
-        space = self._scene.space
-        nodes = len(self._scene.replicas) + len(space.plan.topology.supporting_nodes)
-        episodes = [Episode(kind, f"inject {kind}", single_fault(kind, self._scene)) for kind in space.staged_kinds]
+        space = self._context.space
+        nodes = len(self._context.replicas) + len(space.plan.topology.supporting_nodes)
+        episodes = [Episode(kind, f"inject {kind}", single_fault(kind, self._context)) for kind in space.staged_kinds]
         return [episode for episode in episodes for _ in range(nodes)]

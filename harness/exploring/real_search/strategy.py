@@ -20,7 +20,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.exploring.bugs import Bug, Reduction, list_bugs, occurrences_in
 from raftstorm.harness.exploring.real_search.avoidance import UNRESTRICTED_EVERY, what_to_avoid, workload_label
 from raftstorm.harness.exploring.real_search.compositions import compositions
-from raftstorm.harness.exploring.real_search.episodes import FAILOVER, Background, Scene
+from raftstorm.harness.exploring.real_search.episodes import FAILOVER, Background, RunContext
 from raftstorm.harness.exploring.real_search.planner import Planner
 from raftstorm.harness.exploring.real_search.reduction import Due, Reducer
 from raftstorm.harness.exploring.real_search.schedule import Episode, compile_episodes
@@ -166,39 +166,39 @@ class RealStrategy:
         changed = setting_names(choices["param"])
         timing = estimate_timing(runs, changed)
         choices |= self._unless_given(self._load(number, timing, rng))
-        scene = Scene(self._space, timing, self._replicas(choices), rng)
-        if not (wait_s := calibration_s(runs)) or scene.is_application:
-            scene = self._with_background(scene, number, choices)
+        context = RunContext(self._space, timing, self._replicas(choices), rng)
+        if not (wait_s := calibration_s(runs)) or context.is_application:
+            context = self._with_background(context, number, choices)
         is_early = number < EARLY_RUNS
-        planner = Planner(scene, runs, changed, is_early=is_early)
+        planner = Planner(context, runs, changed, is_early=is_early)
         avoided = avoided_by(self._outcomes, self._reductions, self._space)
         if avoided and not wait_s and (number + 1) % UNRESTRICTED_EVERY:
-            restricted = replace(scene, avoided=frozenset(avoided))
+            restricted = replace(context, avoided=frozenset(avoided))
             if (
                 narrower := Planner(restricted, runs, changed, is_early=is_early)
             ).has_episodes() or not self._space.kinds:
-                scene, planner = restricted, narrower
-        if wait_s and not scene.is_application and (episodes := _calibration(scene, wait_s)):
+                context, planner = restricted, narrower
+        if wait_s and not context.is_application and (episodes := _calibration(context, wait_s)):
             choices["time-limit"] = limit_s = wait_s + 10.0
             choices |= self._unless_given({"final-restart": False})
         else:
             episodes, limit_s = self._plan(planner, timing, is_short=is_early)
             choices |= self._unless_given({"time-limit": limit_s})
-        latency = scene.latency if scene.background.has_latency else None
-        script = compile_episodes(episodes, scene.timing.ready, limit_s, latency)
+        latency = context.latency if context.background.has_latency else None
+        script = compile_episodes(episodes, context.timing.ready, limit_s, latency)
         script = script.with_power_semantics(strict=(number + 1) % STRICT_POWER_EVERY == 0)
-        choices |= self._workloads_and_shapes(episodes, scene) | {"nemesis": list(script.kinds or self._space.kinds)}
+        choices |= self._workloads_and_shapes(episodes, context) | {"nemesis": list(script.kinds or self._space.kinds)}
         experiment = msgspec.structs.replace(self._space.plan.experiment, seed=seed)
         self._has_started = True
         trial = RealTrial(experiment, self._space.options, number, choices, script, episodes, planner.families)
-        trial = replace(trial, calibrates=bool(wait_s), background=scene.background.name)
-        self._running[number] = replace(trial, avoided=tuple(sorted(scene.avoided)))
+        trial = replace(trial, calibrates=bool(wait_s), background=context.background.name)
+        self._running[number] = replace(trial, avoided=tuple(sorted(context.avoided)))
         return self._running[number]
 
-    def _with_background(self, scene: Scene, number: int, choices: dict[str, Any]) -> Scene:
+    def _with_background(self, context: RunContext, number: int, choices: dict[str, Any]) -> RunContext:
         """Gives a run its background, as far as the user's options allow, and adapts its `choices` to that."""
-        background, timing = BACKGROUNDS[number % len(BACKGROUNDS)], scene.timing
-        if scene.is_application or not scene.allows(Episode("", "", [scene.latency])):
+        background, timing = BACKGROUNDS[number % len(BACKGROUNDS)], context.timing
+        if context.is_application or not context.allows(Episode("", "", [context.latency])):
             background = background._replace(has_latency=False)
         if "rate" not in choices:
             background = Background(has_latency=background.has_latency)
@@ -207,7 +207,7 @@ class RealStrategy:
             choices["rate"] = background.rate
         if background.has_latency:  # a client that gives up early does not see what becomes of its request
             choices |= self._unless_given({"call-timeout": round(max(TIMEOUT_FACTORS) * _timeout_s(timing), 2)})
-        return scene.with_background(background)
+        return context.with_background(background)
 
     def _plan(self, planner: Planner, timing: Timing, *, is_short: bool) -> tuple[list[Episode], float]:
         """Returns the episodes of a run, and its time limit."""
@@ -249,7 +249,7 @@ class RealStrategy:
             return [safe[0] for safe in self._space.settings.values()]
         return [rng.choice(safe) for safe in self._space.settings.values() if rng.random() < share]
 
-    def _workloads_and_shapes(self, episodes: Sequence[Episode], scene: Scene) -> dict[str, Any]:
+    def _workloads_and_shapes(self, episodes: Sequence[Episode], context: RunContext) -> dict[str, Any]:
         """Chooses the workloads and the load shape that the families of these episodes have met least often."""
         families = {episode.family for episode in episodes}
         earlier = [(run.choices, {each.family for each in run.reach.episodes}) for run in self._outcomes if run.reach]
@@ -262,19 +262,19 @@ class RealStrategy:
                 meetings[name] += 1 + len(families & played)
                 met[name] |= families & played
         supported = supported_load_shapes(self._space.plan.system)
-        if scene.background.is_trickle or scene.background.is_idle:  # their changes of the load would replace these
+        if context.background.is_trickle or context.background.is_idle:  # their changes of the load would replace these
             supported.remove(BURSTS)
         extras = [None, *(shape for shape in supported if shape not in USUAL_SHAPES)]
         extra = min(extras, key=lambda shape: (len(met[shape]), meetings[shape]))
         shapes = [shape for shape in supported if shape in (*USUAL_SHAPES, extra)]
-        return {"workload": self._workloads(meetings, scene), **self._unless_given({"load-shape": shapes})}
+        return {"workload": self._workloads(meetings, context), **self._unless_given({"load-shape": shapes})}
 
-    def _workloads(self, meetings: Counter[str | None], scene: Scene) -> list[str]:
+    def _workloads(self, meetings: Counter[str | None], context: RunContext) -> list[str]:
         """Returns the workloads with the fewest meetings. Those that use the same operations share their turns."""
         space = self._space
         groups: dict[object, list[str]] = {}
-        pool = [name for name in space.workloads if workload_label(name) not in scene.avoided] or space.workloads
-        for name in sorted(scene.rng.sample(pool, len(pool)), key=meetings.__getitem__):
+        pool = [name for name in space.workloads if workload_label(name) not in context.avoided] or space.workloads
+        for name in sorted(context.rng.sample(pool, len(pool)), key=meetings.__getitem__):
             groups.setdefault(tuple(getattr(plugins.load("workload", name), "needs", ())) or name, []).append(name)
         ordered = sorted(groups.values(), key=lambda group: sum(meetings[name] for name in group))
         names = [group[0] for group in ordered] + [name for group in ordered for name in group[1:]]
@@ -330,10 +330,10 @@ def _timeout_s(timing: Timing) -> float:
     return max(MIN_TIMEOUT_S, 4 * timing.latency_s, min(timing.failover_s, 3.0) * 0.4)
 
 
-def _calibration(scene: Scene, wait_s: float) -> list[Episode]:
+def _calibration(context: RunContext, wait_s: float) -> list[Episode]:
     """Returns failovers that wait up to `wait_s` for a new leader, if the search may cause any."""
-    scene = replace(scene, timing=replace(scene.timing, timeout_s=wait_s, followers=len(scene.replicas) - 1))
-    failovers = [each.episode(scene) for each in compositions(scene, []) if each.family == FAILOVER]
+    context = replace(context, timing=replace(context.timing, timeout_s=wait_s, followers=len(context.replicas) - 1))
+    failovers = [each.episode(context) for each in compositions(context, []) if each.family == FAILOVER]
     # The second attempt begins with the second one: some systems fail over only once the leader's process is gone.
     first = CALIBRATION_S.index(wait_s)
-    return list(islice(cycle(filter(scene.allows, failovers)), first, first + CALIBRATION_EPISODES))
+    return list(islice(cycle(filter(context.allows, failovers)), first, first + CALIBRATION_EPISODES))

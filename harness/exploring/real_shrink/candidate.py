@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.real_search.schedule import TICK_S
-from raftstorm.harness.exploring.real_shrink.episodes import Episode, play, shifted, split_episodes
+from raftstorm.harness.exploring.real_shrink.episodes import ScriptedEpisode, play, shifted, split_episodes
 from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting
 from raftstorm.harness.nemesis.fault_arguments import STEPS
@@ -43,7 +43,7 @@ GUESS_ROUNDS: Final = 3
 
 
 @dataclass(frozen=True)
-class Candidate:
+class FaultSelection:
     faults: frozenset[int]
     """Positions in `Recording.faults`."""
     gap_s: float = inf
@@ -76,7 +76,7 @@ class Schedule:
     final_restart: bool
     removed: frozenset[Setting] = frozenset()
     """The recorded settings that the trial does without."""
-    episodes: Sequence[Episode] = ()
+    episodes: Sequence[ScriptedEpisode] = ()
     """What it plays, if it is made of episodes. `time_limit_s` is then an estimate that includes their waits."""
 
     @property
@@ -107,7 +107,7 @@ class Schedule:
         return f"{plural(len(self.script.faults), 'fault')}, {self.time_limit_s:g} s{restart}"
 
 
-def schedule_of(candidate: Candidate, recording: Recording) -> Schedule:
+def schedule_of(candidate: FaultSelection, recording: Recording) -> Schedule:
     """Lays out a candidate's faults. Their order and overlaps are those of the recording."""
     schedule = (_schedule_of_episodes if candidate.episodes else _schedule_of_faults)(candidate, recording)
     if candidate.relaxed:
@@ -115,7 +115,7 @@ def schedule_of(candidate: Candidate, recording: Recording) -> Schedule:
     return schedule
 
 
-def _schedule_of_faults(candidate: Candidate, recording: Recording) -> Schedule:
+def _schedule_of_faults(candidate: FaultSelection, recording: Recording) -> Schedule:
     if recording.operations:  # they were written for particular times
         candidate = replace(candidate, gap_s=inf, stretch=1.0)
     end_s = min(candidate.end_s, recording.length_s)
@@ -136,7 +136,7 @@ def _schedule_of_faults(candidate: Candidate, recording: Recording) -> Schedule:
     return Schedule(script, length_s, candidate.final_restart, candidate.removed)
 
 
-def episodes_of(candidate: Candidate, recording: Recording) -> list[Episode]:
+def episodes_of(candidate: FaultSelection, recording: Recording) -> list[ScriptedEpisode]:
     """Returns what a candidate repeats, and its background."""
     chosen = [recording.episodes[each] for each in candidate.episodes]
     if candidate.outage is not None:
@@ -145,7 +145,7 @@ def episodes_of(candidate: Candidate, recording: Recording) -> list[Episode]:
     return chosen
 
 
-def _schedule_of_episodes(candidate: Candidate, recording: Recording) -> Schedule:
+def _schedule_of_episodes(candidate: FaultSelection, recording: Recording) -> Schedule:
     chosen = episodes_of(candidate, recording)
     played = [episode for episode in chosen if not episode.is_background] * candidate.repeats
     episodes = played + [episode for episode in chosen if episode.is_background]
@@ -154,13 +154,13 @@ def _schedule_of_episodes(candidate: Candidate, recording: Recording) -> Schedul
     return Schedule(script, length_s, candidate.final_restart, candidate.removed, episodes)
 
 
-def repeated(candidate: Candidate, recording: Recording, times: int = REPEATS) -> Candidate:
+def repeated(candidate: FaultSelection, recording: Recording, times: int = REPEATS) -> FaultSelection:
     """Gives a failure that depends on chance, such as on the winner of an election, several chances in one run."""
     is_small = 0 < len(candidate.faults) <= REPEATS and not recording.operations
     return replace(candidate, repeats=times) if is_small else candidate
 
 
-def _spelling(fault: RecordedFault, kept: Sequence[RecordedFault], candidate: Candidate) -> ScriptedFault:
+def _spelling(fault: RecordedFault, kept: Sequence[RecordedFault], candidate: FaultSelection) -> ScriptedFault:
     if candidate.pinned and fault.pinned_steps:
         return replace(fault.by_name, exact={STEPS: fault.pinned_steps})
     if candidate.by_name:
@@ -169,7 +169,7 @@ def _spelling(fault: RecordedFault, kept: Sequence[RecordedFault], candidate: Ca
     return fault.as_seen if may_lack_leader else fault.by_role
 
 
-def _time_map(faults: Sequence[ScriptedFault], end_s: float, candidate: Candidate) -> Callable[[float], float]:
+def _time_map(faults: Sequence[ScriptedFault], end_s: float, candidate: FaultSelection) -> Callable[[float], float]:
     """Returns the function from recorded times to the candidate's. It keeps the ends of the faults distinct."""
     old = sorted({0.0, end_s, *(time_s for fault in faults for time_s in (fault.at_s, fault.until_s))})
     gap_s = candidate.gap_s * (1 if faults else GAPS_WITHOUT_FAULTS)
@@ -192,13 +192,13 @@ def _time_map(faults: Sequence[ScriptedFault], end_s: float, candidate: Candidat
     return new_time
 
 
-def whole_run(recording: Recording) -> Candidate:
+def whole_run(recording: Recording) -> FaultSelection:
     faults, episodes = frozenset(range(len(recording.faults))), tuple(range(len(recording.episodes)))
-    return Candidate(faults, final_restart=recording.final_restart, episodes=episodes)
+    return FaultSelection(faults, final_restart=recording.final_restart, episodes=episodes)
 
 
-def without_faults(recording: Recording) -> Candidate:
-    return Candidate(frozenset(), GAP_S, final_restart=recording.final_restart)
+def without_faults(recording: Recording) -> FaultSelection:
+    return FaultSelection(frozenset(), GAP_S, final_restart=recording.final_restart)
 
 
 def _distinct_suspects(recording: Recording) -> list[int]:
@@ -210,14 +210,14 @@ def _distinct_suspects(recording: Recording) -> list[int]:
     return list(first.values())
 
 
-def _distinct(candidates: Iterable[Candidate], recording: Recording) -> list[Candidate]:
-    by_schedule: dict[str, Candidate] = {}
+def _distinct(candidates: Iterable[FaultSelection], recording: Recording) -> list[FaultSelection]:
+    by_schedule: dict[str, FaultSelection] = {}
     for candidate in candidates:
         by_schedule.setdefault(repr(schedule_of(candidate, recording)), candidate)
     return list(by_schedule.values())
 
 
-def with_ample_time(candidate: Candidate, recording: Recording) -> Candidate:
+def with_ample_time(candidate: FaultSelection, recording: Recording) -> FaultSelection:
     """Extends a candidate's faults, unless that would make it longer than the recording."""
     if not (longest_s := _longest_fault_s(candidate, recording)):
         return candidate
@@ -225,7 +225,7 @@ def with_ample_time(candidate: Candidate, recording: Recording) -> Candidate:
     return longer if schedule_of(longer, recording).time_limit_s <= recording.length_s else candidate
 
 
-def _longest_fault_s(candidate: Candidate, recording: Recording) -> float:
+def _longest_fault_s(candidate: FaultSelection, recording: Recording) -> float:
     return max((fault.until_s - fault.at_s for fault in schedule_of(candidate, recording).script.faults), default=0.0)
 
 
@@ -235,34 +235,34 @@ class TimelineCandidates:
 
     recording: Recording
 
-    def guesses(self) -> list[Candidate]:
+    def guesses(self) -> list[FaultSelection]:
         """Returns the whole run, and then the likely and cheap candidates.
 
         A subset that passes means nothing until the failure is known to recur."""
         recording = self.recording
         whole, suspects = whole_run(recording), _distinct_suspects(recording)
-        alone = [Candidate(recording.with_outages([position]), GAP_S) for position in suspects[:3]]
+        alone = [FaultSelection(recording.with_outages([position]), GAP_S) for position in suspects[:3]]
         aimed = [each for each in alone if any(recording.faults[position].pinned_steps for position in each.faults)]
         ordered = [whole, *(replace(each, pinned=True) for each in aimed)]
         ordered += [with_ample_time(candidate, recording) for candidate in alone]
         ordered.append(without_faults(recording))
         if alone:
             ordered.append(replace(alone[0], final_restart=recording.final_restart))
-            ordered += [Candidate(recording.with_outages(suspects[:2]), GAP_S), repeated(alone[0], recording)]
+            ordered += [FaultSelection(recording.with_outages(suspects[:2]), GAP_S), repeated(alone[0], recording)]
         ordered.append(replace(whole, by_name=True))  # the failure may depend on a particular node
         return _distinct(ordered, recording) * GUESS_ROUNDS
 
-    def parts(self, candidate: Candidate) -> list[int]:
+    def parts(self, candidate: FaultSelection) -> list[int]:
         """Returns what may be removed from a candidate, the likeliest cause first."""
         return [position for position in self.recording.suspects() if position in candidate.faults]
 
-    def with_only(self, candidate: Candidate, parts: Sequence[int], attempt: int) -> Candidate | None:
+    def with_only(self, candidate: FaultSelection, parts: Sequence[int], attempt: int) -> FaultSelection | None:
         """Returns None if these parts are not worth a trial."""
         gap_s = candidate.gap_s if attempt else min(candidate.gap_s, WIDE_GAP_S)
         is_complete = self.recording.with_outages(parts) == {*parts}
         return replace(candidate, faults=frozenset(parts), gap_s=gap_s) if is_complete else None
 
-    def shorter(self, candidate: Candidate) -> Iterator[Candidate]:
+    def shorter(self, candidate: FaultSelection) -> Iterator[FaultSelection]:
         """Yields the candidates with the same faults that take notably less time, shortest first."""
         recording = self.recording
         length_s = schedule_of(candidate, recording).time_limit_s
@@ -285,7 +285,7 @@ class TimelineCandidates:
             if length_s - lengths_s[option] >= max(MIN_LENGTH_S, MIN_SAVING * length_s):
                 yield option
 
-    def more_reliable(self, accepted: Sequence[Candidate]) -> Iterator[Candidate]:
+    def more_reliable(self, accepted: Sequence[FaultSelection]) -> Iterator[FaultSelection]:
         """Yields ever larger candidates that may fail more often than the last one that was accepted."""
         best = accepted[-1]
         longest = next(each for each in accepted if each.faults == best.faults)

@@ -14,7 +14,7 @@ from typing import Final
 from raftstorm.harness.exploring.real_shrink.candidate import (
     GUESS_ROUNDS,
     REPEATS,
-    Candidate,
+    FaultSelection,
     episodes_of,
     schedule_of,
     whole_run,
@@ -31,7 +31,7 @@ class EpisodeCandidates:
     trial_s: float
     """The first guesses repeat their episodes for about this long. Each further round doubles that."""
 
-    def guesses(self) -> Iterator[Candidate]:
+    def guesses(self) -> Iterator[FaultSelection]:
         """Yields no fault, the likeliest fault, its episode, that with others, and all. One may prepare another."""
         recording, whole = self.recording, whole_run(self.recording)
         first, *others = [each for each in self.parts(whole) if not recording.episodes[each].is_background]
@@ -52,32 +52,32 @@ class EpisodeCandidates:
             if attempt:  # these have each suspect only a few times
                 yield from (self._filling([first, *others[:3], *background], seconds), whole)
 
-    def parts(self, candidate: Candidate) -> list[int]:
+    def parts(self, candidate: FaultSelection) -> list[int]:
         likeliest: dict[str, int] = {}
         for position in self.recording.suspect_episodes():
             if position in candidate.episodes:
                 likeliest.setdefault(self.recording.episodes[position].kind, position)
         return [*likeliest.values()]
 
-    def with_only(self, candidate: Candidate, parts: Sequence[int], attempt: int) -> Candidate | None:
+    def with_only(self, candidate: FaultSelection, parts: Sequence[int], attempt: int) -> FaultSelection | None:
         """A later attempt is longer, since the candidate may have been lucky. A background is seldom enough."""
         if all(self.recording.episodes[each].is_background for each in parts):
             return None
         seconds = schedule_of(candidate, self.recording).time_limit_s * (REPEATS if attempt else 1)
         return self._filling(parts, seconds, candidate.outage)
 
-    def shorter(self, candidate: Candidate) -> Iterator[Candidate]:
+    def shorter(self, candidate: FaultSelection) -> Iterator[FaultSelection]:
         """An episode of several faults makes a long test already, so it may be played only once."""
         faults = max((len(each.faults) for each in episodes_of(candidate, self.recording)), default=1)
         least = ceil(REPEATS / faults)
         if 2 * (repeats := max(least, ceil(candidate.repeats / 4))) <= candidate.repeats:
             yield replace(candidate, repeats=repeats)
 
-    def more_reliable(self, accepted: Sequence[Candidate]) -> Iterator[Candidate]:
+    def more_reliable(self, accepted: Sequence[FaultSelection]) -> Iterator[FaultSelection]:
         for doublings in range(1, MAX_DOUBLINGS + 1):
             yield replace(accepted[-1], repeats=accepted[-1].repeats * 2**doublings)
 
-    def _filling(self, positions: Iterable[int], seconds: float, outage: int | None = None) -> Candidate:
+    def _filling(self, positions: Iterable[int], seconds: float, outage: int | None = None) -> FaultSelection:
         """Repeats some episodes, in their recorded order, for about this long."""
         candidate = replace(whole_run(self.recording), episodes=tuple(sorted(positions)), outage=outage)
         lengths_s = [each.took_s for each in episodes_of(candidate, self.recording) if not each.is_background]

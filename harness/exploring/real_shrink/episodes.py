@@ -31,7 +31,7 @@ _VICTIMS: Final = {
 }
 
 
-class Episode(NamedTuple):
+class ScriptedEpisode(NamedTuple):
     kind: str
     faults: tuple[ScriptedFault, ...]
     """Each has its id in the recorded run as its note."""
@@ -47,7 +47,7 @@ class Episode(NamedTuple):
         return min([self.faults[0].at_s, *(load.at_s for load in self.loads)])
 
 
-def split_episodes(script: Script) -> list[Episode]:
+def split_episodes(script: Script) -> list[ScriptedEpisode]:
     """A label begins an episode. Without labels, faults that overlap form one, whose kind is what they do to whom."""
     ordered = sorted(script.faults, key=lambda fault: fault.at_s)
     is_labelled = any(fault.episode for fault in ordered)
@@ -58,7 +58,7 @@ def split_episodes(script: Script) -> list[Episode]:
         outlasted = sum(each.until_s <= fault.until_s for each in ordered[number:])
         precedes_all_labels = is_labelled and not groups and not fault.episode and outlasted == len(ordered[number:])
         if precedes_all_labels or (not is_labelled and outlasted > MAX_OVERLAPPED):
-            backgrounds.append(Episode(f"{_describe(fault)} throughout", (fault,), 0.0, is_background=True))
+            backgrounds.append(ScriptedEpisode(f"{_describe(fault)} throughout", (fault,), 0.0, is_background=True))
         elif groups and not fault.episode and (is_labelled or fault.at_s < _end_s(groups[-1])):
             groups[-1].append(fault)
         else:
@@ -66,7 +66,7 @@ def split_episodes(script: Script) -> list[Episode]:
     episodes = []
     for faults in groups:
         kind = faults[0].episode or " and ".join(dict.fromkeys(map(_describe, faults)))
-        episodes.append(Episode(kind, tuple(faults), 0.0))
+        episodes.append(ScriptedEpisode(kind, tuple(faults), 0.0))
     if is_labelled:
         _add_loads(episodes, loads_of(script))
     for position, episode in enumerate(episodes):
@@ -80,7 +80,7 @@ def loads_of(script: Script) -> list[TimedCommand]:
     return sorted((each for each in script.timed_commands if isinstance(each.command, Load)), key=lambda e: e.at_s)
 
 
-def _add_loads(episodes: list[Episode], loads: Sequence[TimedCommand]) -> None:
+def _add_loads(episodes: list[ScriptedEpisode], loads: Sequence[TimedCommand]) -> None:
     """An episode of a search may change the load, even before its first fault, and then restores it."""
     for change, restoration in zip(loads[::2], loads[1::2], strict=False):
         if owners := [at for at, each in enumerate(episodes) if each.faults[0].at_s <= restoration.at_s]:
@@ -106,7 +106,9 @@ def _describe(fault: ScriptedFault) -> str:
     return " ".join(filter(None, (fault.kind, fault.variant, *roles)))
 
 
-def outage_alone(episode: Episode, note: str, lasted_s: float, effects: Mapping[str, Effects]) -> Episode | None:
+def outage_alone(
+    episode: ScriptedEpisode, note: str, lasted_s: float, effects: Mapping[str, Effects]
+) -> ScriptedEpisode | None:
     """Returns an episode with only one fault of another, if that fault takes a node or a role away."""
     [fault] = (each for each in episode.faults if each.note == note)
     details = fault.exact or {}
@@ -119,14 +121,14 @@ def outage_alone(episode: Episode, note: str, lasted_s: float, effects: Mapping[
     kind = f"{_verb(fault.kind, effects)} {victim}" + (f" for {plural(writes, 'write')}" if writes else "")
     pairs = zip(episode.loads[::2], episode.loads[1::2], strict=False)
     loads = [load for pair in pairs if pair[0].at_s <= fault.until_s and fault.at_s <= pair[1].at_s for load in pair]
-    alone = Episode(kind, (replace(fault, begin_when=episode.faults[0].begin_when),), 0.0, loads=tuple(loads))
+    alone = ScriptedEpisode(kind, (replace(fault, begin_when=episode.faults[0].begin_when),), 0.0, loads=tuple(loads))
     length_s = max([fault.until_s, *(load.at_s for load in loads)]) + RESUMED_S - alone.start_s
     return alone._replace(length_s=length_s, took_s=max(length_s, lasted_s + RESUMED_S))
 
 
 def crash_as(
-    episode: Episode, note: str, variants: Mapping[str, str], effects: Mapping[str, Effects]
-) -> Episode | None:
+    episode: ScriptedEpisode, note: str, variants: Mapping[str, str], effects: Mapping[str, Effects]
+) -> ScriptedEpisode | None:
     """Returns an episode with only the crash that a fault of this one causes, in the variant for its kind."""
     [fault] = (each for each in episode.faults if each.note == note)
     actions = [step.get("do") for step in (fault.exact or {}).get(STEPS, ())] or [fault.kind]
@@ -135,14 +137,14 @@ def crash_as(
         return None
     ready, variant = episode.faults[0].begin_when, variants[kind]
     crash = ScriptedFault(0.0, TICK_S, kind, variant, begin_when=ready, end_when=Condition(), strict=fault.strict)
-    return Episode(f"{_verb(kind, effects)} {_VICTIMS[variant]}", (crash,), RESUMED_S, took_s=2 * RESUMED_S)
+    return ScriptedEpisode(f"{_verb(kind, effects)} {_VICTIMS[variant]}", (crash,), RESUMED_S, took_s=2 * RESUMED_S)
 
 
 def _verb(kind: str, effects: Mapping[str, Effects]) -> str:
     return next((verb for effect, verb in _VERBS.items() if effect in effects[kind]), kind)
 
 
-def play(episodes: Sequence[Episode]) -> tuple[Script, float]:
+def play(episodes: Sequence[ScriptedEpisode]) -> tuple[Script, float]:
     """Returns the script, and its length on the schedule's clock."""
     faults, loads, clock_s = [], [], START_S
     for episode in episodes:

@@ -18,7 +18,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.crash_points import read_crash_points
 from raftstorm.harness.execution.replay.recorded_timing import fault_period, roles_in
 from raftstorm.harness.exploring.real_shrink.episodes import (
-    Episode,
+    ScriptedEpisode,
     crash_as,
     loads_of,
     outage_alone,
@@ -111,7 +111,7 @@ class Recording:
     """When the operations of the failure's anomalies completed, starting with the clearest anomaly."""
     blamed: frozenset[str] = frozenset()
     """The ids of the faults that the failure's causes cite."""
-    episodes: Sequence[Episode] = ()
+    episodes: Sequence[ScriptedEpisode] = ()
     """The episodes that were played, if the run had a dense schedule with conditions."""
     related: Sequence[str] = ()
     """The ids of the faults that the cause cites, and then of those on the failing nodes, the most relevant first."""
@@ -130,7 +130,7 @@ class Recording:
         ids = map(scripted_id, [*self.related, *(fault.id for fault in suspects), *owners])
         return [*dict.fromkeys(owners[each] for each in ids if each in owners)]
 
-    def suspect_outages(self) -> list[Episode]:
+    def suspect_outages(self) -> list[ScriptedEpisode]:
         """Returns episodes that may do the same harm more often: the likeliest fault without the rest of its episode,
         and the likeliest crash in a harsher variant."""
         owners = {fault.note: episode for episode in self.episodes for fault in episode.faults}
@@ -251,7 +251,7 @@ def _related_faults(anomalies: Sequence[StoredAnomaly], causes: Sequence[Cause])
     return [*dict.fromkeys(faults)]
 
 
-def _played_episodes(script: Script, history: History, ends_ns: int) -> list[Episode]:
+def _played_episodes(script: Script, history: History, ends_ns: int) -> list[ScriptedEpisode]:
     """Returns nothing unless the schedule is dense, and any of its episodes can be repeated."""
     episodes = split_episodes(script)
     is_dense = len(episodes) >= MIN_EPISODES or any(fault.episode for fault in script.faults)

@@ -25,7 +25,7 @@ from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.real_shrink.candidate import (
-    Candidate,
+    FaultSelection,
     Schedule,
     TimelineCandidates,
     schedule_of,
@@ -102,9 +102,9 @@ class RealShrinker:
         self._candidates = (
             EpisodeCandidates(recording, self.trial_s) if recording.episodes else TimelineCandidates(recording)
         )
-        self._trials_of: dict[Candidate, list[Trial]] = defaultdict(list)
-        self._measured: dict[Candidate, list[Trial]] = defaultdict(list)
-        self._accepted: list[Candidate] = []
+        self._trials_of: dict[FaultSelection, list[Trial]] = defaultdict(list)
+        self._measured: dict[FaultSelection, list[Trial]] = defaultdict(list)
+        self._accepted: list[FaultSelection] = []
         """Candidates that have failed, each smaller than the one before."""
         self._needs_strict_power = self._interrupted = self._out_of_time = False
 
@@ -164,7 +164,7 @@ class RealShrinker:
             self._accept_first_failure([each for each in untried if each.pinned or self._has_fewer_faults(each)])
         return True
 
-    def _has_fewer_faults(self, candidate: Candidate) -> bool:
+    def _has_fewer_faults(self, candidate: FaultSelection) -> bool:
         return len(self._schedule(candidate).script.faults) < len(self._schedule(self._best).script.faults)
 
     def _remove_faults(self) -> None:
@@ -207,7 +207,7 @@ class RealShrinker:
                 return
         self._measure_one(self._chosen())
 
-    def _measure_one(self, candidate: Candidate, fallback: Candidate | None = None) -> None:
+    def _measure_one(self, candidate: FaultSelection, fallback: FaultSelection | None = None) -> None:
         """Completes a measurement, unless the candidate proves unreliable while there is time for the fallback."""
         self.progress.begin("measuring")
         for batch in self._run([candidate] * (self.measured_runs - self._rate(candidate).runs)):
@@ -234,7 +234,7 @@ class RealShrinker:
             minimize(remaining, lambda _, subsets: first_failing(subsets))
             self._measure_one(self._best)
 
-    def _chosen(self) -> Candidate:
+    def _chosen(self) -> FaultSelection:
         """Returns the smallest candidate that is reliable, or else the one that failed most often."""
         candidates = [self._best, *self._measured]
         if reliable := [*filter(self._is_reliable, candidates)]:
@@ -244,26 +244,26 @@ class RealShrinker:
         longer = [each for each in self._accepted if replace(each, repeats=chosen.repeats) == chosen]
         return max([chosen, *longer], key=lambda each: each.repeats)
 
-    def _is_reliable(self, candidate: Candidate) -> bool:
+    def _is_reliable(self, candidate: FaultSelection) -> bool:
         return self._rate(candidate).failed >= RELIABLE_SHARE * self.measured_runs
 
-    def _rate(self, candidate: Candidate) -> Rate:
+    def _rate(self, candidate: FaultSelection) -> Rate:
         trials = self._measured.get(candidate, [])
         unknown = sum(each.outcome.verdict is Verdict.UNKNOWN and not each.reproductions for each in trials)
         return Rate(sum(bool(each.reproductions) for each in trials), len(trials), unknown)
 
     @property
-    def _best(self) -> Candidate:
+    def _best(self) -> FaultSelection:
         return self._accepted[-1]
 
-    def _schedule(self, candidate: Candidate) -> Schedule:
+    def _schedule(self, candidate: FaultSelection) -> Schedule:
         return schedule_of(candidate, self.recording)
 
-    def _accept(self, candidate: Candidate) -> None:
+    def _accept(self, candidate: FaultSelection) -> None:
         self._accepted.append(candidate)
         self.progress.status = lambda: [*self.runner.status(), f"smallest so far: {self._schedule(candidate)}"]
 
-    def _accept_first_failure(self, candidates: Sequence[Candidate], *, reserve: int = 0) -> bool:
+    def _accept_first_failure(self, candidates: Sequence[FaultSelection], *, reserve: int = 0) -> bool:
         """Of several that fail at once, one that sets off other failures too cannot tell them apart."""
         for batch in self._run(candidates, reserve):
             if failing := [(candidate, trial) for candidate, trial in batch if trial.reproductions]:
@@ -271,7 +271,7 @@ class RealShrinker:
                 return True
         return False
 
-    def _accept_if_it_always_fails(self, candidate: Candidate, *, reserve: int) -> bool:
+    def _accept_if_it_always_fails(self, candidate: FaultSelection, *, reserve: int) -> bool:
         failures = 0
         for batch in self._run([candidate] * CONFIRMATIONS, reserve):
             if not all(trial.reproductions for _, trial in batch):
@@ -281,7 +281,9 @@ class RealShrinker:
             self._accept(candidate)
         return failures == CONFIRMATIONS
 
-    def _run(self, candidates: Sequence[Candidate], reserve: int = 0) -> Iterator[list[tuple[Candidate, Trial]]]:
+    def _run(
+        self, candidates: Sequence[FaultSelection], reserve: int = 0
+    ) -> Iterator[list[tuple[FaultSelection, Trial]]]:
         """Runs the trials that leave time for `reserve` measurements, in batches, while the caller iterates."""
         while candidates:
             self._interrupted |= self.progress.interrupted()
@@ -292,7 +294,7 @@ class RealShrinker:
             batch, candidates = fitting[: self.runner.jobs], fitting[self.runner.jobs :]
             yield self._run_batch(dict(enumerate(batch, start=len(self.trials) + 1)))
 
-    def _run_batch(self, candidates: dict[int, Candidate]) -> list[tuple[Candidate, Trial]]:
+    def _run_batch(self, candidates: dict[int, FaultSelection]) -> list[tuple[FaultSelection, Trial]]:
         """Returns the trials that could run, in their order."""
         began_s, earlier, completed = self.progress.now_s(), len(self.trials), {}
         runs = [self._run_of(number, self._schedule(candidate)) for number, candidate in candidates.items()]
@@ -318,10 +320,10 @@ class RealShrinker:
     def _path_of(self, number: int) -> Path:
         return self.folder / f"trial-{number}"
 
-    def _measurement_s(self, candidate: Candidate) -> float:
+    def _measurement_s(self, candidate: FaultSelection) -> float:
         return ceil(self.measured_runs / self.runner.jobs) * self._cost_s(candidate)
 
-    def _cost_s(self, candidate: Candidate) -> float:
+    def _cost_s(self, candidate: FaultSelection) -> float:
         return self._schedule(candidate).time_limit_s + fmean(self.overheads_s or [0.0])
 
     def _has_time(self, seconds: float) -> bool:

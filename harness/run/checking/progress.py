@@ -75,22 +75,18 @@ class ProgressCheck:
         if not anomalies and not self._backlog.latencies_ns and not self._backlog.waiting():
             return None
         latencies_ns = [seen - accepted for accepted, seen in self._backlog.latencies_ns]
-        details = {
-            "promise": GUARANTEE,
-            "visible_latency": quantiles(latencies_ns) if latencies_ns else None,
-            "warnings": [] if anomalies else [*self._warnings()],
-        }
-        excuse = self._excuse(has_crashed) if anomalies else None
-        reason = f"{anomalies[0].text}, but {excuse}" if excuse else None if anomalies else self._unfinished_work()
-        verdict = Verdict.UNKNOWN if reason else Verdict.INVALID if anomalies else Verdict.VALID
-        return Result(
-            checker=PROGRESS,
-            verdict=verdict,
-            anomalies=[] if reason else anomalies,
-            reason=reason,
-            operations=len(latencies_ns),
-            details=details,
-        )
+        details = {"promise": GUARANTEE, "visible_latency": quantiles(latencies_ns) if latencies_ns else None}
+        result = Result(checker=PROGRESS, verdict=Verdict.VALID, operations=len(latencies_ns), details=details)
+        if not anomalies:
+            result.details["warnings"] = [*self._warnings()]
+            result.reason = self._unfinished_work()
+        elif excuse := self._excuse(has_crashed):
+            result.reason = f"{anomalies[0].text}, but {excuse}"
+        else:
+            result.verdict, result.anomalies = Verdict.INVALID, anomalies
+        if result.reason:
+            result.verdict = Verdict.UNKNOWN
+        return result
 
     def _follow_work(self) -> Iterator[FinalWait]:
         history = self.recording.history

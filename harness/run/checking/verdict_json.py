@@ -8,14 +8,14 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers.coverage.fault_coverage import coverage
-from raftstorm.checkers.coverage.gaps import Finding, warnings_of
+from raftstorm.checkers.coverage.gaps import CoverageNote, warnings_of
 from raftstorm.checkers.coverage.stats import counts, latencies
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import NOT_PROVEN, Gap, Result, Verdict, merge
 
 
 def verdict_object(
-    results: Sequence[Result], history: History, requested_faults: Sequence[str], findings: Sequence[Finding] = ()
+    results: Sequence[Result], history: History, requested_faults: Sequence[str], findings: Sequence[CoverageNote] = ()
 ) -> dict[str, Any]:
     """`findings` say what was tested. Their gaps make the verdict unknown unless they are harmless."""
     gaps = [*(finding for finding in findings if isinstance(finding, Gap)), *warnings_of(results)]

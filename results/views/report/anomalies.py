@@ -23,7 +23,14 @@ from raftstorm.results.storage.stored_verdict import (
 )
 from raftstorm.results.storage.untrusted_values import is_flat, plain, whole
 from raftstorm.results.views.headline import anomaly_title
-from raftstorm.results.views.report.anomaly_diagram import Drawing, Scene, draw, faults_within, leaders_within, window
+from raftstorm.results.views.report.anomaly_diagram import (
+    DiagramContext,
+    Drawing,
+    draw,
+    faults_within,
+    leaders_within,
+    window,
+)
 from raftstorm.results.views.report.cycle_diagram import CycleDiagram, draw_cycle
 
 MAX_QUOTED_LOG_BYTES: Final = 1 << 20
@@ -94,12 +101,12 @@ def causes_of(data: RunData) -> Sequence[Cause]:
     return find_causes(verdict, evidence)
 
 
-def describe_anomalies(data: RunData, scene: Scene, causes: Sequence[Cause] = ()) -> list[AnomalyView]:
+def describe_anomalies(data: RunData, context: DiagramContext, causes: Sequence[Cause] = ()) -> list[AnomalyView]:
     """Returns the anomalies in the order of verdict.json. The clearest one of each cause always has a diagram."""
     listed = decode_verdict(data.verdict).anomalies[:MAX_LISTED]
     drawn = {*range(MAX_DRAWN), *(position for cause in causes for position in cause.anomalies[:1])}
     return [
-        _describe(position + 1, anomaly, data.model, scene, position in drawn)
+        _describe(position + 1, anomaly, data.model, context, position in drawn)
         for position, anomaly in enumerate(listed)
     ]
 
@@ -119,12 +126,14 @@ def group_by_cause(views: Sequence[AnomalyView], causes: Sequence[Cause]) -> lis
     return [*groups, *(Group(members[0], members[1:]) for members in kinds.values())]
 
 
-def _describe(number: int, anomaly: StoredAnomaly, model: RunModel, scene: Scene, drawn: bool) -> AnomalyView:
+def _describe(
+    number: int, anomaly: StoredAnomaly, model: RunModel, context: DiagramContext, drawn: bool
+) -> AnomalyView:
     indexes, details = anomaly.operations, anomaly.details
     operations = model.operations_at(indexes)
-    scene = replace(scene, leaders=model.about(operations).leader_periods)
-    moments = _moments(details, scene) if not operations else []
-    faults, leaders = _faults_and_leaders(operations, moments, scene)
+    context = replace(context, leaders=model.about(operations).leader_periods)
+    moments = _moments(details, context) if not operations else []
+    faults, leaders = _faults_and_leaders(operations, moments, context)
     return AnomalyView(
         number=number,
         kind=anomaly_title(anomaly),
@@ -134,7 +143,7 @@ def _describe(number: int, anomaly: StoredAnomaly, model: RunModel, scene: Scene
         details={plain(name, 60): value for name, value in details.items() if is_flat(value)},
         operations=operations,
         unknown_operations=sum(not model.operations_at([index]) for index in indexes),
-        drawing=draw(operations, _neighbours(operations, model), scene, moments)
+        drawing=draw(operations, _neighbours(operations, model), context, moments)
         if drawn and (operations or moments)
         else None,
         cycle=draw_cycle(details) if drawn else None,
@@ -143,20 +152,20 @@ def _describe(number: int, anomaly: StoredAnomaly, model: RunModel, scene: Scene
     )
 
 
-def _moments(details: Mapping[str, Any], scene: Scene) -> list[int]:
+def _moments(details: Mapping[str, Any], context: DiagramContext) -> list[int]:
     """Returns the times to draw for an anomaly that refers to a Raft term rather than to operations."""
     term = whole(details.get("term"))
-    spans = [span for span in scene.leaders if term is not None and span.term == term]
+    spans = [span for span in context.leaders if term is not None and span.term == term]
     return sorted({moment for span in spans for moment in (span.begin_ns, span.end_ns)})
 
 
 def _faults_and_leaders(
-    operations: Sequence[Operation], moments: Sequence[int], scene: Scene
+    operations: Sequence[Operation], moments: Sequence[int], context: DiagramContext
 ) -> tuple[list[Fault], list[RolePeriod]]:
     if not operations and not moments:
         return [], []
     begin, end = window(operations) if operations else (moments[0], moments[-1])
-    return faults_within(scene, begin, end), leaders_within(scene, begin, end)
+    return faults_within(context, begin, end), leaders_within(context, begin, end)
 
 
 def _neighbours(operations: Sequence[Operation], model: RunModel) -> Iterable[Operation]:

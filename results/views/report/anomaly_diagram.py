@@ -140,7 +140,7 @@ class Drawing:
 
 
 @dataclass(frozen=True)
-class Scene:
+class DiagramContext:
     """The faults and leaders of a run, which form the background of every diagram."""
 
     faults: Sequence[Fault]
@@ -150,7 +150,10 @@ class Scene:
 
 
 def draw(
-    operations: Sequence[Operation], neighbours: Iterable[Operation], scene: Scene, moments: Sequence[int] = ()
+    operations: Sequence[Operation],
+    neighbours: Iterable[Operation],
+    context: DiagramContext,
+    moments: Sequence[int] = (),
 ) -> Drawing:
     """Lays out an anomaly's `operations`, given in invocation order, and further relevant `moments` in nanoseconds.
 
@@ -160,11 +163,11 @@ def draw(
     scale = _scale(drawn, moments)
     picture = Drawing(right=scale.positions[-1], left_out=len(operations) - len(drawn))
     picture.width = picture.right + 8
-    draw_faults(picture, scene, scale)
+    draw_faults(picture, context, scale)
     _draw_operations(picture, drawn, scale)
     _draw_neighbours(picture, _nearest(neighbours, drawn, scale), scale)
     picture.rows_bottom = picture.height
-    _draw_leaders(picture, scene, scale)
+    _draw_leaders(picture, context, scale)
     draw_axis(picture, drawn, scale)
     return picture
 
@@ -290,12 +293,12 @@ def _draw_neighbours(picture: Drawing, neighbours: Sequence[Operation], scale: S
         picture.bars.append(_bar(other, scale, row_tops[other.process] + 4, 16))
 
 
-def draw_faults(picture: Drawing, scene: Scene, scale: Scale) -> None:
+def draw_faults(picture: Drawing, context: DiagramContext, scale: Scale) -> None:
     """Packs faults into lanes of labelled bars without overlap. Faults that do not fit are only counted."""
     free = [0.0] * MAX_LANES
     left_out = 0
-    for fault in faults_within(scene, scale.begin_ns, scale.end_ns):
-        x, right = scale.at(fault.from_ns), scale.at(fault.to_ns(scene.end_ns))
+    for fault in faults_within(context, scale.begin_ns, scale.end_ns):
+        x, right = scale.at(fault.from_ns), scale.at(fault.to_ns(context.end_ns))
         for text in (fault.name, f"{fault.label} {fault.kind}", fault.label):
             wide = 12 + SMALL_PX * display_width(text)
             at_end = x + wide > scale.positions[-1]
@@ -315,10 +318,10 @@ def draw_faults(picture: Drawing, scene: Scene, scale: Scale) -> None:
                 text=text,
                 text_x=max(right - 6, GUTTER + wide) if at_end else x + 6,
                 anchor="end" if at_end else "start",
-                colour=scene.colours[fault.kind],
+                colour=context.colours[fault.kind],
                 id=fault.id,
-                title=_fault_title(fault, scene.end_ns),
-                sure=[*map(scale.at, fault.certain_period(scene.end_ns))],
+                title=_fault_title(fault, context.end_ns),
+                sure=[*map(scale.at, fault.certain_period(context.end_ns))],
             )
         )
     used = sum(limit > 0 for limit in free)
@@ -335,16 +338,16 @@ def _fault_title(fault: Fault, end_ns: int) -> str:
     return f"{fault.name}, {state} from {earliest}{seconds_text(onset.latest)} s {lifted}"
 
 
-def faults_within(scene: Scene, begin_ns: int, end_ns: int) -> list[Fault]:
-    return [fault for fault in scene.faults if fault.overlaps(begin_ns, end_ns)]
+def faults_within(context: DiagramContext, begin_ns: int, end_ns: int) -> list[Fault]:
+    return [fault for fault in context.faults if fault.overlaps(begin_ns, end_ns)]
 
 
-def leaders_within(scene: Scene, begin_ns: int, end_ns: int) -> list[RolePeriod]:
-    return [span for span in scene.leaders if span.begin_ns <= end_ns and span.end_ns >= begin_ns]
+def leaders_within(context: DiagramContext, begin_ns: int, end_ns: int) -> list[RolePeriod]:
+    return [span for span in context.leaders if span.begin_ns <= end_ns and span.end_ns >= begin_ns]
 
 
-def _draw_leaders(picture: Drawing, scene: Scene, scale: Scale) -> None:
-    spans = leaders_within(scene, scale.begin_ns, scale.end_ns)
+def _draw_leaders(picture: Drawing, context: DiagramContext, scale: Scale) -> None:
+    spans = leaders_within(context, scale.begin_ns, scale.end_ns)
     for node in dict.fromkeys(span.node for span in spans):
         picture.rows.append(Label(GUTTER - 12, picture.height + 19, plain(node, 15), dim=True))
         for span in spans:

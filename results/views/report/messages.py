@@ -18,7 +18,7 @@ import msgspec
 from raftstorm.checkers.formatting.operation_text import fault_label
 from raftstorm.results.model.fault_intervals import COLOURS
 from raftstorm.results.storage.untrusted_values import microseconds, plain, whole
-from raftstorm.results.views.report.anomaly_diagram import Scene
+from raftstorm.results.views.report.anomaly_diagram import DiagramContext
 from raftstorm.results.views.report.history_columns import StringTable, delta_encode, fault_rows
 
 MAX_MESSAGES: Final = 4_000
@@ -361,10 +361,10 @@ def message_columns(diagram: MessageDiagram) -> dict[str, Any]:
     }
 
 
-def fault_bars(diagram: MessageDiagram, scene: Scene) -> list[dict[str, Any]]:
+def fault_bars(diagram: MessageDiagram, context: DiagramContext) -> list[dict[str, Any]]:
     """Returns the history's faults, plus those recorded only in messages.jsonl."""
-    rows = fault_rows(scene.faults, scene.colours, scene.end_ns)
-    known = {fault.id for fault in scene.faults}
+    rows = fault_rows(context.faults, context.colours, context.end_ns)
+    known = {fault.id for fault in context.faults}
     for name, (description, from_ns, to_ns) in diagram.faults.items():
         if name in known:
             continue
@@ -376,7 +376,7 @@ def fault_bars(diagram: MessageDiagram, scene: Scene) -> list[dict[str, Any]]:
                 "kind": kind,
                 "name": f"{fault_label(name)} {description}",
                 "brief": f"{fault_label(name)} {kind}",
-                "colour": scene.colours.get(kind, COLOURS - 1),
+                "colour": context.colours.get(kind, COLOURS - 1),
                 "from": microseconds(from_ns),
                 "to": microseconds(diagram.interval.end_ns if to_ns is None else to_ns),
                 "lifted": to_ns is not None,

@@ -60,7 +60,7 @@ from raftstorm.results.views.report.anomalies import (
     describe_anomalies,
     group_by_cause,
 )
-from raftstorm.results.views.report.anomaly_diagram import MAX_OPERATIONS, Scene, response_ns, window
+from raftstorm.results.views.report.anomaly_diagram import MAX_OPERATIONS, DiagramContext, response_ns, window
 from raftstorm.results.views.report.history_columns import OUTCOME_NAMES, columns, fault_rows
 from raftstorm.results.views.report.log_panel import log_panel
 from raftstorm.results.views.report.messages import MessageDiagram, fault_bars, message_columns, read_messages
@@ -146,11 +146,11 @@ def _environment() -> Environment:
 def _context(data: RunData) -> dict[str, Any]:
     nemesis, faults = data.model.nemesis, data.model.faults
     colours = kind_colours(faults)
-    scene = Scene(faults, colours, data.model.leader_periods, data.model.end_ns)
+    context = DiagramContext(faults, colours, data.model.leader_periods, data.model.end_ns)
     verdict = decode_verdict(data.verdict)
     word, sentence = formatting.describe_verdict(data.verdict)
     causes = causes_of(data)
-    views = _with_messages(data, scene, describe_anomalies(data, scene, causes))
+    views = _with_messages(data, context, describe_anomalies(data, context, causes))
     groups = group_by_cause(views, causes)
     messages = _message_diagram(data, views, data.node_names)
     logs = None if data.standalone else log_panel(data, views, causes)
@@ -175,7 +175,7 @@ def _context(data: RunData) -> dict[str, Any]:
         "groups": groups,
         "headline": headline(verdict, groups[0].clearest.number - 1, causes) if groups else None,
         "messages": messages,
-        "messages_json": None if messages is None else embed_json(_messages(messages, scene, views)),
+        "messages_json": None if messages is None else embed_json(_messages(messages, context, views)),
         "unlisted": max(0, len(verdict.anomalies) - MAX_LISTED),
         "modes": modes(verdict),
         "isolation": isolation_lines(verdict),
@@ -199,18 +199,20 @@ def _context(data: RunData) -> dict[str, Any]:
         "nodes": data.nodes,
         "node_names": data.node_names,
         "simulated": recorded_backend(data.model.run).simulated,
-        "history_json": embed_json(_history(data, scene)),
+        "history_json": embed_json(_history(data, context)),
     }
 
 
-def _with_messages(data: RunData, scene: Scene, views: Sequence[AnomalyView]) -> Sequence[AnomalyView]:
+def _with_messages(data: RunData, context: DiagramContext, views: Sequence[AnomalyView]) -> Sequence[AnomalyView]:
     """Adds message diagrams to the violations that the simulator detected, which have no operations to draw."""
     if data.messages is None:
         return views
     nodes, listed = data.node_names, decode_verdict(data.verdict).anomalies
     with suppress(OSError):  # the file was removed in the meantime
         return [
-            replace(item, drawing=draw_violation(data.messages, nodes, listed[item.number - 1], scene) or item.drawing)
+            replace(
+                item, drawing=draw_violation(data.messages, nodes, listed[item.number - 1], context) or item.drawing
+            )
             if item.checker == "simulation" and not item.operations
             else item
             for item in views
@@ -257,7 +259,7 @@ def _facts(data: RunData, faults: Sequence[Fault]) -> list[tuple[str, str]]:
     ]
 
 
-def _history(data: RunData, scene: Scene) -> dict[str, Any]:
+def _history(data: RunData, context: DiagramContext) -> dict[str, Any]:
     """Returns the data for the interactive timeline."""
     found = decode_verdict(data.verdict).anomalies
     anomaly_numbers = {
@@ -268,7 +270,7 @@ def _history(data: RunData, scene: Scene) -> dict[str, Any]:
         "outcomes": OUTCOME_NAMES,
         "end": microseconds(data.model.end_ns),
         "timed": data.timed,
-        "faults": fault_rows(scene.faults, scene.colours, data.model.end_ns),
+        "faults": fault_rows(context.faults, context.colours, data.model.end_ns),
         "anomalies": [[index, number] for index, number in anomaly_numbers.items()],
         "stale": sorted(stale_reads(decode_verdict(data.verdict), data.model)),
         "kinds": [plain(anomaly.kind or "anomaly", 60) for anomaly in found],
@@ -294,7 +296,7 @@ def _message_diagram(data: RunData, views: Sequence[AnomalyView], names: Sequenc
         return None  # the file was removed in the meantime
 
 
-def _messages(diagram: MessageDiagram, scene: Scene, views: Sequence[AnomalyView]) -> dict[str, Any]:
+def _messages(diagram: MessageDiagram, context: DiagramContext, views: Sequence[AnomalyView]) -> dict[str, Any]:
     interval = diagram.interval
     operations = [
         {
@@ -309,7 +311,7 @@ def _messages(diagram: MessageDiagram, scene: Scene, views: Sequence[AnomalyView
         for position, operation in enumerate(item.operations[:MAX_OPERATIONS], 1)
         if operation.invoke.time <= interval.end_ns and (response_ns(operation) or interval.end_ns) >= interval.begin_ns
     ]
-    return {**message_columns(diagram), "faults": fault_bars(diagram, scene), "operations": operations}
+    return {**message_columns(diagram), "faults": fault_bars(diagram, context), "operations": operations}
 
 
 def embed_json(data: Any) -> Markup:

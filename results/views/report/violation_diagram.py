@@ -22,9 +22,9 @@ from raftstorm.results.views.report.anomaly_diagram import (
     SMALL_PX,
     Arrow,
     Bar,
+    DiagramContext,
     Drawing,
     Label,
-    Scene,
     draw_axis,
     draw_faults,
     leader_bar,
@@ -66,16 +66,16 @@ class _Message:
     lost: bool = False
 
 
-def draw_violation(path: Path, nodes: Sequence[str], anomaly: StoredAnomaly, scene: Scene) -> Drawing | None:
+def draw_violation(path: Path, nodes: Sequence[str], anomaly: StoredAnomaly, context: DiagramContext) -> Drawing | None:
     """Draws an anomaly from verdict.json. Returns None if there are no relevant messages. Raises OSError."""
     details = anomaly.details
-    found_ns = scene.end_ns if (time := stated_time(anomaly)) is None else time
+    found_ns = context.end_ns if (time := stated_time(anomaly)) is None else time
     named = {name for value in details.values() for name in (value, *listing(value)) if isinstance(name, str)}
     reader = _Reader({*nodes} & named or {*nodes}, plain(details.get("rule") or ""), whole(details.get("term")))
     reader.read(path, found_ns + 500_000)  # the time was rounded to milliseconds
     messages = sorted(reader.votes or reader.others, key=lambda message: message.sent_ns)
     found_ns = max([found_ns, *(message.until_ns or 0 for message in messages)])
-    return _draw(messages, reader, nodes, found_ns, details.get("node"), scene) if messages else None
+    return _draw(messages, reader, nodes, found_ns, details.get("node"), context) if messages else None
 
 
 class _Reader:
@@ -138,7 +138,7 @@ def _draw(
     nodes: Sequence[str],
     found_ns: int,
     offender: Any,
-    scene: Scene,
+    context: DiagramContext,
 ) -> Drawing:
     participants = {name for message in messages for name in (message.sender, message.receiver)}
     shown = [name for name in nodes if name in participants or name == offender][:MAX_NODES]
@@ -148,7 +148,7 @@ def _draw(
         messages = messages[1:]
         scale = _scale(messages, downs, found_ns)
     picture = Drawing(right=scale.positions[-1], width=scale.positions[-1] + 8)
-    draw_faults(picture, scene, scale)
+    draw_faults(picture, context, scale)
     picture.rows_top = picture.height
     row = TALL_ROW if len(shown) <= FEW_NODES else ROW
     rails = {name: picture.height + ROW / 2 + number * row for number, name in enumerate(shown)}

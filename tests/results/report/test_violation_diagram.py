@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, convert
-from raftstorm.results.views.report.anomaly_diagram import Drawing, Scene
+from raftstorm.results.views.report.anomaly_diagram import DiagramContext, Drawing
 from raftstorm.results.views.report.violation_diagram import MAX_WIDTH, draw_violation
 from tests.results.fake_runs import write_lines
 
 NODES = ["n1", "n2", "n3"]
 SECOND = 1_000_000_000
-SCENE = Scene((), {}, (), 5 * SECOND)
+SCENE = DiagramContext((), {}, (), 5 * SECOND)
 
 
 def delivered(

@@ -15,7 +15,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.exploring.real_search.compositions import COINCIDENCES, compositions
-from raftstorm.harness.exploring.real_search.episodes import CRASH, LAG, TABLE, Background, Scene, single_fault
+from raftstorm.harness.exploring.real_search.episodes import CRASH, LAG, TABLE, Background, RunContext, single_fault
 from raftstorm.harness.exploring.real_search.items import list_moments, listed_events
 from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY, Played, Reach
 from raftstorm.harness.exploring.real_search.schedule import Fault, compile_episodes
@@ -79,9 +79,9 @@ def test_every_row_is_played_and_every_event_is_struck_at():
     ("nodes", "too_large"), [(2, {"bridge", "majorities-ring"}), (3, {"majorities-ring"}), (4, set())]
 )
 def test_no_partition_needs_more_nodes_than_the_cluster_has(nodes, too_large):
-    scene = Scene(space_of(), estimate_timing([], ()), [f"n{number + 1}" for number in range(nodes)], Random(1))
-    chosen = {single_fault("partition", scene)[0].variant for _ in range(200)}
-    assert scene.space.kinds["partition"].variants.keys() - chosen == too_large
+    context = RunContext(space_of(), estimate_timing([], ()), [f"n{number + 1}" for number in range(nodes)], Random(1))
+    chosen = {single_fault("partition", context)[0].variant for _ in range(200)}
+    assert context.space.kinds["partition"].variants.keys() - chosen == too_large
 
 
 def test_no_trigger_waits_for_what_its_episode_or_the_settings_cannot_cause():
@@ -115,13 +115,15 @@ def usual_space():
     return space_of()
 
 
-def scene_of(**fields):
-    return Scene(usual_space(), replace(estimate_timing([], ()), followers=2), ["n1", "n2", "n3"], Random(1), **fields)
+def context_of(**fields):
+    return RunContext(
+        usual_space(), replace(estimate_timing([], ()), followers=2), ["n1", "n2", "n3"], Random(1), **fields
+    )
 
 
 def composed(events, **fields):
-    scene = scene_of(**fields)
-    return {each.name: each.episode(scene) for each in compositions(scene, moments_of(events))}
+    context = context_of(**fields)
+    return {each.name: each.episode(context) for each in compositions(context, moments_of(events))}
 
 
 def test_unsynced_things_are_listed_where_a_server_regularly_relies_on_them_and_replacements_come_first():
@@ -138,7 +140,7 @@ def test_unsynced_things_are_listed_where_a_server_regularly_relies_on_them_and_
         "rename d; unsynced: creating dir/a": 20,
     }
     moments = moments_of({f"disk {point}": {CATCH_UP: count} for point, count in reversed(counts.items())})
-    listed = [str(each.point) for each in sorted(moments, key=lambda each: each.rarity) if each.point.unsynced]
+    listed = [str(each.point) for each in sorted(moments, key=lambda each: each.crash_order) if each.point.unsynced]
     assert listed == [*counts][:6]
 
 
@@ -171,13 +173,17 @@ def test_a_line_is_awaited_only_where_it_is_likely_to_come(counts, situations):
 
 
 def test_a_line_about_an_absent_peer_is_awaited_on_any_node_while_a_replica_is_behind():
-    found = compositions(scene_of(), moments_of({"log sending a snapshot": {OUTAGE: 9}}))
+    found = compositions(context_of(), moments_of({"log sending a snapshot": {OUTAGE: 9}}))
     assert {each.choices[0] for each in found if each.moment} == {"a node while a replica is behind"}
 
 
 def test_a_rare_line_comes_before_a_routine_one_unless_it_has_never_recurred():
     moments = moments_of({"log once": {CATCH_UP: 1}, "log routine": {CATCH_UP: 90}, "log rare": {CATCH_UP: 3}})
-    assert [each.event for each in sorted(moments, key=lambda m: m.rarity)] == ["log rare", "log routine", "log once"]
+    assert [each.event for each in sorted(moments, key=lambda m: m.crash_order)] == [
+        "log rare",
+        "log routine",
+        "log once",
+    ]
 
 
 @pytest.mark.parametrize(
@@ -369,8 +375,8 @@ def test_a_search_in_which_no_fault_took_effect_is_unknown():
 @pytest.mark.parametrize(("nodes", "seed"), [(3, 1), (3, 5), (5, 2)])
 def test_a_replica_that_fell_behind_becomes_the_leader_of_a_simulated_cluster(nodes, seed):
     timing = replace(estimate_timing([], ()), timeout_s=20)
-    scene = Scene(space_of(), timing, [f"n{number + 1}" for number in range(nodes)], Random(seed))
-    script = compile_episodes([next(row for row in TABLE if row.family == LAG).episode(scene)], timing.ready, 60)
+    context = RunContext(space_of(), timing, [f"n{number + 1}" for number in range(nodes)], Random(seed))
+    script = compile_episodes([next(row for row in TABLE if row.family == LAG).episode(context)], timing.ready, 60)
     Path("schedule.toml").write_text(write_script(script))
     options = f"--cluster sim --nodes {nodes} --workload set --seed 1 --rate 50 --time-limit 60 --name run"
     assert command("run", "--schedule", "schedule.toml", *options.split()) == 0
@@ -439,11 +445,11 @@ def test_after_a_disk_error_a_server_writes_on_before_it_is_restarted():
 
 
 def test_errors_come_first_at_the_usual_write_and_crashes_at_the_rare_call():
-    scene = scene_of()
+    context = context_of()
     moments = moments_of(
         {"disk write wal": {STEADY: 90}, "disk write meta": {STEADY: 5}, "disk rename db": {STEADY: 99}}
     )
-    ordered = sorted((each for each in compositions(scene, moments) if each.moment), key=lambda each: each.priority)
+    ordered = sorted((each for each in compositions(context, moments) if each.moment), key=lambda each: each.priority)
 
     def points(action):
         return [

@@ -11,7 +11,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.client import parameter
 from raftstorm.harness.exploring.real_search.compositions import compositions
 from raftstorm.harness.exploring.real_search.connections import connection_rows
-from raftstorm.harness.exploring.real_search.episodes import LAG, Scene, applicable_rows
+from raftstorm.harness.exploring.real_search.episodes import LAG, RunContext, applicable_rows
 from raftstorm.harness.exploring.real_search.items import list_moments
 from raftstorm.harness.exploring.real_search.planner import Planner
 from raftstorm.harness.exploring.real_search.reach import START_UP, STEADY, Reach
@@ -43,27 +43,27 @@ class Application(RaftSystem):
         ]
 
 
-def scene_of(nemesis):
+def context_of(nemesis):
     options = {"system": f"{__name__}:Application", "cluster": "local", "nodes": 5, "nemesis": nemesis}
-    return Scene(
+    return RunContext(
         read_space(normalize(options))[0], replace(estimate_timing([], ()), followers=0), ["n1", "n2"], Random(1)
     )
 
 
-def strikes(scene):
+def strikes(context):
     reach = Reach(
         seconds=1,
         events={event: counts for event, (_, counts) in EVENTS.items()},
         event_roles={event: (role,) for event, (role, _) in EVENTS.items()},
     )
-    found = compositions(scene, list_moments([Observed(frozenset(), reach)], frozenset()))
+    found = compositions(context, list_moments([Observed(frozenset(), reach)], frozenset()))
     ordered = sorted((each for each in found if each.moment and each.victim == "node"), key=lambda each: each.priority)
-    return [episode for each in ordered if scene.allows(episode := each.episode(scene))]
+    return [episode for each in ordered if context.allows(episode := each.episode(context))]
 
 
 def test_each_service_is_struck_at_its_own_lines_and_a_caller_first_at_its_usual_ones():
     families = {}
-    for episode in strikes(scene_of("kill")):
+    for episode in strikes(context_of("kill")):
         families.setdefault(episode.family, []).append(episode.name)
     assert families == {
         "crash between the calls of api": ['kill api when it logs "stored"'],
@@ -77,13 +77,13 @@ def test_each_service_is_struck_at_its_own_lines_and_a_caller_first_at_its_usual
 
 @pytest.mark.parametrize(("nemesis", "watched"), [("kill@worker", {"worker"}), ("kill@api,pause@db", {"api", "db"})])
 def test_a_role_that_the_pool_spares_is_not_struck(nemesis, watched):
-    assert {episode.faults[0].details["steps"][0]["node"] for episode in strikes(scene_of(nemesis))} == watched
+    assert {episode.faults[0].details["steps"][0]["node"] for episode in strikes(context_of(nemesis))} == watched
 
 
 def test_dependencies_and_leaders_of_roles_have_rows_and_stateless_replicas_do_not_lag():
-    scene = scene_of("kill,partition")
-    rows = applicable_rows(scene, connection_rows(scene, ()))
-    faults = {row.name: row.episode(scene).faults[0] for row in rows}
+    context = context_of("kill,partition")
+    rows = applicable_rows(context, connection_rows(context, ()))
+    faults = {row.name: row.episode(context).faults[0] for row in rows}
     assert faults["drop the responses of db to worker"].details == {"links": [["db", "worker"]]}
     assert faults["kill the leader of db"].variant == "leader@db"
     assert faults["isolate the leader of db"].variant == "isolate-leader@db"
@@ -93,7 +93,7 @@ def test_dependencies_and_leaders_of_roles_have_rows_and_stateless_replicas_do_n
 
 def planned(nemesis, connections=()):
     runs = [Observed(frozenset(), Reach(seconds=1, connections=connections))]
-    return [each.name for each in Planner(scene_of(nemesis), runs, frozenset(), is_early=True).plan(200, 1000)]
+    return [each.name for each in Planner(context_of(nemesis), runs, frozenset(), is_early=True).plan(200, 1000)]
 
 
 def test_an_application_begins_with_restarts_and_busy_workers_and_then_turns_to_its_connections():
@@ -137,7 +137,7 @@ def test_most_runs_use_the_first_safe_value_even_if_it_is_the_default(safe, sett
 def test_the_summary_says_which_faults_hit_each_service_and_connection():
     hits = {"worker": ("child kill", "kill"), "worker to db": ("partition",)}
     outcome = Outcome(seed=1, verdict=Verdict.VALID, reach=Reach(seconds=1, hits=hits))
-    assert [*service_coverage([outcome], scene_of("kill,pause,partition").space)] == [
+    assert [*service_coverage([outcome], context_of("kill,pause,partition").space)] == [
         "api: no fault (not: kill, pause)",
         "worker: child kill, kill (not: pause)",
         "db: no fault (not: kill, pause)",

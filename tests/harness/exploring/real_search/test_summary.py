@@ -9,7 +9,7 @@ from raftstorm.harness.exploring.real_search import summary
 from raftstorm.harness.exploring.real_search.reach import ELECTION, STEADY, Played, Reach
 from raftstorm.harness.exploring.real_search.summary import FamilyTotal, add_up, describe_run, item_rows
 from raftstorm.harness.exploring.trial import Finding, Outcome
-from tests.harness.exploring.real_search.test_roles import scene_of
+from tests.harness.exploring.real_search.test_roles import context_of
 from tests.harness.exploring.real_search.test_strategy import space_of
 
 LOST = (Finding("set: set-full", "lost", "7 is gone"),)
@@ -148,5 +148,5 @@ def test_a_search_warns_of_what_it_has_not_tested(reach, fields, limits, subject
 
 @pytest.mark.parametrize(("elections", "is_warned"), [(0, False), (1, True)])
 def test_an_application_without_elections_need_not_take_snapshots(elections, is_warned):
-    warnings = summary.warnings([outcome({"elections": elections})], scene_of("kill").space)
+    warnings = summary.warnings([outcome({"elections": elections})], context_of("kill").space)
     assert any("snapshot" in text for text in warnings) is is_warned

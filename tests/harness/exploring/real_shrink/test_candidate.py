@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from raftstorm.harness.exploring.real_shrink.candidate import (
-    Candidate,
+    FaultSelection,
     Schedule,
     TimelineCandidates,
     repeated,
@@ -54,12 +54,12 @@ def layout(candidate, recording):
     ],
 )
 def test_a_candidate_compresses_the_recorded_timeline(changes, recording, expected):
-    assert layout(replace(Candidate(FIRST), **changes), recording) == expected
+    assert layout(replace(FaultSelection(FIRST), **changes), recording) == expected
 
 
 def test_a_change_of_the_load_after_the_end_is_left_out():
     recording = replace(ONE, loads=[TimedCommand(21, Load(0)), TimedCommand(40, Load(9))])
-    assert schedule_of(Candidate(FIRST, end_s=30), recording).script.timed_commands == (TimedCommand(21, Load(0)),)
+    assert schedule_of(FaultSelection(FIRST, end_s=30), recording).script.timed_commands == (TimedCommand(21, Load(0)),)
 
 
 @pytest.mark.parametrize(
@@ -75,11 +75,11 @@ def test_a_change_of_the_load_after_the_end_is_left_out():
     ],
 )
 def test_shorter_candidates_save_notable_time_and_the_shortest_comes_first(changes, recording, expected):
-    assert [layout(each, recording) for each in shorter(Candidate(FIRST, **changes), recording)] == expected
+    assert [layout(each, recording) for each in shorter(FaultSelection(FIRST, **changes), recording)] == expected
 
 
 def test_the_repetitions_are_given_up_first():
-    assert next(shorter(Candidate(FIRST, 3, repeats=3), ONE)) == Candidate(FIRST, 3)
+    assert next(shorter(FaultSelection(FIRST, 3, repeats=3), ONE)) == FaultSelection(FIRST, 3)
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,7 @@ def test_the_repetitions_are_given_up_first():
     [(range(1), RUN, 3), (range(3), RUN, 3), (range(4), RUN, 1), (range(0), RUN, 1), (range(1), SCRIPTED, 1)],
 )
 def test_only_a_few_faults_without_scripted_operations_are_repeated(faults, recording, repeats):
-    assert repeated(Candidate(frozenset(faults)), recording).repeats == repeats
+    assert repeated(FaultSelection(frozenset(faults)), recording).repeats == repeats
 
 
 @pytest.mark.parametrize(
@@ -95,7 +95,7 @@ def test_only_a_few_faults_without_scripted_operations_are_repeated(faults, reco
 )
 def test_a_guess_gives_its_fault_ample_time_within_the_length_of_the_recording(until_s, length_s, expected):
     recording = Recording(faults=[recorded("a", 20, until_s)], length_s=length_s)
-    assert layout(with_ample_time(Candidate(FIRST, 3), recording), recording) == expected
+    assert layout(with_ample_time(FaultSelection(FIRST, 3), recording), recording) == expected
 
 
 def test_the_whole_run_is_followed_by_the_likeliest_faults():
@@ -116,7 +116,9 @@ def test_only_a_trigger_with_pinned_steps_is_pinned():
     recording = Recording(faults=[trigger, recorded("a", 5, 6)], length_s=9)
 
     def played(faults, **fields):
-        return [fault.exact for fault in schedule_of(Candidate(frozenset(faults), **fields), recording).script.faults]
+        return [
+            fault.exact for fault in schedule_of(FaultSelection(frozenset(faults), **fields), recording).script.faults
+        ]
 
     assert played({0}) == [{"steps": [{"on": "disk"}]}]
     assert played({0}, pinned=True) == [{"steps": [{"on": "disk sync"}]}]
@@ -126,7 +128,9 @@ def test_only_a_trigger_with_pinned_steps_is_pinned():
 def test_a_relaxed_candidate_has_the_default_power_failures():
     power = ScriptedFault(1, 2, "power", "all", strict=True)
     recording = Recording(faults=[RecordedFault(power, power, power)], length_s=9)
-    strict = [schedule_of(Candidate(FIRST, relaxed=each), recording).script.has_strict_power for each in (False, True)]
+    strict = [
+        schedule_of(FaultSelection(FIRST, relaxed=each), recording).script.has_strict_power for each in (False, True)
+    ]
     assert strict == [True, False]
 
 
@@ -153,5 +157,5 @@ def test_a_recipe_counts_the_episodes(faults, final_restart, recipe):
 def test_episodes_are_repeated_but_their_background_is_not():
     episodes = split_episodes(Script((SLOW_LINKS, *labelled("kill"))))
     recording = Recording(faults=(), length_s=9, episodes=[each._replace(took_s=4) for each in episodes])
-    candidate = Candidate(frozenset(), episodes=(0, 1), repeats=2)
+    candidate = FaultSelection(frozenset(), episodes=(0, 1), repeats=2)
     assert layout(candidate, recording) == "packets 0-1.52, kill 0.5-1, kill 1.01-1.51, 8 s"

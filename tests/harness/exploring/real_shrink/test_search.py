@@ -17,7 +17,7 @@ from raftstorm.client import parameter
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.exploring.bugs import DELETED_VALUE
 from raftstorm.harness.exploring.real_search.worker import RealTrial
-from raftstorm.harness.exploring.real_shrink.candidate import Candidate, Schedule, TimelineCandidates, schedule_of
+from raftstorm.harness.exploring.real_shrink.candidate import FaultSelection, Schedule, TimelineCandidates, schedule_of
 from raftstorm.harness.exploring.real_shrink.episodes import split_episodes
 from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
 from raftstorm.harness.exploring.real_shrink.search import INTERRUPTED, OUT_OF_TIME, Rate, RealShrinker
@@ -244,12 +244,12 @@ def test_the_first_guess(changes, first):
 def test_compression_keeps_overlaps_and_load_changes():
     faults = [recorded("a", 20, 24), recorded("b", 22, 23, leaderless=True), recorded("c", 40, 40.001)]
     recording = Recording(faults=faults, length_s=60, loads=[TimedCommand(21, Load(0)), TimedCommand(32, Load(9))])
-    schedule = schedule_of(Candidate(frozenset({0, 1, 2}), gap_s=2, stretch=0.5), recording)
+    schedule = schedule_of(FaultSelection(frozenset({0, 1, 2}), gap_s=2, stretch=0.5), recording)
     assert [(fault.at_s, fault.until_s) for fault in schedule.script.faults] == [(2, 4), (3, 3.5), (6, 6.01)]
     assert ([load.at_s for load in schedule.script.timed_commands], schedule.time_limit_s) == ([2.5, 5], 8)
     # A role would wait for the leader that the first fault has removed. Alone, the fault finds one.
     assert schedule.script.faults[1].exact == {"nodes": ["n2"]}
-    assert schedule_of(Candidate(frozenset({1})), recording).script.faults[0].exact == {"nodes": ["follower-1"]}
+    assert schedule_of(FaultSelection(frozenset({1})), recording).script.faults[0].exact == {"nodes": ["follower-1"]}
 
 
 def test_scripted_operations_keep_their_timing():
