@@ -242,7 +242,8 @@ def test_recorded_code_is_not_run(option: str, failing: RunFolder, capsys: pytes
 def test_only_options_that_name_code_or_hosts_must_be_named() -> None:
     text_options = [field.encode_name for field in msgspec.structs.fields(Experiment) if "str" in str(field.type)]
     assert explicit_options(dict.fromkeys(text_options, "plain-name")).keys() == {
-        *("compose", "inventory", "plugin", "node-source", "node-command", "server", "upgrade-to", "image")
+        *("compose", "inventory", "plugin", "node-source", "node-command", "server", "upgrade-to", "image"),
+        "compose-override",
     }
 
 
