@@ -11,7 +11,7 @@ MISTAKES = ["no-outbox", "early-ack", "retry-without-key", "check-then-insert"]
 class Orders(Client):
     mistake = parameter("none", choices=MISTAKES, env="MISTAKE")
     read_modes = ("eventual",)
-    convergence_timeout_s = 10
+    convergence_timeout_s = 20
     idempotent = True
 
     def connect(self):
