@@ -45,8 +45,7 @@ class Planner:
     ) -> None:
         self._context, space = context, context.space
         declared = [LOG + pattern for pattern in traits(space.plan.system).log_events.values()]
-        observed_calls = {pair for run in runs for pair in run.reach.connections}
-        rows = applicable_rows(context, connection_rows(context, observed_calls))
+        rows = applicable_rows(context, _possible_connection_rows(context, runs))
         context.rng.shuffle(rows)
         composed = sorted(compositions(context, list_moments(runs, changed, declared)), key=lambda each: each.priority)
         self._families: defaultdict[str, dict[Choices, Entry]] = defaultdict(dict)
@@ -153,3 +152,11 @@ class Planner:
         nodes = len(self._context.replicas) + len(space.plan.topology.supporting_nodes)
         episodes = [Episode(kind, f"inject {kind}", single_fault(kind, self._context)) for kind in space.staged_kinds]
         return [episode for episode in episodes for _ in range(nodes)]
+
+
+def _possible_connection_rows(context: RunContext, runs: Sequence[Observed]) -> list[Row]:
+    """Leaves out the rows that were played but never took effect: a worker may have no child processes."""
+    played = [episode for run in runs for episode in run.reach.episodes]
+    futile = {each.name for each in played} - {each.name for each in played if each.complete}
+    calls = {pair for run in runs for pair in run.reach.connections}
+    return [row for row in connection_rows(context, calls) if row.name not in futile or row.stage == LAST_STAGE]

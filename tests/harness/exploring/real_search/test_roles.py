@@ -14,7 +14,7 @@ from raftstorm.harness.exploring.real_search.connections import connection_rows
 from raftstorm.harness.exploring.real_search.episodes import LAG, RunContext, applicable_rows
 from raftstorm.harness.exploring.real_search.items import list_moments
 from raftstorm.harness.exploring.real_search.planner import Planner
-from raftstorm.harness.exploring.real_search.reach import START_UP, STEADY, Reach
+from raftstorm.harness.exploring.real_search.reach import START_UP, STEADY, Played, Reach
 from raftstorm.harness.exploring.real_search.space import _safe_settings, read_space
 from raftstorm.harness.exploring.real_search.summary import service_coverage
 from raftstorm.harness.exploring.real_search.timing import Observed, estimate_timing
@@ -144,3 +144,11 @@ def test_the_summary_says_which_faults_hit_each_service_and_connection():
         "api to db: no fault (not: partition)",
         "worker to db: partition",
     ]
+
+
+@pytest.mark.parametrize("complete", [False, True])
+def test_a_strike_that_found_nothing_to_hit_is_not_repeated(complete):
+    name = "kill a child process of worker during a burst of requests"
+    runs = [Observed(frozenset(), Reach(seconds=1, episodes=(Played("end of a busy worker", name, 1, complete),)))]
+    episodes = Planner(context_of("kill"), runs, frozenset(), is_early=True).plan(500, 1000)
+    assert (name in [each.name for each in episodes]) is complete
