@@ -96,6 +96,7 @@ nav:
       - reference/control-protocol.md
       - reference/node-protocol.md
       - reference/compatibility.md
+      - reference/upgrading.md
   - glossary.md
   - Internals:
       - internals/architecture.md
