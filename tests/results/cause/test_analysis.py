@@ -89,8 +89,8 @@ def test_every_rule_is_stated_and_in_the_manual() -> None:
     }
     assert named | {*PROPERTIES.values()} <= {*INVARIANTS}
     manual = manual_page("invariants.md").read_text()
-    for rule, (text, source, requires, title) in INVARIANTS.items():
-        assert f"| {title} | {text} | {source} | {', '.join(sorted(requires))} | `{rule}` |" in manual
+    for rule, (text, _, requires, title) in INVARIANTS.items():
+        assert f"| {title} | {text} | {', '.join(sorted(requires))} | `{rule}` |" in manual
         assert invariant_id(invariant_title(rule)) == rule
 
 
