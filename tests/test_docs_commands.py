@@ -56,7 +56,7 @@ def test_commands_are_found() -> None:
     """Commands are extracted from code blocks, inline code and continued lines."""
     shown = set.union(*map(commands, PAGES))
     assert len(shown) > 80
-    assert {"run --nemesis all --time-limit 120", "do kill leader --for 5s"} <= shown
+    assert {"explore --bug forget-vote", "do kill leader --for 5s"} <= shown
     assert any("--workload register,leases --concurrency 2n" in line for line in shown)
 
 
