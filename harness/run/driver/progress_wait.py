@@ -51,6 +51,8 @@ class ProgressWait:
         self._mix = mix
         self.backlog = Backlog(min_pause_s=terms.work_limit_s or terms.limit_s)
         self.lag = ReplicaLag(terms.limit_s)
+        self._first_work_deadline_ns = world.now() + (terms.work_limit_s or 0) * NS
+        """A system may show no work at all before its `before_final_reads`."""
         self._probes = count()
         self._elements = count(FIRST_FRESH_ELEMENT)
         self._latest_key: Key = None
@@ -125,6 +127,8 @@ class ProgressWait:
 
         Any advance does too, once the work that was in progress during the fault must have ended."""
         backlog, pause = self.backlog, self.backlog.pause()
+        if backlog.advanced == (0, 0):  # a fault would hit a worker that is still starting
+            return bool(backlog.waiting()) and self._world.now() < self._first_work_deadline_ns
         if pause is None or self.lacks_fresh_request or self.has_stalled:
             return False
         return backlog.newest_complete_ns < pause.quiet_ns and backlog.advanced[0] < pause.quiet_ns + IN_PROGRESS_NS

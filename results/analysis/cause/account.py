@@ -10,7 +10,14 @@ from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.fault_effects import CHILD, SILENT, Effect
 from raftstorm.results.analysis.cause.damaged_files import display_path
-from raftstorm.results.analysis.cause.disruptions import crash_effect, crash_verb, fault_claim, links_of, victims
+from raftstorm.results.analysis.cause.disruptions import (
+    crash_effect,
+    crash_verb,
+    ends_connections,
+    fault_claim,
+    links_of,
+    victims,
+)
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_duration, format_time
 from raftstorm.results.analysis.cause.log_messages import log_message
@@ -81,7 +88,7 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
 
 
 def _effect_on_links(fault: Fault, node: str, until: str) -> str | None:
-    if fault.details.keys() & {SILENT, "every_s"} and links_of(fault):
+    if ends_connections(fault) and links_of(fault):
         peers = plain(join_and(sorted({end for link in links_of(fault) if node in link for end in link} - {node})), 400)
         return f"had its connections with {peers} {'silently dropped' if fault.details.get(SILENT) else 'reset'}"
     if Effect.CUTS_LINKS in fault.effects and links_of(fault):

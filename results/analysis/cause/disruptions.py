@@ -9,7 +9,7 @@ from typing import Final
 from raftstorm.checkers.cluster.fault_intervals import FORCED
 from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.fault_effects import SILENT, Effect
 from raftstorm.checkers.history import Operation
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.model.fault_intervals import Fault
@@ -38,6 +38,14 @@ OUTAGES: Final = frozenset({*CRASH_VERBS, Effect.PAUSES_PROCESS, Effect.CUTS_LIN
 
 def crash_effect(fault: Fault) -> Effect | None:
     return next((effect for effect in CRASH_VERBS if effect in fault.effects), None)
+
+
+def ends_connections(fault: Fault) -> bool:
+    return not fault.details.keys().isdisjoint((SILENT, "every_s"))
+
+
+def interrupts(fault: Fault) -> bool:
+    return bool(fault.effects & OUTAGES) or ends_connections(fault)
 
 
 def crash_verb(fault: Fault, nodes: Sequence[str]) -> str:

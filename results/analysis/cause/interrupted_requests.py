@@ -20,7 +20,7 @@ from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import ADDITIONS, READS, is_read_only
 from raftstorm.results.analysis.cause.account import fault_event
 from raftstorm.results.analysis.cause.circumstances import DUPLICATES, Circumstance, repeated_requests
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS, OUTAGES, REPLICATION_NS, links_of, no_fault, victims
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, REPLICATION_NS, links_of, no_fault, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, operation_claim
 from raftstorm.results.analysis.cause.hypotheses import describe_response
@@ -78,7 +78,7 @@ def _with_faults(
     faults = [fault for fault in evidence.during(begin, end, evidence.faults) if {*victims(fault)} - bystanders]
     if not faults:
         return None
-    faults.sort(key=lambda fault: not fault.effects & OUTAGES)  # a slow link rarely leaves work half done
+    faults.sort(key=lambda fault: not interrupts(fault))  # a slow link rarely leaves work half done
     events = [fault_event(fault, main_victim(fault, found.nodes), evidence) for fault in faults]
     nodes = [*dict.fromkeys([*(str(event.node) for event in events), *found.nodes])]
     claims, explanations = [*found.claims, *_describe_faults(events)], found.explanations + len(faults)

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NS, STALLED, Pause
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.cause.account import fault_event
-from raftstorm.results.analysis.cause.disruptions import OUTAGES, crash_effect, victims
+from raftstorm.results.analysis.cause.disruptions import crash_effect, interrupts, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time
 from raftstorm.results.analysis.cause.interrupted_requests import main_victim
@@ -40,7 +40,7 @@ def describe_pause(pause: Pause, evidence: Evidence) -> str:
         return f"no read had shown any work by {format_time(pause.until_ns)}; {waiting} waiting"
     stopped = f"at {format_time(pause.advanced[0])}"
     if (fault := _stopping_fault(pause.advanced[0], pause.operations, pause.node, evidence)) is not None:
-        event = fault_event(fault, victims(fault)[0], evidence)
+        event = fault_event(fault, main_victim(fault, ()), evidence)
         if pause.advanced[0] < event.moment_ns + IN_PROGRESS_NS:
             stopped = f"{event.moment}, when {event.node} {event.text}"
     return f"work stopped {stopped}, and had not resumed {waited}; {waiting} waiting"
@@ -54,7 +54,7 @@ def describe_resumption(pause: Pause, seen_ns: int, evidence: Evidence) -> str:
     fault = ([*filter(crash_effect, faults)] or faults)[-1]
     if not fault.id:
         return "Work resumed only after the final restart"
-    event = fault_event(fault, victims(fault)[0], evidence)
+    event = fault_event(fault, main_victim(fault, ()), evidence)
     return f"Work resumed only after {event.node} {event.text} {event.moment}"
 
 
@@ -108,7 +108,7 @@ def _stopping_fault(
     faults = [fault for fault in faults if replica is None or replica in victims(fault)]
     waiting_ns = [request.done_ns for request in evidence.operations_at(operations)[:1]]
     meanwhile = evidence.during(stopped_ns, max([stopped_ns, *waiting_ns]) + IN_PROGRESS_NS, faults)
-    outages = [fault for fault in meanwhile if fault.effects & OUTAGES]
+    outages = [fault for fault in meanwhile if interrupts(fault)]
     return next(iter(outages or meanwhile or evidence.during(0, stopped_ns, faults)[-1:]), None)
 
 

@@ -236,3 +236,14 @@ def test_a_stuck_worker_is_noticed_although_the_load_is_paused(run):
     pause = "begin_when = {all_nodes = true, writes = 15}\n[[load]]\nat = 0.11\nper_second = 0"
     verdict = run(Worker(stuck=True), condition=pause, time_limit=8)
     assert outcome(verdict) == ("invalid", ["stalled"])
+
+
+def test_the_first_fault_waits_for_a_worker_that_is_still_starting(run):
+    class StartsLate(Worker):
+        def enqueue(self, key, element):
+            self.free_at = self.free_at or time.monotonic() + 1.5
+            super().enqueue(key, element)
+
+    worker = StartsLate(stuck=True)
+    verdict = run(worker, kills=(0.1, 0.2), attributes={"convergence_timeout_s": 4})
+    assert outcome(verdict) == ("invalid", ["stalled"])
