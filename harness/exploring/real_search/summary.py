@@ -66,7 +66,7 @@ class Reached:
             *([plural(episodes, "episode")] if episodes else []),
             *([plural(self.elections, "election")] if self.has_leader else []),
             plural(self.writes, "write"),
-            f"{self.stalled_share:.0%} of the time stalled",
+            f"no writes for {self.stalled_share:.0%} of the time",
         ]
 
     def coverage(self) -> str:

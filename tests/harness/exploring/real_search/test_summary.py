@@ -53,7 +53,7 @@ RUNS = [
 
 def test_the_figures_of_all_runs_are_added_up():
     reached = add_up(RUNS)
-    assert reached.facts() == ["3 episodes", "1 election", "100 writes", "20% of the time stalled"]
+    assert reached.facts() == ["3 episodes", "1 election", "100 writes", "no writes for 20% of the time"]
     assert reached.coverage() == "1 of 3 families of episodes, 1 of 2 crash points by call and file, 1 of 3 events"
     assert reached.families == {
         "crash": FamilyTotal(2, 1, 5),
@@ -82,11 +82,15 @@ def test_each_listed_event_has_a_row_with_the_actions_that_fired_and_those_that_
     [
         ({}, "no faults, size=2", "valid"),
         ({"faults": {"kill": 2, "pause": 1}}, "3 faults, size=2", "valid"),
-        ({"reach": {"followers": 2}}, "no faults, size=2", "valid; 0 elections, 0 writes, 0% of the time stalled"),
+        (
+            {"reach": {"followers": 2}},
+            "no faults, size=2",
+            "valid; 0 elections, 0 writes, no writes for 0% of the time",
+        ),
         (
             {"reach": {"background": "idle"}},
             "no faults, size=2, idle",
-            "valid; 0 writes, 0% of the time stalled",
+            "valid; 0 writes, no writes for 0% of the time",
         ),
         ({"expected": LOST}, "no faults, size=2", "expected failure"),
         (
