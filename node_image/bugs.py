@@ -1,6 +1,6 @@
 """The catalogue of deliberate bugs: realistic implementation errors that measure what the harness can detect.
 
-A node starts with at most one (`--bug NAME`) and none by default. docs/internals/bugs.md explains each bug, and
+A node starts with at most one (`--bug NAME`) and none by default. `raftstorm bugs NAME` explains a bug, and
 `node_image.variants` how it is injected. The harness runs this file on its own, so it must not import the node.
 """
 

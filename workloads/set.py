@@ -106,9 +106,9 @@ def _deduplicate(event: Event) -> Event:
 
 
 def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
-    checkers: list[Checker] = (
-        [ConvergentSet()] if only_converges(options) else [ObjectLinearizability("set"), SetFull()]
-    )
+    checkers: list[Checker] = [ConvergentSet()]
+    if not only_converges(options):
+        checkers = [ObjectLinearizability("set"), SetFull()]
     if options.at_least_once:
         checkers = [*map(WithoutDuplicates, checkers)]
     return tuple(checkers if only_converges(options) else map(StrongReads, checkers))

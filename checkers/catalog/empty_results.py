@@ -48,16 +48,16 @@ class _Question(NamedTuple):
 def check_empty_results(history: History, initial: Any, check: Check, *, redelivers: bool) -> list[Result]:
     """Checks a history of a queue or a stack. Raises HistoryError for a batch, unless the model `redelivers`."""
     operations, mapping = history.operations, FieldMap.parse(history.mapping)
-    added = {canonical(op.value) for op in operations if op.f in (*ADDITIONS, "push")} | {
-        *map(canonical, initial or ())
-    }
+    added = {canonical(op.value) for op in operations if op.f in (*ADDITIONS, "push")}
+    added.update(map(canonical, initial or ()))
     removals = [op for op in operations if op.f in REMOVALS and op.completion is not None]
     role = "output" if "output" in mapping.fields else "value"
     strays = [op for op in removals if _is_stray(op, added) and not mapping.meaning(role, spelling(_result(op)), op.f)]
     changed = [*_unpack_batches(history, removals, strays, added, redelivers)]
     strays = [op for op in strays if not isinstance(_result(op), list)]
     changed += (_as(op, meaning) for op in strays if (meaning := _evident_meaning(op)))
-    questions = [*_markers([op for op in strays if op.outcome is _OK and not _evident_meaning(op)], added, role)]
+    unexplained = [op for op in strays if op.outcome is _OK and not _evident_meaning(op)]
+    questions = list(_markers(unexplained, added, role))
     for question in _failures(removals, mapping, role):
         if redelivers and question.role != "type":  # it is no anomaly if an element stays hidden for a while
             changed += (_as(op, "absent") for op in question.operations)
@@ -71,10 +71,12 @@ def _result(op: Operation) -> Any:
 
 
 def _is_stray(op: Operation, added: Set[Hashable]) -> bool:
+    """Returns True if a removal returned a value that nobody added."""
     return op.outcome is not _FAIL and _result(op) is not None and canonical(_result(op)) not in added
 
 
 def _as(op: Operation, meaning: str) -> Event:
+    """Returns a removal's completion, rewritten to have one of the `_MEANINGS`."""
     assert op.completion is not None
     if meaning in ("absent", "info"):
         return replace(op.completion, type=_OK if meaning == "absent" else _INFO, value=None)
@@ -86,11 +88,8 @@ def _evident_meaning(op: Operation) -> str | None:
         return "info" if isinstance(_result(op), str) else None
     if says_empty(_result(op)):
         return "absent"
-    return (
-        "info"
-        if isinstance(op.value, str) and op.value.isalpha() and likely_meaning(spelling(op.value)) == "info"
-        else None
-    )
+    is_word = isinstance(op.value, str) and op.value.isalpha()
+    return "info" if is_word and likely_meaning(spelling(op.value)) == "info" else None
 
 
 def _unpack_batches(
@@ -159,11 +158,10 @@ def _check_each_meaning(
         verdicts = {"absent": verdict_of(results)}
         verdicts |= {meaning: verdict_of(check_with({at: meaning})) for meaning in question.meanings[1:]}
         if len({*verdicts.values()}) > 1:
-            answers = (
-                f"{_option(history, question, meaning)} if {_MEANINGS[meaning]}"
-                + (f" ({verdict})" if len(questions) == 1 else "")
-                for meaning, verdict in verdicts.items()
-            )
+            answers = []
+            for meaning, verdict in verdicts.items():
+                answer = f"{_option(history, question, meaning)} if {_MEANINGS[meaning]}"
+                answers.append(f"{answer} ({verdict})" if len(questions) == 1 else answer)
             return withhold(results, f"the verdict depends on {question.subject}: pass {', or '.join(answers)}")
     return results
 

@@ -196,9 +196,8 @@ class FaultInterval:
         if onset.earliest == onset.latest:
             return onset
         healing_ns = NEVER_NS if self.end is None else self.end.time
-        first, last = (
-            bisect_left(operations, time, key=lambda op: op.invoke.time) for time in (onset.earliest, healing_ns)
-        )
+        first = bisect_left(operations, onset.earliest, key=lambda op: op.invoke.time)
+        last = bisect_left(operations, healing_ns, key=lambda op: op.invoke.time)
         served = (op for op in operations[first:last] if op.outcome is EventType.OK and op.node == node)
         return onset.within(max((op.invoke.time for op in served if op.done_ns < healing_ns), default=0), NEVER_NS)
 
@@ -209,6 +208,7 @@ def _member(evidence: Any, name: str) -> Mapping[str, Any]:
 
 
 def _recorded(moment: Moment, result: Event | None, node: str) -> Moment:
+    """Narrows a moment by the times that the result of an injection or a healing records."""
     evidence = result.evidence if result is not None and isinstance(result.evidence, dict) else {}
     times = _member(evidence, node).get(TOOK_EFFECT) or evidence.get(TOOK_EFFECT)
     return moment.within(*times) if isinstance(times, list) and len(times) == 2 else moment
@@ -237,7 +237,8 @@ def fault_intervals(
             _attach(faults.setdefault(event.fault, interval(event.fault, event.f)), event)
         elif event.f == HEAL and event.type is EventType.OK:
             for fault in faults.values():
-                fault.healed = fault.healed or (event if fault.in_force else None)
+                if fault.healed is None and fault.in_force:
+                    fault.healed = event
     for fault in faults.values():
         fault.locate(operations, exits)
     return list(faults.values())
@@ -256,7 +257,14 @@ def _attach(fault: FaultInterval, event: Event) -> None:
     fault.recorded.append(event)
     value = event.value if isinstance(event.value, dict) else {}
     ends = value.get("action") == "end" or (fault.begun is not None and "action" not in value)
-    invoked = event.type is EventType.INVOKE
-    setattr(fault, ("end" if invoked else "ended") if ends else ("begin" if invoked else "begun"), event)
-    if ends and event.type is EventType.OK:
-        fault.healed = event
+    is_request = event.type is EventType.INVOKE
+    if ends and is_request:
+        fault.end = event
+    elif ends:
+        fault.ended = event
+        if event.type is EventType.OK:
+            fault.healed = event
+    elif is_request:
+        fault.begin = event
+    else:
+        fault.begun = event

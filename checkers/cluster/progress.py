@@ -14,7 +14,7 @@ from collections.abc import Hashable, Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, fault_intervals
+from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, Moment, fault_intervals
 from raftstorm.checkers.cluster.node_timelines import LEADER, UNAVAILABLE
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.checkers.fault_effects import Effect, effects_of
@@ -30,6 +30,8 @@ IN_PROGRESS_NS: Final = 2 * NS
 MIN_LAG: Final = 10
 """Idle replicas may differ by a few entries that carry no data."""
 
+NO_ADVANCE: Final = Moment(0, 0)
+
 Key = str | None
 
 
@@ -38,8 +40,8 @@ class Pause(NamedTuple):
     until_ns: int
     quiet_ns: int
     """When the last fault before the pause ended, or 0."""
-    advanced: tuple[int, int]
-    """The last advance before the pause happened between these times. They are 0 if there was none."""
+    advanced: Moment
+    """When the last advance before the pause happened, or NO_ADVANCE."""
     waiting: int
     """The number of accepted requests, or of entries that a replica has not applied."""
     is_stall: bool = True
@@ -92,7 +94,7 @@ class Backlog:
         self.pauses: list[Pause] = []
         """Those that have ended."""
         self.quiet = QuietPeriods()
-        self.advanced = (0, 0)
+        self.advanced = NO_ADVANCE
         self.latencies_ns: list[tuple[int, int]] = []
         """For each completed request, when it was accepted and when a read first showed it."""
         self.reads: dict[Key, Event] = {}
@@ -131,8 +133,8 @@ class Backlog:
         waiting, quiet_ns = self._waiting(), self.quiet.since_ns
         if not waiting or quiet_ns is None:
             return None
-        since_ns = max(quiet_ns, self.advanced[1])
-        if self.advanced == (0, 0):  # the system may show nothing before its `before_final_reads`
+        since_ns = max(quiet_ns, self.advanced.latest)
+        if self.advanced == NO_ADVANCE:  # the system may show nothing before its `before_final_reads`
             if self._final_reads_ns is None:
                 return None
             since_ns = max(since_ns, self._final_reads_ns)
@@ -184,7 +186,8 @@ class Backlog:
             self._end_pause(response.time)
             sent_ns = max(requests[element].invoke.time for element in shown)
             self.newest_complete_ns = max(self.newest_complete_ns, sent_ns)
-            self.advanced = max(self.advanced[0], sent_ns, previous.time if previous else 0), response.time
+            earliest_ns = max(self.advanced.earliest, sent_ns, previous.time if previous else 0)
+            self.advanced = Moment(earliest_ns, response.time)
         for element in shown:
             self._complete[key].add(element)
             self.latencies_ns.append((requests.pop(element).accepted_ns or response.time, response.time))
@@ -192,7 +195,8 @@ class Backlog:
             self.reads[key] = invoke
 
     def _end_pause(self, time_ns: int) -> None:
-        if self.quiet.since_ns is None or time_ns - max(self.quiet.since_ns, self.advanced[1]) < self._min_pause_ns:
+        quiet_ns = self.quiet.since_ns
+        if quiet_ns is None or time_ns - max(quiet_ns, self.advanced.latest) < self._min_pause_ns:
             return
         pause = self.pause()
         if pause is not None and pause.until_ns - pause.since_ns >= self._min_pause_ns:
@@ -202,7 +206,7 @@ class Backlog:
 @dataclass
 class _Replica:
     applied: int
-    advanced: tuple[int, int]
+    advanced: Moment
     polled_ns: int
     role: str
     leader_applied: int = 0
@@ -232,15 +236,15 @@ class ReplicaLag:
             self._is_comparable = False
 
     def observe_poll(self, node: str, time_ns: int, role: str | None, applied: int) -> None:
-        replica = self._replicas.setdefault(node, _Replica(applied, (0, 0), time_ns, role or UNAVAILABLE))
+        replica = self._replicas.setdefault(node, _Replica(applied, NO_ADVANCE, time_ns, role or UNAVAILABLE))
         replica.role = role or UNAVAILABLE
         leaders = [each.applied for each in self._replicas.values() if each.role == LEADER]
         if replica.role != UNAVAILABLE and applied != replica.applied:
-            replica.applied, replica.advanced = applied, (replica.polled_ns, time_ns)
+            replica.applied, replica.advanced = applied, Moment(replica.polled_ns, time_ns)
             replica.leader_applied, replica.behind_ns = max([applied, *leaders]), None
         replica.polled_ns = time_ns
         is_behind = len(leaders) == 1 and leaders[0] >= replica.leader_applied + MIN_LAG
-        if not is_behind or replica.role in (LEADER, UNAVAILABLE) or replica.advanced == (0, 0):
+        if not is_behind or replica.role in (LEADER, UNAVAILABLE) or replica.advanced == NO_ADVANCE:
             replica.behind_ns = None
         elif replica.behind_ns is None:
             replica.behind_ns = time_ns

@@ -86,7 +86,10 @@ class Silences:
             silence = self._polls.setdefault(node, Silence(time_ns, time_ns))
             silence.until_ns = max(silence.until_ns, time_ns)
         if time_ns < self._first_fault_ns and node in self._nodes:
-            (self._was_up.add if is_up else self._was_up.discard)(node)
+            if is_up:
+                self._was_up.add(node)
+            else:
+                self._was_up.discard(node)
 
     def restart(self, time_ns: int) -> None:
         """Disregards the time until now, because the nodes have just been helped or disturbed."""
@@ -99,7 +102,7 @@ class Silences:
 
     def current(self) -> dict[str, Silence]:
         """Returns the silence of each node that ought to serve, and that of the `CLUSTER`. No fault may be active."""
-        # If a healthy standby reports no status, then neither need a former leader.
+        # Polls count only if every node answered them at first: a standby may report no status although it is healthy.
         polls = self._polls if self._was_up.issuperset(self._nodes) else {}
         found = {node: silence for node, silence in polls.items() if node in self._was_up}
         for node, silence in self._requests.items():
@@ -111,8 +114,10 @@ class Silences:
     def excused(self) -> set[str]:
         """Returns the nodes that have lost data that they relied on, so that they may be right not to serve."""
         harmful = {Effect.DAMAGES_FILES, *(() if self._durable else CRASHES)}
-        faults = fault_intervals(self._nemesis, FaultInterval)
-        nodes = {node for each in faults if each.in_force and each.effects & harmful for node in each.names("targets")}
+        nodes: set[str] = set()
+        for fault in fault_intervals(self._nemesis, FaultInterval):
+            if fault.in_force and fault.effects & harmful:
+                nodes.update(fault.names("targets"))
         if not self._durable and any(event.f == FINAL_RESTART for event in self._nemesis):
             nodes.update(self._nodes)
         return nodes | {CLUSTER} if nodes else nodes
@@ -141,6 +146,7 @@ class Silences:
         self._note(event.node, responds, event, sent_ns)
 
     def _is_error_of_standby(self, code: str, node: str) -> bool:
+        """Returns True if a node that once served returns an error that a standby returned before the first fault."""
         others = (codes for other, codes in self._early_errors.items() if other not in {node, *self._has_served})
         return node in self._has_served and any(code in codes for codes in others)
 

@@ -107,9 +107,8 @@ def _unrecovered(
     """Returns the failure of the cluster, or else those of single nodes."""
     assert run.recovery is not None
     silences = track_silences(recording, run)
-    is_waiting_for_hook = (
-        run.recovery.assisted and (run.final_reads_ns or 0) < _last_disturbance(recording, healed).time
-    )
+    disturbance = _last_disturbance(recording, healed)
+    is_waiting_for_hook = run.recovery.assisted and (run.final_reads_ns or 0) < disturbance.time
     if is_waiting_for_hook:
         return []
     # Requests after the main phase have a longer timeout, so they tell a stuck node from a slow one.
@@ -118,7 +117,7 @@ def _unrecovered(
         for node, silence in silences.current().items()
         if silence.length_s >= limit_s and silence.until_ns > healed.time
     }
-    leaderless = [*_leaderless(recording, _last_disturbance(recording, healed), limit_s, slack_s=POLL_GAP_S)]
+    leaderless = list(_leaderless(recording, disturbance, limit_s, slack_s=POLL_GAP_S))
     if leaderless or CLUSTER in silent:
         if crashed or CLUSTER in silences.excused():
             return []
@@ -185,9 +184,10 @@ def _leaderless(
         if name:
             operations = operations_by_group(operations, polls).get(name, ())
         if not _has_quorum(operations, after.time, min(recovered_ns, end_ns)):
+            what = "all faults were healed" if after.f == HEAL else "the final restart"
             text = (
                 f"no node{_in_group(name)} led or served in the {max(waited_s, limit_s):.0f} s after "
-                f"{'all faults were healed' if after.f == HEAL else 'the final restart'} at {after.time / NS:.1f} s: "
+                f"{what} at {after.time / NS:.1f} s: "
                 f"{_states(without)}; the limit is {limit_s:g} s"
             )
             yield Anomaly(kind=NO_RECOVERY, text=text, details={"time": after.time, "until": until_ns})
@@ -222,7 +222,10 @@ def _last_polls(polls: Polls) -> dict[str, Mapping[str, Any]]:
 
 def _lasting_leaders(polls: Polls, seconds: float) -> list[str]:
     """Returns the nodes that claimed to lead in every poll of the last `seconds`, if the polls cover that long."""
-    if not polls or (since_ns := polls[-1]["time"] - seconds * NS) < polls[0]["time"]:
+    if not polls:
+        return []
+    since_ns = polls[-1]["time"] - seconds * NS
+    if since_ns < polls[0]["time"]:
         return []
     roles: dict[str, set[str | None]] = {}
     for poll in polls:

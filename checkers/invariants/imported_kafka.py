@@ -82,13 +82,15 @@ class _Reader:
         return self.logs[name]
 
     def _move(self, op: Operation, consumer: _Consumer) -> None:
+        """Updates a consumer's keys and positions after an assign, a subscribe or a crash."""
         if op.outcome is _FAIL and op.f != "crash":
             return
         keys: list[str | None] = []
         if op.outcome is _OK and op.f != "crash":
             keys = [*map(str, op.value)] if isinstance(op.value, list) else [op.key]
         consumer.positions = {key: offset for key, offset in consumer.positions.items() if key in keys}
-        if (start := op.invoke.log_index if op.log_index is None else op.log_index) is not None:
+        start = op.invoke.log_index if op.log_index is None else op.log_index
+        if start is not None:
             consumer.positions = dict.fromkeys(keys, start)
         self._subscribers.discard(consumer)
         consumer.shares_group = False
@@ -132,7 +134,8 @@ class _Reader:
             records = result
         elif offset is not None and result is not None:
             records = [[offset, result]]
-            start = None if start == 0 < offset else start  # a typed language writes 0 into an unused field
+            if start == 0 and offset > 0:  # a typed language writes 0 into an unused field
+                start = None
         elif result == -1 or says_empty(result):
             return
         else:

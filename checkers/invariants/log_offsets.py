@@ -99,6 +99,18 @@ class _Call(msgspec.Struct, frozen=True, gc=False):
         return cls(op.process, intern(op.f), op.outcome, op.invoked, op.returned, op.done_ns, value)
 
 
+class _Acknowledged(msgspec.Struct, frozen=True, gc=False):
+    send: _Call
+    message: Hashable
+    offset: int | None
+
+
+class _Poll(msgspec.Struct, frozen=True, gc=False):
+    call: _Call
+    start: int | None
+    offsets: Sequence[int]
+
+
 class Log:
     """What clients observed of one log. Operations are added in order of invocation."""
 
@@ -109,10 +121,10 @@ class Log:
         self._findings = findings
         self._sends: dict[Hashable, list[_Call]] = defaultdict(list)
         self._failed_sends = Counter[Hashable]()
-        self._acknowledged: list[tuple[_Call, Hashable, int | None]] = []
-        self._polls: list[tuple[_Call, int | None, Sequence[int]]] = []
+        self._acknowledged: list[_Acknowledged] = []
+        self._polls: list[_Poll] = []
         self._polled: dict[tuple[int, Hashable], _Call] = {}
-        """The first poll to return each record."""
+        """The first poll to return each pair of an offset and a message."""
         self.seen: set[Hashable] = set()
         self._commits: list[_Call] = []
         self._fetches: list[_Call] = []
@@ -121,7 +133,7 @@ class Log:
         name, op = canonical(message), _Call.of(send)
         self._sends[name].append(op)
         if op.outcome is _OK:
-            self._acknowledged.append((op, name, offset))
+            self._acknowledged.append(_Acknowledged(op, name, offset))
         elif op.outcome is _FAIL:
             self._failed_sends[name] += 1
 
@@ -129,8 +141,8 @@ class Log:
         """Adds a successful poll. `start` is None if it resumed wherever earlier consumers had stopped."""
         op = _Call.of(poll)
         offsets = [offset for offset, _ in records]
-        compact = range(offsets[0], offsets[0] + len(offsets)) if offsets else ()
-        self._polls.append((op, start, compact if offsets == [*compact] else offsets))
+        consecutive = range(offsets[0], offsets[0] + len(offsets)) if offsets else ()  # a range saves memory
+        self._polls.append(_Poll(op, start, consecutive if offsets == [*consecutive] else offsets))
         for offset, message in records:
             record = offset, canonical(message)
             if self._polled.setdefault(record, op).returned > op.returned:
@@ -151,11 +163,14 @@ class Log:
         self._check_polls(records)
         self._check_fetches()
         last_fetch = self._fetches[-1].invoked if self._fetches else -1
+        unseen = {
+            (each.offset, each.message) for each in self._acknowledged if not self._is_seen(each.offset, each.message)
+        }
         return {
             "sends": len(self._acknowledged),
             "polls": len(self._polls),
             "offsets": len(records),
-            "unseen": len({(at, message) for _, message, at in self._acknowledged if not self._is_seen(at, message)}),
+            "unseen": len(unseen),
             "unfetched": int(any(op.outcome is _OK and op.returned > last_fetch for op in self._commits)),
         }
 
@@ -166,7 +181,7 @@ class Log:
 
     def _check_records(self, allow_duplicates: bool) -> dict[int, tuple[Hashable, _Call]]:
         """Returns the message at each known offset, with the operation that shows it."""
-        sent = {(offset, message): op for op, message, offset in self._acknowledged if offset is not None}
+        sent = {(each.offset, each.message): each.send for each in self._acknowledged if each.offset is not None}
         records: dict[int, tuple[Hashable, _Call]] = {}
         offsets: dict[Hashable, tuple[int, _Call]] = {}
         copies = Counter[Hashable]()
@@ -190,6 +205,7 @@ class Log:
         return len(self._sends[message]) - self._failed_sends[message]
 
     def _check_origins(self) -> None:
+        """Checks that each polled message has a send that began before the poll returned, and did not fail."""
         for (_, message), poll in self._polled.items():
             failed = []
             for send in self._sends.get(message, ()):
@@ -198,14 +214,16 @@ class Log:
                         break
                     failed.append(send)
             else:
-                kind, why = (
-                    ("failed-send-read", "whose send failed") if failed else ("never-sent", "which nobody had sent")
-                )
-                self._report(kind, f"{_name(poll)} returned {_show(message)}, {why}", *failed, poll)
+                returned = f"{_name(poll)} returned {_show(message)}"
+                if failed:
+                    self._report("failed-send-read", f"{returned}, whose send failed", *failed, poll)
+                else:
+                    self._report("never-sent", f"{returned}, which nobody had sent", poll)
 
     def _check_send_order(self) -> None:
         latest: dict[int, tuple[int, _Call]] = {}
-        for op, message, offset in self._acknowledged:
+        for each in self._acknowledged:
+            op, message, offset = each.send, each.message, each.offset
             is_resent = self._deduplicates and len(self._sends[message]) > 1  # it returns the original offset
             if offset is None or is_resent:
                 continue
@@ -216,11 +234,13 @@ class Log:
             latest[op.process] = offset, op
 
     def _check_polls(self, records: dict[int, tuple[Hashable, _Call]]) -> None:
+        """Reports the known offsets that a poll passed over."""
         known = sorted(records)
         unseen = {offset for offset, (message, _) in records.items() if not self._is_seen(offset, message)}
         ahead = sorted(unseen, reverse=True)  # no consumer has resumed beyond these
         skipped: dict[int, _Call] = {}
-        for op, start, offsets in self._polls:
+        for poll in self._polls:
+            op, start, offsets = poll.call, poll.start, poll.offsets
             if not offsets:
                 continue
             if start is None:
@@ -228,7 +248,8 @@ class Log:
                 while ahead and ahead[-1] < start:
                     skipped[ahead.pop()] = op
             first = bisect_left(known, start)
-            if [*offsets] != known[first : first + len(offsets)] and self._check_increasing(op, start, offsets):
+            is_complete = [*offsets] == known[first : first + len(offsets)]
+            if not is_complete and self._check_increasing(op, start, offsets):
                 expected = known[first : bisect_left(known, offsets[-1])]
                 skipped.update(dict.fromkeys(sorted({*expected} - {*offsets}), op))
         for offset, op in skipped.items():
@@ -248,23 +269,26 @@ class Log:
         return True
 
     def _check_fetches(self) -> None:
-        """A broker may keep the highest commit or the latest, so only one that is both must replace another."""
-        sources: dict[int, list[tuple[int, int]]] = defaultdict(list)
-        """For each offset, when its commits began, and by when all of them up to that one had ended."""
+        """Checks that each fetch returns an offset that was committed, and not yet replaced.
+
+        A broker may keep the highest commit or the latest, so a commit is certainly replaced only by one that is both
+        higher and later."""
+        began: dict[int, list[int]] = defaultdict(list)  # for each offset, when its commits began
+        all_ended: dict[int, list[int]] = defaultdict(list)  # and by when each one and those before it had ended
         for commit in self._commits:
-            earlier = sources[commit.value]
-            earlier.append((commit.invoked, max(commit.returned, earlier[-1][1]) if earlier else commit.returned))
+            began[commit.value].append(commit.invoked)
+            ends = all_ended[commit.value]
+            ends.append(max(commit.returned, ends[-1]) if ends else commit.returned)
         running, ended = sorted(self._commits, key=lambda op: -op.returned), _HighestCommits()
         for fetch in self._fetches:
             while running and running[-1].returned < fetch.invoked:
                 ended.add(running.pop())
-            own = sources[fetch.value]
-            begun = bisect_left(own, (fetch.returned,))
+            begun = bisect_left(began[fetch.value], fetch.returned)  # how many commits may have stored its result
             returned = f"{_name(fetch)} returned {value(fetch.value)}"
             if fetch.value is not None and not begun:
                 self._report("never-committed", f"{returned}, which nobody had committed", fetch)
                 continue
-            newer = ended.highest_after(own[begun - 1][1] if begun else -1)
+            newer = ended.highest_after(all_ended[fetch.value][begun - 1] if begun else -1)
             if newer is not None and (fetch.value is None or newer.value > fetch.value):
                 self._report("lost-commit", f"{returned}, after {_name(newer)} had stored {newer.value}", newer, fetch)
 

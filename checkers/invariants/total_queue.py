@@ -203,7 +203,9 @@ def _take(queue: Queue, op: Operation) -> None:
         return
     if op.f == "drain" and not isinstance(op.value, list | tuple):
         raise ModelMismatch(op.invoked, "a drain must return a list of elements")
-    elements: Sequence[Any] = [] if op.value is None else [op.value] if op.f in REMOVALS else op.value
+    elements: Sequence[Any] = []
+    if op.value is not None:
+        elements = [op.value] if op.f in REMOVALS else op.value
     for element in elements:
         queue.taken[canonical(element)].append(op)
     if op.f == "drain" or not elements:
@@ -298,7 +300,8 @@ def _report_lost(findings: Findings, queue: Queue, one: Missing, lost: Counter[s
         if not deliveries:
             return f"{sent}, the element was never dequeued, and {end}", (put, saw)
         last = deliveries[-1]
-        delivered = f"{times(len(deliveries))}, {'last ' if len(deliveries) > 1 else ''}to process {last.process}"
+        last_to = "last to" if len(deliveries) > 1 else "to"
+        delivered = f"{times(len(deliveries))}, {last_to} process {last.process}"
         fate = "never acknowledged, and never delivered again"
         return f"{sent}. It was delivered {delivered} {at(last.done_ns)}, {fate}, although {end}", (put, last, saw)
 
@@ -321,9 +324,8 @@ def _report_extra_dequeue(
 
     def describe() -> Description:
         if not sent:
-            return f"process {last.process} dequeued an element {at(completed_ns(last))} that was never enqueued", (
-                last,
-            )
+            text = f"process {last.process} dequeued an element {at(completed_ns(last))} that was never enqueued"
+            return text, (last,)
         text = (
             f"{value(element)} was enqueued at most {times(len(sent))} but dequeued {times(len(takers))}, "
             f"last by process {last.process} {at(completed_ns(last))}"

@@ -74,8 +74,9 @@ def is_null_first_pair(value: Any) -> bool:
 
 
 def _scalars(values: Iterable[Any]) -> Column:
+    """Converts values to a column, with NULL for None and OTHER for all but integers from 0 to 2**62."""
     null, other = NULL, OTHER
-    # The first comparison is on the interpreter's fast path for small integers.
+    # This runs for every event, so it is one expression. The test against 2**29 is redundant, but much faster.
     return _column(
         [null if v is None else v if type(v) is int and (0 <= v < 2**29 or 0 <= v < 2**62) else other for v in values]
     )
@@ -84,7 +85,8 @@ def _scalars(values: Iterable[Any]) -> Column:
 class Values:
     """A column of JSON values.
 
-    Nulls, non-negative integers and pairs of them are stored in two arrays; all other values are stored in a dict.
+    Nulls, non-negative integers and pairs of them are stored in the arrays `first` and `second`. For a single value,
+    `second` holds SCALAR. For any other value, `first` holds OTHER, and the value is stored in a dict.
     """
 
     def __init__(self, length: int) -> None:
@@ -103,7 +105,8 @@ class Values:
     def put(self, rows: Column, values: Sequence[Any]) -> None:
         self.first[rows] = scalars = _scalars(values)
         others = np.flatnonzero(scalars == OTHER).tolist()
-        if pairs := [at for at in others if type(value := values[at]) is list and len(value) == 2]:
+        pairs = [at for at in others if type(value := values[at]) is list and len(value) == 2]
+        if pairs:
             halves = _scalars(chain.from_iterable(map(values.__getitem__, pairs)))
             first, second = halves[::2], halves[1::2]
             fits = (first != OTHER) & (second != OTHER)
@@ -144,7 +147,9 @@ class Values:
         return mask
 
     def _resolve(self, sentinel: int, row: int) -> Any:
-        return None if sentinel == NULL else msgspec.UNSET if sentinel == ABSENT else self._object(row)
+        if sentinel == NULL:
+            return None
+        return msgspec.UNSET if sentinel == ABSENT else self._object(row)
 
 
 class EventColumns:
@@ -176,13 +181,15 @@ class EventColumns:
         self.process[rows] = self.processes.numbers([event.process for event in events])
         self.key[rows] = self.keys.numbers([event.key for event in events])
         self.values.put(np.arange(rows.start, rows.stop), [event.value for event in events])
-        # These four fields have few combinations, so one pass over the events serves them all.
-        kinds, unset = defaultdict[Any, int](count().__next__), msgspec.UNSET
-        kind = _column([kinds[event.type, event.f, event.read, event.actual is not unset] for event in events])
-        types, fs, reads, has_actual = ([each[field] for each in kinds] for field in range(4))
-        self.type[rows] = codes(types, len(types))[kind]
-        self.f[rows], self.read[rows] = self.fs.numbers(fs)[kind], self.reads.numbers(reads)[kind]
-        present = np.flatnonzero(np.array(has_actual)[kind])
+        # These four fields have few combinations. Number those, convert each once, and index the results by row.
+        combinations, unset = defaultdict[Any, int](count().__next__), msgspec.UNSET
+        numbers = _column(
+            [combinations[event.type, event.f, event.read, event.actual is not unset] for event in events]
+        )
+        self.type[rows] = codes([each for each, _, _, _ in combinations], len(combinations))[numbers]
+        self.f[rows] = self.fs.numbers([f for _, f, _, _ in combinations])[numbers]
+        self.read[rows] = self.reads.numbers([read for _, _, read, _ in combinations])[numbers]
+        present = np.flatnonzero(np.array([has_actual for _, _, _, has_actual in combinations])[numbers])
         self.actuals.put(present + start, [events[at].actual for at in present.tolist()])
 
 
@@ -212,10 +219,7 @@ class LazyEvents(Sequence[Event]):
         Returns None if a line is blank or out of sequence, and raises if one is malformed.
         """
         chunks = [(begin, memoryview(data)[begin:stop]) for begin, stop in _chunks(data, end)]
-        ends = [
-            np.append(np.flatnonzero(np.frombuffer(chunk, np.uint8)[:-1] == ord("\n")) + 1, len(chunk)) + begin
-            for begin, chunk in chunks
-        ]
+        ends = [begin + _line_ends(chunk) for begin, chunk in chunks]
         length, row = sum(map(len, ends)), 0
         lazy = cls(data, np.concatenate([[0], *ends]), EventColumns(length))
         for (_, chunk), lines in zip(chunks, ends, strict=True):
@@ -224,9 +228,8 @@ class LazyEvents(Sequence[Event]):
                 return None
             lazy.columns.put(row, events)
             if bulky := lazy.columns.fs.known(_BULKY):
-                lazy.columns.values.forget(
-                    row + np.flatnonzero(np.isin(lazy.columns.f[row : row + len(events)], bulky))
-                )
+                is_bulky = np.isin(lazy.columns.f[row : row + len(events)], bulky)
+                lazy.columns.values.forget(row + np.flatnonzero(is_bulky))
             row += len(events)
         return lazy if np.array_equal(lazy.columns.index, np.arange(length)) else None
 
@@ -287,6 +290,12 @@ class LazyEvents(Sequence[Event]):
 
 def _decode_value(data: bytes, starts: Column, at: int) -> Any:
     return _decoder.decode(memoryview(data)[starts[at] : starts[at + 1]]).value
+
+
+def _line_ends(chunk: memoryview) -> Column:
+    """Returns the offset after each line. The last line need not end with a newline."""
+    newlines = np.flatnonzero(np.frombuffer(chunk, np.uint8)[:-1] == ord("\n"))
+    return np.append(newlines + 1, len(chunk))
 
 
 def _chunks(data: bytes, end: int) -> Iterator[tuple[int, int]]:

@@ -241,6 +241,7 @@ def _circumstance(exited: ServerExit, nemesis: Sequence[Event]) -> str:
     recent = [each for each in faults if each.effective and each.overlaps(exited.time - RECENT_NS, exited.earliest)]
     if not recent:
         return ""
+    # The fault that was active most recently, and of several the one that began last.
     last = max(recent, key=lambda each: (min(each.to_ns(exited.time), exited.time), each.from_ns))
     name, since_ns = last.phrase, exited.time - last.to_ns(exited.time)
     if since_ns > 0:
@@ -249,23 +250,27 @@ def _circumstance(exited: ServerExit, nemesis: Sequence[Event]) -> str:
 
 
 def _with_logs(exits: Sequence[ServerExit], logs: Mapping[str, str]) -> Iterator[tuple[ServerExit, list[str], int]]:
-    """Yields each exit, what its node logged since the previous one, and the number of lines before that.
-
-    The process's log ends with the last lines that were recorded with its exit."""
+    """Yields each exit, what its node logged since the previous one, and the number of lines before that."""
     split = {node: logs.get(node, "").splitlines() for node in {exited.node for exited in exits}}
     read = dict.fromkeys(split, 0)
     for exited in exits:
         lines, begin = split[exited.node], read[exited.node]
-        tail, recent = [*filter(None, map(str.strip, exited.log))], deque[str]()
-        for number in range(begin, len(lines) if tail else 0):
-            if line := lines[number].strip():
-                recent.append(line)
-                if len(recent) > len(tail):
-                    recent.popleft()
-                if line == tail[-1] and [*recent] == tail:
-                    read[exited.node] = number + 1
-                    break
-        yield exited, lines[begin : read[exited.node]], begin
+        read[exited.node] = end = _end_of_process(exited, lines, begin)
+        yield exited, lines[begin:end], begin
+
+
+def _end_of_process(exited: ServerExit, lines: Sequence[str], begin: int) -> int:
+    """Returns the position after the lines that were recorded with an exit, or `begin` if the log lacks them."""
+    tail = [line.strip() for line in exited.log if line.strip()]
+    if not tail:
+        return begin
+    recent = deque[str](maxlen=len(tail))
+    for number in range(begin, len(lines)):
+        if line := lines[number].strip():
+            recent.append(line)
+            if line == tail[-1] and list(recent) == tail:
+                return number + 1
+    return begin
 
 
 def process_log(exited: ServerExit, exits: Sequence[ServerExit], log: str) -> list[str]:
@@ -290,8 +295,10 @@ def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], l
 
 def _most_varied(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
     """Limits the crashes, so that a crash loop does not push out the first of another kind."""
-    firsts = {each.details["site"]: position for position, each in reversed([*enumerate(anomalies)])}
-    ranked = sorted(range(len(anomalies)), key=lambda position: position not in firsts.values())
+    first_by_site: dict[str, int] = {}
+    for position, anomaly in enumerate(anomalies):
+        first_by_site.setdefault(anomaly.details["site"], position)
+    ranked = sorted(range(len(anomalies)), key=lambda position: position not in first_by_site.values())
     return [anomalies[position] for position in sorted(ranked[:MAX_REPORTED])]
 
 
@@ -306,7 +313,9 @@ def exit_advice(results: Iterable[Result]) -> list[str]:
     """Returns a remark on how to declare an exit, if a server has crashed with an ordinary exit code."""
     codes = [each.details["exit_code"] for result in results if result.checker == NAME for each in result.anomalies]
     ordinary = [code for code in codes if code is not None and code < _SIGNALLED]
-    return [f"If the server exits by design, add {code} to the client's expected_exit_codes." for code in ordinary[:1]]
+    if not ordinary:
+        return []
+    return [f"If the server exits by design, add {ordinary[0]} to the client's expected_exit_codes."]
 
 
 def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Mapping[str, str] | None = None) -> Result:
@@ -325,9 +334,10 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
             reason = f"a disk is full, which no fault caused: {exited.describe()}"
         else:
             anomalies.append(_anomaly(exited, events, log, lines_before))
+    verdict = Verdict.UNKNOWN if reason else Verdict.VALID
     return Result(
         checker=NAME,
-        verdict=Verdict.INVALID if anomalies else Verdict.UNKNOWN if reason else Verdict.VALID,
+        verdict=Verdict.INVALID if anomalies else verdict,
         anomalies=_most_varied(anomalies),
         reason=reason,
         operations=len(exits),

@@ -120,7 +120,9 @@ def last_crash(lines: Sequence[str], *, gave_up: bool = False) -> Crash | None:
         crash = _python(lines[start:]) or _rust(lines[start:]) or _java(lines[start:])
         if crash is not None and len(lines) - start - crash.lines < MAX_TRAILING_LINES:
             return crash
-    return (_logged_exception(lines[-MAX_LINES:]) or _last_error(lines)) if lines and gave_up else None
+    if not lines or not gave_up:
+        return None
+    return _logged_exception(lines[-MAX_LINES:]) or _last_error(lines)
 
 
 def _last_error(lines: Sequence[str]) -> Crash | None:
@@ -131,12 +133,15 @@ def _last_error(lines: Sequence[str]) -> Crash | None:
     message = lines[-1][prefix.end() if prefix else 0 :].strip()
     if not message.startswith("{") and (_COMPLAINT.search(message) or (prefix and prefix["warning"])):
         return Crash(message)
-    return next(filter(None, map(logged_error, reversed(lines[-MAX_FAREWELL_LINES - 1 : -1]))), None)
+    for line in reversed(lines[-MAX_FAREWELL_LINES - 1 : -1]):
+        if error := logged_error(line):
+            return error
+    return None
 
 
 def _logged_exception(lines: Sequence[str]) -> Crash | None:
     """Returns the root cause of a JVM exception that a server logged as an error just before it exited."""
-    messages = [number for number, line in enumerate(lines) if line[:1].strip()]
+    messages = [number for number, line in enumerate(lines) if line[:1].strip()]  # frames are indented
     for start in reversed(messages[-MAX_SHUTDOWN_LINES:]):
         if exception := _JAVA_EXCEPTION.match(lines[start]):
             earlier = (lines[number] for number in reversed(messages) if number < start)
@@ -172,7 +177,8 @@ def innermost(error: str) -> str:
         message = _NESTED_END.split(error[nested.end() :], 1)[0]
         if data := _DATA.search(message):
             message = message[: data.start()].rpartition(": ")[0] or message[: data.start()]
-        if len(message.split()) > 1 and re.search(r"\w(?:\(| \{)|; nested", error[: nested.end()]):
+        is_nested = re.search(r"\w(?:\(| \{)|; nested", error[: nested.end()])
+        if is_nested and len(message.split()) > 1:
             return message.strip()
     return error
 
@@ -224,7 +230,8 @@ def _go(lines: Sequence[str]) -> Crash | None:
         if frames and not line.strip():  # the next goroutine follows
             break
         if (frame := _GO_FRAME.match(line)) and not _REPORTING_FRAME.search(frame[1]):
-            function = call.removeprefix("created by ").rpartition("(" if call.endswith(")") else " in ")[0] or call
+            end_of_name = "(" if call.endswith(")") else " in "  # "f(arguments)" or "created by f in goroutine 1"
+            function = call.removeprefix("created by ").rpartition(end_of_name)[0] or call
             named = "" if call.startswith("goroutine ") else f" in {function.rpartition('/')[2]}"
             frames.append(f"{_short_path(frame[1])}:{frame[2]}{named}")
             first_line = first_line or number

@@ -143,7 +143,8 @@ def torn(
 
     The write either ends early, or has its full length without one sector, which a check of lengths cannot detect.
     A short append cannot end early, so it always lacks a sector."""
-    number = max(number for number, points in enumerate(_tear_points_of_all(changes, size, True)) if points)
+    tearable = _tear_points_of_all(changes, size, any_byte=True)
+    number = max(position for position, points in enumerate(tearable) if points)
     points = _tear_points_of_all(changes, size, any_byte)[number]
     assert points is not None
     if tear != "sector" and rng.random() >= GAP_PROBABILITY and points:
@@ -154,7 +155,7 @@ def torn(
 
 
 def can_tear(changes: Sequence[Change], size: int) -> bool:
-    return any(_tear_points_of_all(changes, size, True))
+    return any(_tear_points_of_all(changes, size, any_byte=True))
 
 
 @dataclass(frozen=True, slots=True)

@@ -258,8 +258,9 @@ class Volume:
         if node.changes:
             node.index = node.index or ChangeIndex()
             overlay(content, offset, node.index.find(node.changes, offset, offset + len(content)))
-        pages = range(offset // BLOCK_BYTES, (offset + len(content)) // BLOCK_BYTES + 1) if node.cached_only else ()
-        overlay(content, offset, (node.cached_only[page] for page in pages if page in node.cached_only))
+        if node.cached_only:
+            pages = range(offset // BLOCK_BYTES, (offset + len(content)) // BLOCK_BYTES + 1)
+            overlay(content, offset, (node.cached_only[page] for page in pages if page in node.cached_only))
         return bytes(content)
 
     def write(self, inode: Inode, offset: int, data: bytes) -> None:
@@ -292,9 +293,8 @@ class Volume:
         node, end = self.node(inode), min(offset + size, MAX_FILE_BYTES)
         node.allocated.remove(offset, end)
         if offset < node.size:
-            node.mark_dirty(
-                [page for page, write in node.cached_only.items() if offset < write.end and write.offset < end]
-            )
+            pages = [page for page, write in node.cached_only.items() if offset < write.end and write.offset < end]
+            node.mark_dirty(pages)
             self._change(inode, node, Hole(offset, end, self.touch(node)), node.size)
 
     def _change(self, inode: Inode, node: Node, change: Change, size: int, data_bytes: int = 0) -> None:
@@ -405,9 +405,11 @@ class Volume:
         unsynced = {inode: node for inode, node in self._nodes.items() if node.changes or node.cached_only}
         kept = {inode: _choose_survivors(node, rng, tear, strict or any_byte) for inode, node in unsynced.items()}
         with_zeros = {inode for inode, node in unsynced.items() if _leaves_zeros(node, kept[inode])}
-        layout_changes = [
-            change for inode, node in unsynced.items() for change in self._store(inode, node, kept[inode])
-        ]
+        layout_changes: list[Change] = []
+        for inode, node in unsynced.items():
+            layout_changes += self._store(inode, node, kept[inode])
+
+        # The horizon is the position up to which the journal has reached the disk.
         horizon = max([self._committed, *(change.at for change in layout_changes)])
         kept_steps = rng.randint(0 if strict else self._names.steps_until(horizon), len(journal))
         horizon = 0 if strict else max([horizon, *(step.at for step in journal[:kept_steps])])
@@ -430,9 +432,8 @@ class Volume:
     ) -> Loss:
         """Discards a file's other changes, except the truncations and holes that the journal has up to `horizon`."""
         last = max((change.at for change in surviving), default=0)
-        self._store(
-            inode, node, [each for each in node.changes if last < each.at <= horizon and not isinstance(each, Write)]
-        )
+        journaled = [each for each in node.changes if last < each.at <= horizon and not isinstance(each, Write)]
+        self._store(inode, node, journaled)
         written, kept = written_bytes([*node.changes, *node.cached_only.values()]), written_bytes(surviving)
         node.cached_only.clear()
         self._forget_changes(inode, node)
@@ -481,11 +482,13 @@ class Volume:
 
     def durable_files(self) -> list[DurableFile]:
         """Returns all files, sorted by path. A file with unsynced changes has size 0, as its content is unsettled."""
-        return sorted(
-            DurableFile(path, inode, 0 if node.changes or node.cached_only else node.stored_size, node.settled)
-            for inode, path in self.paths().items()
-            if stat.S_ISREG((node := self._nodes[inode]).mode)
-        )
+        files = []
+        for inode, path in self.paths().items():
+            node = self._nodes[inode]
+            if stat.S_ISREG(node.mode):
+                size = 0 if node.changes or node.cached_only else node.stored_size
+                files.append(DurableFile(path, inode, size, node.settled))
+        return sorted(files)
 
     def corrupt(self, inode: Inode, changes: Sequence[Change]) -> None:
         """Changes durable data in place, as a failing disk does."""
@@ -530,7 +533,7 @@ def _choose_survivors(node: Node, rng: Random, tear: Tear, any_byte: bool) -> li
 
 
 def _leaves_zeros(node: Node, surviving: Sequence[Change]) -> bool:
-    """A file that would have holes even with all of its changes does not count."""
+    """Returns True if the surviving changes leave a hole that the file would not have with all of its changes."""
 
     def has_holes(changes: Sequence[Change]) -> bool:
         filled = node.stored_size
