@@ -11,6 +11,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -74,7 +75,8 @@ class Failure(msgspec.Struct, frozen=True, order=True):
 
     def may_be(self, other: Failure) -> bool:
         """Compares two signatures, treating an unknown root cause as compatible with any other."""
-        same_symptom = msgspec.structs.astuple(self)[:4] == msgspec.structs.astuple(other)[:4]
+        symptom_of = attrgetter("system", "workload", "checker", "kind")
+        same_symptom = symptom_of(self) == symptom_of(other)
         return same_symptom and _agree(self.rule, other.rule) and self._details_agree(other)
 
     def has_name_of(self, other: Failure) -> bool:
@@ -190,9 +192,8 @@ def failure_title(signature: Failure) -> str:
     trigger = f" ({plain(signature.trigger, 80)})" if signature.trigger else ""
     if signature.site:
         site = plain(signature.site, 400).removeprefix("was ")
-        error = (
-            site if (short := short_error(site, MAX_TITLE_CHARACTERS)) == site else _TRAILING_VARIABLE.sub("", short)
-        )
+        short = short_error(site, MAX_TITLE_CHARACTERS)
+        error = site if short == site else _TRAILING_VARIABLE.sub("", short)
         return f"{'cannot restart' if signature.cannot_restart else 'crash'}{trigger}: {error}"
     if signature.rule:
         return f'"{plain(invariant_title(signature.rule), 200)}" violated{trigger}'
@@ -236,18 +237,14 @@ def failure_groups(run: Mapping[str, Any], verdict: AnyVerdict) -> list[FailureG
     return [group for anomalies in by_pattern.values() for group in _group(anomalies)]
 
 
-def _group(anomalies: Iterable[_Anomaly]) -> list[FailureGroup]:
-    explained, unexplained = [], []
-    for observed, operations, circumstance, _ in anomalies:
-        if observed.failure.rule:
-            explained.append(FailureGroup((observed,)))
-        else:
-            unexplained.append((observed, operations, circumstance))
+def _group(anomalies: Sequence[_Anomaly]) -> list[FailureGroup]:
+    explained = [FailureGroup((each.observed,)) for each in anomalies if each.observed.failure.rule]
+    unexplained = [each for each in anomalies if not each.observed.failure.rule]
     # Anomalies in values are easier to understand than anomalies in log indexes, so they name a group.
-    unexplained.sort(key=lambda anomaly: anomaly[0].failure.checker in INDEX_CHECKERS)
-    components = _connected([each[1] for each in unexplained], [each[2] for each in unexplained])
-    groups = [*explained, *(FailureGroup(tuple(unexplained[i][0] for i in part)) for part in components)]
-    return _fold_consequences(merge_groups(groups))
+    unexplained.sort(key=lambda each: each.observed.failure.checker in INDEX_CHECKERS)
+    components = _connected([each.operations for each in unexplained], [each.circumstance for each in unexplained])
+    connected = [FailureGroup(tuple(unexplained[index].observed for index in part)) for part in components]
+    return _fold_consequences(merge_groups([*explained, *connected]))
 
 
 def is_stall(symptom: Failure) -> bool:
@@ -260,9 +257,10 @@ def _fold_consequences(groups: Sequence[FailureGroup]) -> list[FailureGroup]:
 
     A node that cannot restart keeps the cluster from healing, and a cluster that is stuck fails every later check."""
     stalls = [group for group in groups if is_stall(group.primary)]
-    root = next(iter([*(group for group in groups if group.primary.rule == CRASH), *stalls]), None)
-    if root is None:
+    crashes = [group for group in groups if group.primary.rule == CRASH]
+    if not crashes and not stalls:
         return [*groups]
+    root = crashes[0] if crashes else stalls[0]
     late = [group for group in groups if group in stalls or group.primary.kind == "quiescence"]
     others = [group for group in late if group is not root and group.primary.pattern == root.primary.pattern]
     return [combine_groups([root, *others]) if group is root else group for group in groups if group not in others]
@@ -320,13 +318,12 @@ def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
 
 def flatten_groups(groups: Iterable[FailureGroup]) -> tuple[ObservedFailure, ...]:
     """Converts the groups of one run to the list of symptoms that journals store."""
-    return tuple(
-        msgspec.structs.replace(
-            observed, group=number, cause="" if position else observed.cause, events=() if position else observed.events
-        )
-        for number, group in enumerate(groups, start=1)
-        for position, observed in enumerate(group.evidence)
-    )
+    symptoms = []
+    for number, group in enumerate(groups, start=1):
+        for position, observed in enumerate(group.evidence):
+            kept = observed if position == 0 else msgspec.structs.replace(observed, cause="", events=())
+            symptoms.append(msgspec.structs.replace(kept, group=number))
+    return tuple(symptoms)
 
 
 def restore_groups(symptoms: Iterable[ObservedFailure]) -> list[FailureGroup]:
@@ -393,7 +390,7 @@ def brief_text(anomaly: StoredAnomaly) -> str:
 
 
 def amount_of(anomaly: StoredAnomaly, verdict: StoredVerdict, cause: Cause | None) -> str:
-    """A verdict lists only the first few anomalies, so the amount comes from a count by the checker or the cause."""
+    """Returns a suffix such as " (one of 40)". A verdict lists few anomalies, so the checker or cause counts them."""
     for result in verdict.checkers:
         if result.checker == anomaly.checker and (count := result.counts.get(anomaly.kind, 0)) > 1:
             states_it = result.checker.endswith(QUEUE_CHECKER) and anomaly.kind == "lost"

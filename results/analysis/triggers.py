@@ -79,7 +79,7 @@ def harshest_class(circumstances: Collection[str]) -> str:
 
 
 def class_of(circumstances: Collection[str]) -> str:
-    """If a power failure or a disk fault is only one of several kinds of fault, it takes an experiment to tell."""
+    """Returns the class of a trigger. It is unknown if a power or disk fault is only one of several kinds of fault."""
     harshest = harshest_class(circumstances) if circumstances else ""
     return UNKNOWN if harshest in (DISK_FAULT, POWER_FAILURE) and len(_kinds(circumstances)) > 1 else harshest
 

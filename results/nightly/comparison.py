@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Container, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
+from typing import NamedTuple
 
 import msgspec
 
@@ -145,7 +146,7 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
     """Classifies the failures of `current`. The `earlier` results are in chronological order."""
     now, past = current.conclusive, distinct_runs(run for result in earlier for run in result.conclusive)
     groups = groups_in(now)
-    of_cells = [group for run in now for own in (run.expected, run.tolerated) for group in restore_groups(own)]
+    of_cells = [group for run in now for group in restore_groups(run.expected) + restore_groups(run.tolerated)]
     covered = expected_groups(groups, expected)
     merged = merge_by_first_bad_commit(groups, [*earlier, current], covered)
     names = {group.primary for group in covered}
@@ -161,12 +162,26 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
     )
 
 
-def _urgency(failure: CurrentFailure) -> tuple[object, ...]:
-    """A search has ranked its bugs already. A simulation's failures all count as equally harmful."""
-    harm = failure.rank if failure.circumstances else ()
-    order = (0.0,) if failure.trigger else (-failure.seen / failure.of, failure.failure)
-    lacks_schedule = bool(failure.trigger) and failure.shrunk_size is None
-    return failure.expected, [*Status].index(failure.status), lacks_schedule, harm, order
+class _Urgency(NamedTuple):
+    """A sort key for a night's failures. The lowest is listed first."""
+
+    is_expected: bool
+    status: int
+    lacks_schedule: bool
+    harm: tuple[object, ...]
+    """It is empty in a simulation, whose failures all count as equally harmful."""
+    frequency: tuple[object, ...]
+    """It is the same for all bugs of a search, which has ranked them already."""
+
+
+def _urgency(failure: CurrentFailure) -> _Urgency:
+    return _Urgency(
+        is_expected=failure.expected,
+        status=list(Status).index(failure.status),
+        lacks_schedule=bool(failure.trigger) and failure.shrunk_size is None,
+        harm=failure.rank if failure.circumstances else (),
+        frequency=(0.0,) if failure.trigger else (-failure.seen / failure.of, failure.failure),
+    )
 
 
 def _circumstances(group: FailureGroup, failing: Sequence[JournalEntry]) -> dict[str, str | None]:
@@ -202,6 +217,7 @@ def _current_failure(
     counted = _counted_runs(now, failing, cells)
     found = example.found or next((run.found for run in failing if run.found), None)
     circumstances = _circumstances(group, failing)
+    shrink_error = next((run.shrink_error for run in failing if run.shrink_error), None)
     status, first = _classify(group, failing, _comparable(current, earlier), past)
     failure = CurrentFailure(
         status=Status.KNOWN if expected else status,
@@ -222,7 +238,7 @@ def _current_failure(
         command=example.command,
         tested=example.tested,
         shrunk_size=example.shrunk_size,
-        shrink_error=None if example.shrunk_size else next(filter(None, (run.shrink_error for run in failing)), None),
+        shrink_error=None if example.shrunk_size else shrink_error,
         trigger=example.schedule.recipe if example.schedule else "",
         circumstances=circumstances,
         patterns=tuple(_patterns(group.primary, circumstances)),
@@ -252,7 +268,9 @@ def _examples(group: FailureGroup, failing: Sequence[JournalEntry]) -> list[tupl
 def _counted_runs(
     runs: Sequence[JournalEntry], failing: Sequence[JournalEntry], cells: Collection[str]
 ) -> list[JournalEntry]:
-    """A short schedule fails more often than the cell's own runs, so its replays count only if nothing else failed."""
+    """Returns the runs over which a failure's rate is counted.
+
+    A short schedule fails more often than the cell's own runs, so its replays count only if nothing else failed."""
     only_replays_failed = all(run.schedule is not None for run in failing)
     return [run for run in runs if run.cell in cells and (only_replays_failed or run.schedule is None)]
 
@@ -321,11 +339,8 @@ def _comparable(current: NightlyResult, earlier: Sequence[NightlyResult]) -> lis
     return [[run for run in result.conclusive if (run.cell, run.tested.system) in cells] for result in earlier]
 
 
-# Relates failures to the results of their bisections. Failures that one commit introduced are one failure.
-
-
 def _is_about(step: Bisection, group: FailureGroup) -> bool:
-    """A crash that an earlier release bisected has no location, and stands for any crash."""
+    """Returns whether a bisection concerns a failure. A crash that an earlier release bisected stands for any crash."""
     return step.failure.has_name_of(group.primary) and step.failure.pattern == group.primary.pattern
 
 

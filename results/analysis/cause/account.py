@@ -59,7 +59,8 @@ def _until(fault: Fault, node: str, evidence: Evidence) -> str:
     if fault.end is None and not fault.lifted:
         return "for the rest of the run"
     release = fault.release(evidence.end_ns, node)
-    return f"until {'' if fault.lifted and release.is_precise else 'at least '}{format_time(release.earliest)}"
+    is_exact = fault.lifted and release.is_precise
+    return f"{'until' if is_exact else 'until at least'} {format_time(release.earliest)}"
 
 
 def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
@@ -89,15 +90,15 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
 
 def _effect_on_links(fault: Fault, node: str, until: str) -> str | None:
     if ends_connections(fault) and links_of(fault):
-        peers = plain(join_and(sorted({end for link in links_of(fault) if node in link for end in link} - {node})), 400)
+        ends = {end for link in links_of(fault) if node in link for end in link}
+        peers = plain(join_and(sorted(ends - {node})), 400)
         return f"had its connections with {peers} {'silently dropped' if fault.details.get(SILENT) else 'reset'}"
     if Effect.CUTS_LINKS in fault.effects and links_of(fault):
         return f"{_describe_cut(fault, node)} {until}"
     if "connection" in fault.details and (receivers := [to for sender, to in links_of(fault) if sender == node]):
         return f"had a connection to {plain(join_and(receivers), 400)} held {until}"
-    if Effect.IMPAIRS_LINKS in fault.effects and (
-        how := [w for key, w in _IMPAIRMENTS.items() if key in fault.details]
-    ):
+    how = [verb for key, verb in _IMPAIRMENTS.items() if key in fault.details]
+    if Effect.IMPAIRS_LINKS in fault.effects and how:
         return f"had packets {join_and(how)} {until}"
     return None
 

@@ -164,7 +164,8 @@ def _by_circumstance(
     hypotheses = explain_keys((records[position] for position in doubtful), evidence)
     for position in doubtful:
         kind, operations = records[position].kind, involved[position]
-        hypothesis, own = hypotheses.get(operations[-1].key) if operations else None, evidence.about(operations)
+        hypothesis = hypotheses.get(operations[-1].key) if operations else None
+        own = evidence.about(operations)
         if hypothesis is not None and _is_telling(hypothesis, kind, operations, own):
             write, claims = hypothesis.best.write, [*hypothesis_claims(hypothesis)]
             found[position] = Circumstance(hypothesis.best.kind, write, claims, servers_of(write, own))
@@ -234,9 +235,8 @@ class _Search:
         """Node-level violations, to which all later client-visible anomalies are attributed."""
         # An application's duplicates are left to `follow_request`, which names their faults.
         may_repeat = mapping(evidence.run.get("system")).get("at_least_once") or is_application(evidence)
-        self._rules = [
-            rule for rule in RULES if not (may_repeat and rule in (executed_twice, conflicting_retry_responses))
-        ]
+        about_repeats = (executed_twice, conflicting_retry_responses)
+        self._rules = [rule for rule in RULES if not (may_repeat and rule in about_repeats)]
 
     def why(self, anomaly: StoredAnomaly) -> Cause | None:
         involved = self._evidence.operations_at(anomaly.operations)
@@ -269,8 +269,9 @@ def _obscurity(claims: Sequence[Claim], anomaly: StoredAnomaly) -> _Obscurity:
 
 def _merge(found: Sequence[tuple[int, Cause]], anomalies: Sequence[StoredAnomaly]) -> Cause:
     """Merges the causes of several anomalies, keeping the clearest sentence."""
-    ordered = sorted(found, key=lambda each: (_obscurity(each[1].claims, anomalies[each[0]]), each[0]))
-    return msgspec.structs.replace(ordered[0][1], anomalies=tuple(position for position, _ in ordered))
+    causes_at = dict(found)
+    ordered = sorted(causes_at, key=lambda at: (_obscurity(causes_at[at].claims, anomalies[at]), at))
+    return msgspec.structs.replace(causes_at[ordered[0]], anomalies=tuple(ordered))
 
 
 def _by_events(anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
@@ -293,6 +294,15 @@ def _by_events(anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
     return cause(UNKNOWN, [*claims, *deleted, *(disagreement(miss, own) if miss else [])])
 
 
+class _Order(NamedTuple):
+    """Orders the circumstances. Two leaders come late, because the other circumstances name the fault behind them."""
+
+    is_no_loss: bool
+    is_lag: bool
+    is_two_leaders: bool
+    minus_count: int
+
+
 def summarize(
     explained: Explained, records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
 ) -> list[Cause]:
@@ -306,10 +316,9 @@ def summarize(
         name = DEPOSED_LEADER if found.id == TWO_LEADERS and {*found.nodes} in failovers else found.id
         groups.setdefault(name, []).append((position, found))
 
-    def order(name: str) -> tuple[bool, bool, bool, int]:
+    def order(name: str) -> _Order:
         is_loss = any(found.is_loss for _, found in groups[name])
-        # Two leaders are the result of a fault, which the other circumstances name.
-        return not is_loss, name == LAGGING_NODE, name == TWO_LEADERS, -len(groups[name])
+        return _Order(not is_loss, name == LAGGING_NODE, name == TWO_LEADERS, -len(groups[name]))
 
     return [_describe(name, groups[name], records, evidence, stale) for name in sorted(groups, key=order)]
 
@@ -318,8 +327,11 @@ def _describe(
     name: str, group: Explained, records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
 ) -> Cause:
     """Describes the clearest of the anomalies at the given positions, followed by what the others share with it."""
-    ordered = sorted(group, key=lambda each: (each[1].doubt, _obscurity(each[1].claims[:1], records[each[0]])))
-    clearest = ordered[0][1]
+    by_position = dict(group)
+    ordered = sorted(
+        by_position, key=lambda at: (by_position[at].doubt, _obscurity(by_position[at].claims[:1], records[at]))
+    )
+    clearest, record = by_position[ordered[0]], records[ordered[0]]
     example = clearest.subject
     # Checkers report only a few counterexamples, so the counts come from the whole history.
     if clearest.is_loss:
@@ -327,11 +339,11 @@ def _describe(
     else:
         own = [read for read in evidence.operations_at(stale) if read.node == example.node]
         shared = _shared(example, own, "stale-reads", "stale reads", "were served")
-    found = cause(UNKNOWN, [*clearest.claims, *shared], [position for position, _ in ordered])
-    operations = evidence.operations_at(records[ordered[0][0]].operations)
+    found = cause(UNKNOWN, [*clearest.claims, *shared], ordered)
+    operations = evidence.operations_at(record.operations)
     model = evidence.about(operations)
     write = None if example.f in OBSERVING else example
-    suspects = find_suspects(records[ordered[0][0]].kind, operations, model, write)
+    suspects = find_suspects(record.kind, operations, model, write)
     if name not in VERBS or name == REFUSED_BUT_APPLIED or example.outcome is EventType.INFO:
         # The operation went wrong while it was served. A server notices a fault, or its end, a little later.
         faults = cited_faults(found.claims, model)

@@ -175,9 +175,9 @@ def _state_of_leader(old: Leadership, new: Leadership, miss: Miss, evidence: Evi
     soon = min(written + NEAR_NS, max(written, new.begin), miss.reader.done_ns)
     if (cut := first_isolation(old.node, sent, soon, evidence)) is not None:
         return [isolation_claim(old.node, cut, written), *replaced]
-    for pause in evidence.during(sent, soon, pauses(old.node, evidence))[:1]:
-        when = _before(pause.onset(old.node), written)
-        return [fault_claim(f", {when} it was paused", pause, evidence, old.node), *replaced]
+    if paused := evidence.during(sent, soon, pauses(old.node, evidence)):
+        when = _before(paused[0].onset(old.node), written)
+        return [fault_claim(f", {when} it was paused", paused[0], evidence, old.node), *replaced]
     crashed = any(old.node in fault.names("targets") for fault in evidence.during(sent, soon, crashes(evidence)))
     return None if crashed or new.begin > written + NEAR_NS else replaced
 
@@ -325,13 +325,14 @@ def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
 def disagreement(miss: Miss, evidence: Evidence) -> list[Claim]:
     """Says which nodes returned the missed write in their last reads of its key, if some did and some did not."""
     last = final_reads(miss, evidence)
-    sides = [[read for read in last if shows(read, miss.write) is side] for side in (True, False)]
-    if not all(sides):
+    having = [read for read in last if shows(read, miss.write) is True]
+    lacking = [read for read in last if shows(read, miss.write) is False]
+    if not having or not lacking:
         return []
-    have, lack = (join_and([read.node or "" for read in reads]) for reads in sides)
+    have, lack = join_and([read.node or "" for read in having]), join_and([read.node or "" for read in lacking])
     return [
-        operation_claim(f". In their last reads, {have} returned it", sides[0][0], "returned"),
-        operation_claim(f", and {lack} did not", sides[1][0], "missed"),
+        operation_claim(f". In their last reads, {have} returned it", having[0], "returned"),
+        operation_claim(f", and {lack} did not", lacking[0], "missed"),
     ]
 
 
@@ -400,9 +401,9 @@ def _applied_twice(operations: Sequence[Operation], evidence: Evidence) -> Circu
         if attempt.outcome is EventType.INFO and attempt.completion is not None and (node := attempt.node):
             unanswered = operation_claim(f"{describe_operation(attempt)} {describe_response(attempt, False)}", attempt)
             return Circumstance(TIMED_OUT, attempt, [unanswered, repeated], [node])
-    if len(attempts) != 1 or (attempt := attempts[0]).outcome is not EventType.OK or read.f in REMOVALS:
+    if len(attempts) != 1 or attempts[0].outcome is not EventType.OK or read.f in REMOVALS:
         return None  # a queue may have delivered one element twice
-    done = attempt.done_ns
+    attempt, done = attempts[0], attempts[0].done_ns
     for crash in crashes(evidence):
         if done < crash.from_ns <= min(done + NEAR_NS, read.invoke.time) and read.node in crash.names("targets"):
             sent = operation_claim(f"{describe_operation(attempt)} {describe_response(attempt, False)}", attempt)

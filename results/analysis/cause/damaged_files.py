@@ -68,10 +68,12 @@ def caveats_of(damages: Sequence[Damage]) -> list[Claim]:
 
 def _describe_loss(file: Mapping[str, Any]) -> str:
     lost, kept = whole(file.get("lost_bytes")) or 0, whole(file.get("kept_bytes")) or 0
-    amount = f"kept {kept:,} of its {kept + lost:,}" if kept else f"lost its {lost:,}"
-    zeros = ", which left zeros in the file" if file.get("left_zeros") is True else ""
-    if zeros and kept:
-        amount = f"lost {lost:,} of its {kept + lost:,}"
+    left_zeros = file.get("left_zeros") is True
+    if not kept:
+        amount = f"lost its {lost:,}"
+    else:
+        amount = f"lost {lost:,} of its {kept + lost:,}" if left_zeros else f"kept {kept:,} of its {kept + lost:,}"
+    zeros = ", which left zeros in the file" if left_zeros else ""
     return f"{display_path(file.get('path'))} {amount} unsynced bytes{zeros}"
 
 
@@ -94,7 +96,7 @@ def shared_words(path: str, error: str) -> set[str]:
 def _telling_parts(path: str) -> list[str]:
     """Returns a file's name and its directory, unless that is the top one, which holds every file."""
     *directories, name = _CAMEL_CASE.sub(" ", path).lower().split("/")
-    return [*directories[1:][-1:], name]
+    return [directories[-1], name] if len(directories) > 1 else [name]
 
 
 def _words(text: str) -> set[str]:

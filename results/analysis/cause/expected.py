@@ -84,9 +84,8 @@ def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Eviden
     faults = failed_by or _implicated(anomaly, circumstance, miss, faults, evidence) or faults
     after = {_TERMS[effect] for fault in faults for effect in fault.effects & _TERMS.keys()}
     after |= {triggers.FAULT, triggers.harshest_class(after), *(fault.kind for fault in faults)}
-    if circumstance != LOST_IN_POWER_LOSS and (
-        circumstance in _FAILOVERS or _has_election(faults, lost, end_ns, evidence)
-    ):
+    is_failover = circumstance in _FAILOVERS or _has_election(faults, lost, end_ns, evidence)
+    if is_failover and circumstance != LOST_IN_POWER_LOSS:
         after.add(triggers.FAILOVER)
     deleted = {triggers.MISSED_DELETE: True} if miss and _is_delete(miss.write) else {}
     return {triggers.AFTER: sorted(after), triggers.SUSPECT: suspect, **deleted}
@@ -176,10 +175,11 @@ def _failed_by(kind: str, operations: Sequence[Operation], faults: Sequence[Faul
 
 def _suspect(faults: Sequence[Fault], cause: Cause | None, miss: Miss | None, evidence: Evidence) -> str:
     """Returns the id of the likeliest fault."""
-    ids = [fault.id for fault in [each for each in faults if each.effects] or faults if fault.id]
+    with_effects = [fault for fault in faults if fault.effects] or faults
+    ids = [fault.id for fault in with_effects if fault.id]
     absences = [fault.id for fault in _absences(miss, evidence)] if miss else []
     cited = [claim.fault for claim in (*cause.claims, *cause.account) if claim.fault] if cause else []
-    return next((each for each in (*reversed(absences), *cited) if each in ids), "".join(ids[-1:]))
+    return next((each for each in (*reversed(absences), *cited) if each in ids), ids[-1] if ids else "")
 
 
 def _absences(miss: Miss, evidence: Evidence) -> list[Fault]:
@@ -190,13 +190,9 @@ def _absences(miss: Miss, evidence: Evidence) -> list[Fault]:
 
 
 def _faults_during(begin_ns: int, end_ns: int, evidence: Evidence) -> list[Fault]:
-    """A fault that was undone, because its effect could not be verified, may have had one. It rules out "no fault"."""
-    undone = [
-        fault
-        for fault in evidence.faults
-        if fault.effects and fault.why_not.startswith(NO_EFFECT) and fault.from_ns <= end_ns
-        if fault.events[-1].time >= begin_ns
-    ]
+    """Returns the faults of a period, or else those whose effect was not verified, since they may have had one."""
+    undone = [fault for fault in evidence.faults if fault.effects and fault.why_not.startswith(NO_EFFECT)]
+    undone = [fault for fault in undone if fault.from_ns <= end_ns and fault.events[-1].time >= begin_ns]
     return evidence.during(begin_ns, end_ns) or undone
 
 
@@ -221,15 +217,15 @@ def with_expected(verdict: dict[str, Any], patterns: Sequence[str], system: str,
 
 def _split(cause: Cause, covered: Set[int], verdict: StoredVerdict, evidence: Evidence) -> Iterator[Cause]:
     """Explains the expected and unexpected anomalies of a cause separately, since its text describes only one."""
-    parts = [[position for position in cause.anomalies if (position in covered) is side] for side in (False, True)]
-    if not all(parts):
+    expected = [position for position in cause.anomalies if position in covered]
+    unexpected = [position for position in cause.anomalies if position not in covered]
+    if not expected or not unexpected:
         yield cause
         return
-    for part in parts:
+    for part in (unexpected, expected):
         anomalies = [verdict.anomalies[position] for position in part]
-        for own in find_causes(
-            StoredVerdict(verdict.verdict, anomalies=anomalies, checkers=verdict.checkers), evidence
-        ):
+        subset = StoredVerdict(verdict.verdict, anomalies=anomalies, checkers=verdict.checkers)
+        for own in find_causes(subset, evidence):
             yield msgspec.structs.replace(own, anomalies=tuple(part[position] for position in own.anomalies))
 
 
@@ -242,10 +238,10 @@ def _covered(
     covered: dict[int, str] = {}
     for group in failure_groups(run, verdict):
         # Only the main symptom counts: expecting stale reads must not hide lost writes that also cause one.
+        primary = {position: anomalies[position] for position, failure in failures.items() if failure == group.primary}
         main = {
-            position: matching_pattern(failure, _message(anomaly), patterns, triggers.circumstances_of(anomaly))
-            for position, failure in failures.items()
-            if failure == group.primary and (anomaly := anomalies[position])
+            position: matching_pattern(failures[position], _message(each), patterns, triggers.circumstances_of(each))
+            for position, each in primary.items()
         }
         matched |= {position: pattern for position, pattern in main.items() if pattern}
         if all(main.values()):
@@ -261,7 +257,8 @@ def _covered(
 
 def _message(anomaly: StoredAnomaly) -> str:
     """Returns what `containing` searches. For an exit, that includes the last lines that earlier releases quoted."""
-    lines = [*filter(None, (str(line).strip() for line in listing(anomaly.details.get("log"))))][-QUOTED_LINES:]
+    stripped = (str(line).strip() for line in listing(anomaly.details.get("log")))
+    lines = [line for line in stripped if line][-QUOTED_LINES:]
     if not lines:
         return anomaly.text
     last = logged_error(lines[-1])
@@ -281,10 +278,6 @@ def _time_ns(anomaly: StoredAnomaly, evidence: Evidence) -> int | None:
     """Returns the time by which an anomaly had happened, if that is known."""
     if (finding := from_simulator(anomaly)) is not None:
         return finding.claims[0].time
-    return max(
-        (
-            end.time if (end := operation.completion) and end.type is EventType.OK else operation.invoke.time
-            for operation in evidence.operations_at(anomaly.operations)
-        ),
-        default=None,
-    )
+    operations = evidence.operations_at(anomaly.operations)
+    known = [op.completion if op.completion and op.completion.type is EventType.OK else op.invoke for op in operations]
+    return max((event.time for event in known), default=None)

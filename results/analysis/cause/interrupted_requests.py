@@ -60,7 +60,8 @@ def _follow(updates: Sequence[Operation], outcome: str, evidence: Evidence) -> C
         return None
     rivals = next(([one, other] for one, other in pairwise(updates) if other.invoke.time < one.done_ns), [])
     claims = _describe_rivals(*rivals) if rivals else _describe_updates(updates)
-    claims += [Claim(text=outcome)] if outcome else []
+    if outcome:
+        claims.append(Claim(text=outcome))
     begin, end = updates[0].invoke.time, _passed_ns(updates, evidence)
     found = Circumstance(CONCURRENT_REQUESTS, updates[0], claims, _servers(updates), explanations=1 if rivals else 0)
     # Another replica may do background work for a request, but it has no part in a race between two.
@@ -97,7 +98,7 @@ def _attempts(write: Operation, evidence: Evidence) -> list[Operation]:
 
 
 def _passed_ns(updates: Sequence[Operation], evidence: Evidence) -> int:
-    """Returns when the services had got past these updates: a read showed a later addition, or them twice."""
+    """Returns when these updates had been processed: when a read showed a later addition, or showed them twice."""
     done_ns = max(op.done_ns for op in updates)
     if updates[0].f not in ADDITIONS:
         return done_ns + NEAR_NS

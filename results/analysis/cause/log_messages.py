@@ -85,13 +85,13 @@ def warning_about(events: Sequence[Claim], evidence: Evidence) -> Claim | None:
     if not key:
         return None
     mention = mention_of(key)
-    lines = (line for log, text in evidence.logs.items() if key in text for line in _timed_lines(log, evidence))
-    found = sorted(
-        line for line in lines if line.time <= end and mention.search(line.text) and WARNING.search(line.text)
-    )
+    logs = [log for log, text in evidence.logs.items() if key in text]
+    lines = (line for log in logs for line in _timed_lines(log, evidence) if line.time <= end)
+    found = sorted(line for line in lines if mention.search(line.text) and WARNING.search(line.text))
     if mention.search(evidence.group_name):
         found = [line for line in found if not NETWORK_ERROR.search(line.text)]
-        found = [line for line in found if _ERROR.search(line.text)][:1] or found
+        if first_error := next((line for line in found if _ERROR.search(line.text)), None):
+            return first_error.claim()
     else:
         found = [line for line in found if line.log == node and line.time >= begin - BEFORE_NS]
     return found[-1].claim() if found else None
@@ -122,10 +122,9 @@ def lasting_error(node: str, begin: int, end: int, evidence: Evidence) -> Claim 
 
 def last_line(logs: Sequence[str], topic: re.Pattern[str], begin: int, end: int, evidence: Evidence) -> Claim | None:
     """Returns the last message on a topic in a period, unless it is from the start-up or about another group."""
-    begin = max(begin, min([NEAR_NS, *(fault.from_ns for fault in evidence.faults[:1])]))
-    for line in sorted(
-        (line for log in logs for line in lines_between(log, topic, begin, end, evidence)), reverse=True
-    ):
+    start_up_ns = min(NEAR_NS, evidence.faults[0].from_ns) if evidence.faults else NEAR_NS
+    lines = [line for log in logs for line in lines_between(log, topic, max(begin, start_up_ns), end, evidence)]
+    for line in sorted(lines, reverse=True):
         # A node of several groups must say which one it means.
         is_shared = sum(line.log in group.timelines for group in evidence.groups.values()) > 1
         is_own = not is_shared or (evidence.group_name and mention_of(evidence.group_name).search(line.text))

@@ -1,6 +1,6 @@
 """Explains a crash, or a failure to recover, by the last fault that hit the node.
 
-A crash is explained in three steps. `_Life` says when the server failed, and whether it ever started again. `_origin`
+A crash is explained in three steps. `_Life` says when the server failed, and whether it started again. `_origin`
 finds the fault, or the damaged file to which the error refers. `crash_cause` puts the two into sentences.
 """
 
@@ -36,14 +36,13 @@ LAST_RESPONSE: Final = "last-response"
 
 
 def crash_cause(found: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
-    """Explains the anomalies of one crash of a real server. The first exit becomes the clearest of them."""
-    timed = [
-        (time, number) for number, each in enumerate(anomalies) if (time := crash_time(each, evidence)) is not None
-    ]
-    if not timed:
+    """Explains the anomalies of one crash of a real server. It lists the first exit first, as the clearest of them."""
+    times = {number: time for number, each in enumerate(anomalies) if (time := crash_time(each, evidence)) is not None}
+    if not times:
         return found
-    time, first = min([each for each in timed if "exit_code" in anomalies[each[1]].details] or timed)
-    anomaly = anomalies[first]
+    exits = [number for number in times if "exit_code" in anomalies[number].details]
+    first = min(exits or times, key=times.__getitem__)
+    anomaly, time = anomalies[first], times[first]
     life = _Life(anomaly, time, evidence)
     origin = _origin(life, crash_error(anomaly) or anomaly.text, evidence)
 
@@ -80,10 +79,12 @@ def outage_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> C
 
 def crash_time(anomaly: StoredAnomaly, evidence: Evidence) -> int | None:
     """Returns the time of an exit, or else that of the log line which reports the crash."""
+    time = whole(anomaly.details.get("time"))
     node, number = anomaly.details.get("node"), whole(anomaly.details.get("line"))
-    if (time := whole(anomaly.details.get("time"))) is not None or number is None or not isinstance(node, str):
+    if time is not None or number is None or not isinstance(node, str):
         return time
-    return next((line.time for line in evidence.log_lines(node)[number - 1 : number]), None)
+    lines = evidence.log_lines(node)[number - 1 : number]
+    return lines[0].time if lines else None
 
 
 class _Life:
@@ -108,15 +109,15 @@ class _Life:
         A client may follow a redirect unnoticed. If the node seems to have responded while it was down, all responses
         of that kind are disregarded. So is a poll that a starting server answered just before it failed."""
         timeline = self._evidence.node_timelines.get(self.node)
-        polls = [
-            each.time for each in (timeline.states if timeline else ()) if each.role != UNAVAILABLE and not each.line
-        ]
+        states = timeline.states if timeline else ()
+        polls = [state.time for state in states if state.role != UNAVAILABLE and not state.line]
         for process in self.exits[1:]:
             answered = {time for time in polls if process.started <= time <= process.time}
             if process.code not in ORDERLY_CODES and answered and process.time - min(answered) < NEAR_NS:
                 polls = [time for time in polls if time not in answered]
         served = [op.done_ns for op in self._evidence.operations if op.outcome is EventType.OK and op.node == self.node]
-        return [time for times in (polls, served) if not any(map(self._was_down, times)) for time in times]
+        credible = [times for times in (polls, served) if not any(map(self._was_down, times))]
+        return [time for times in credible for time in times]
 
     def _was_down(self, time: int) -> bool:
         return any(old.time + REPLICATION_NS < time < new.started for old, new in pairwise(self.exits))
@@ -166,43 +167,41 @@ def _origin(life: _Life, error: str, evidence: Evidence) -> _Origin:
     """Names the damage that a crash's errors refer to, or else the last fault on the node or a service that it uses."""
     node, recent = life.node, (life.well_ns - NEAR_NS, life.failed_ns)
     faults = [fault for fault in evidence.during(0, life.failed_ns) if node in victims(fault)]
-    restarted = max(
-        (each.from_ns for each in evidence.during(life.well_ns, life.failed_ns, faults)), default=life.well_ns
-    )
+    since_well = evidence.during(life.well_ns, life.failed_ns, faults)
+    restarted = max((fault.from_ns for fault in since_well), default=life.well_ns)
     logged = [line.claim() for line in lines_between(node, WARNING, restarted, life.failed_ns, evidence)]
     damages = [each for fault in reversed(faults) for each in damage_of(fault, node)]
     damage = _blamed_damage(damages, error, " ".join(line.text for line in logged), life.well_ns)
     if damage is None:
-        hit = [node, *_dependencies(node, evidence)]
-        event = _last_fault(hit, *recent, evidence) or _last_fault(
-            hit, 0, life.failed_ns, evidence, crashes_first=False
-        )
+        nodes = [node, *_dependencies(node, evidence)]
+        event = _last_fault(nodes, *recent, evidence)
+        if event is None:
+            event = _last_fault(nodes, 0, life.failed_ns, evidence, crashes_first=False)
         if event is None:
             return _Origin([], recent)
         text = event.as_sentence()
     else:
         event = fault_event(damage.fault, node, evidence)
         text = f"{event.as_sentence()}, and {damage.text}"
-    earlier, exits = _disk_error_before(event, life, faults, evidence)
+    earlier, events = _disk_error_before(event, life, faults, evidence)
     claims = [replace(event, text=text), *earlier]
     # Errors seldom name a file that is missing, so a lost name is mentioned unless they name another.
     lost_names = [each for each in damages if each.fault.id == (event.fault or "") and each.only_under_posix]
     if damage is None:
-        return _Origin(claims, recent, exits, caveats_of(lost_names))
-    naming = [line for line in logged if names_file(line.text, damage.path) and line.text not in error][:1]
-    claims += [replace(line, text=f". It then logged: {line.text}") for line in naming]
-    caveats = caveats_of([damage] if naming or names_file(error, damage.path) else [damage, *lost_names])
+        return _Origin(claims, recent, events, caveats_of(lost_names))
+    mention = next((line for line in logged if names_file(line.text, damage.path) and line.text not in error), None)
+    if mention is not None:
+        claims.append(replace(mention, text=f". It then logged: {mention.text}"))
+        events.append(mention)
+    is_named = mention is not None or names_file(error, damage.path)
+    caveats = caveats_of([damage] if is_named else [damage, *lost_names])
     # The faults after the one that damaged the file only delayed the crash.
-    return _Origin(claims, (event.span_ns[0], event.span_ns[0]), [*exits, *naming], caveats)
+    return _Origin(claims, (event.span_ns[0], event.span_ns[0]), events, caveats)
 
 
 def _dependencies(node: str, evidence: Evidence) -> list[str]:
-    called = [
-        role
-        for each in mappings(evidence.run.get("topology"))
-        if each.get("name") == node
-        for role in listing(each.get("calls"))
-    ]
+    own = [each for each in mappings(evidence.run.get("topology")) if each.get("name") == node]
+    called = [role for each in own for role in listing(each.get("calls"))]
     return [name for name, role in evidence.roles.items() if role in called]
 
 
@@ -232,14 +231,23 @@ class _Match(NamedTuple):
 
 
 def _blamed_damage(damages: Sequence[Damage], error: str, logged: str, well_ns: int) -> Damage | None:
-    """A power failure tears many files, and a correct server survives nearly all of that. So a word is enough only in
-    the crash's own error, and only if the node has not responded since the damage."""
+    """Returns the damage that the errors refer to most clearly, if any.
+
+    A power failure tears many files, and a correct server survives nearly all of that. So a word of a file's path is
+    enough only in the crash's own error, and only if the node has not responded since the damage."""
     matches: dict[_Match, Damage] = {}
     for damage in damages:
         is_recent, words = damage.fault.until_ns >= well_ns, len(shared_words(damage.path, error))
         is_named = names_file(error, damage.path) or (is_recent and names_file(logged, damage.path))
         if is_named or (words and is_recent):
-            matches.setdefault(_Match(is_recent, damage.undone != REMOVING, is_named, words, not damage.undone), damage)
+            match = _Match(
+                is_recent,
+                is_missed=damage.undone != REMOVING,
+                is_named=is_named,
+                words=words,
+                is_content=not damage.undone,
+            )
+            matches.setdefault(match, damage)
     return matches[max(matches)] if matches else None
 
 
@@ -255,10 +263,7 @@ def _disk_error_before(
     error = fault_event(errors[-1], life.node, evidence)
     clause = replace(error, text=f"; earlier, {error.moment}, {life.node} {error.text}")
     for exited in life.exits:
-        if (
-            errors[-1].overlaps(exited.time, exited.time)
-            and exited.code not in ORDERLY_CODES
-            and (crash := exited.crash())
-        ):
+        is_during_error = errors[-1].overlaps(exited.time, exited.time)
+        if is_during_error and exited.code not in ORDERLY_CODES and (crash := exited.crash()):
             return [clause], [Claim(text=f"exited: {plain(crash.error, 200)}", node=life.node, time=exited.time)]
     return [clause], []

@@ -40,7 +40,7 @@ class Suspects(NamedTuple):
 
     @property
     def right_ns(self) -> int:
-        """When the first of several operations began. What happened to the data before that did no harm to it."""
+        """When the data was last known to be right: the start of the first of several operations, or else 0."""
         return self.events[0].span_ns[0] if len(self.events) > 1 and self.events[0].operation is not None else 0
 
     def distance_ns(self, begin: int, end: int) -> int:
@@ -85,7 +85,7 @@ def _possible_servers(node: str, operation: Operation, evidence: Evidence) -> li
 
 
 def _last_served_ns(node: str, wrong: Operation, evidence: Evidence) -> int:
-    """A replica can be wrong for long before it serves a read. One that it may have forwarded does not count."""
+    """Returns when a node last showed a key's data. A read that it may have forwarded does not count."""
     on_key = evidence.on_key(wrong.key)
     for op in reversed(on_key):
         shows_data = op.outcome is EventType.OK and op.f not in BLIND_WRITES

@@ -71,16 +71,18 @@ class _Finder:
         warning = warning_about(self._operations, self._evidence)
         if warning and warning.moment_ns >= self._suspects.right_ns:
             yield warning
-        for fault in () if key.isdigit() else self._faults:
-            if any(mention_of(key).search(each.path) for node in victims(fault) for each in damage_of(fault, node)):
+        if key.isdigit():  # a number in a file's name is a coincidence
+            return
+        for fault in self._faults:
+            paths = [each.path for node in victims(fault) for each in damage_of(fault, node)]
+            if any(map(mention_of(key).search, paths)):
                 yield self.event(fault)
 
     def wrong_clock(self) -> list[Claim]:
         servers = {*self._suspects.periods, *(event.node for event in self._operations)}
         active = self._evidence.during(*self._operations[-1].span_ns, self._faults) if self._operations else []
-        return self._events(
-            each for each in active if Effect.SKEWS_CLOCK in each.effects and servers & {*victims(each)}
-        )
+        skews = [each for each in active if Effect.SKEWS_CLOCK in each.effects]
+        return self._events(each for each in skews if servers & {*victims(each)})
 
     def second_leader(self) -> Iterator[Claim]:
         """A suspect led together with another node, for longer than is normal in a failover."""
@@ -138,8 +140,8 @@ class _Finder:
         if election and election.node in self._suspects.periods and election.moment_ns >= since:
             delay = format_duration(end - election.moment_ns)
             yield replace(election, text=f"{election.text} {delay} before the wrong result")
-            for old in [each for each in self._evidence.leaderships if each.begin < election.moment_ns][-1:]:
-                yield from self._last_outage(old.node, election.moment_ns - NEAR_NS, election.moment_ns)
+            if earlier := [each for each in self._evidence.leaderships if each.begin < election.moment_ns]:
+                yield from self._last_outage(earlier[-1].node, election.moment_ns - NEAR_NS, election.moment_ns)
 
     def _last_outage(self, node: str, begin: int, end: int) -> list[Claim]:
         outages = [each for each in self._evidence.during(begin, end, self._faults) if each.effects & OUTAGES]
