@@ -72,13 +72,14 @@ class Occurrence(NamedTuple):
 
     @property
     def place(self) -> tuple[int, int | None]:
-        """Its run and its suspect episode. The failures of one place would get the same trials."""
+        """Its run and its suspect episode. Reducing any failure of one place would run the same trials."""
         return self.outcome.number, self.finding.episode
 
     @property
     def suspect(self) -> Mapping[str, int]:
         """The labels of the episode that is most likely to have caused it (real_search/avoidance.py)."""
-        episodes, position = self.outcome.reach.episodes if self.outcome.reach else (), self.finding.episode
+        episodes = self.outcome.reach.episodes if self.outcome.reach else ()
+        position = self.finding.episode
         return episodes[position].labels if position is not None and position < len(episodes) else {}
 
 
@@ -121,7 +122,9 @@ def list_bugs(outcomes: Iterable[Outcome], reductions: Sequence[Reduction] = ())
     ordered = sorted(reductions, key=_unreliability)
     for reduction in ordered:
         keys = _keys_of(reduction)
-        merged = Bug(keys.union(*(bugs[key].keys for key in keys & bugs.keys())))
+        merged = Bug(set(keys))
+        for key in keys & bugs.keys():
+            merged.keys |= bugs[key].keys
         bugs |= dict.fromkeys(merged.keys, merged)
     for reduction in ordered:
         if keys := _keys_of(reduction):
@@ -139,7 +142,7 @@ def rank(failure: Failure, schedule: ShortSchedule | None) -> tuple[object, ...]
 
 
 def _unreliability(reduction: Reduction) -> tuple[float, int, str]:
-    """Of two schedules with the same rate, the one that was measured in more runs is better."""
+    """A sort key: the highest failure rate first, then the most runs. The `repr` only makes the order reproducible."""
     failed, runs = (reduction.schedule.failed, reduction.schedule.runs) if reduction.schedule else (0, 0)
     return -failed / max(runs, 1), -runs, repr(reduction)
 
@@ -150,9 +153,11 @@ def _keys_of(reduction: Reduction) -> set[Key]:
 
 
 def _established_key(occurrence: Occurrence, reductions: Sequence[Reduction]) -> Key:
+    """Returns an occurrence's key. If its class is unknown, the reductions of its own run may have established it."""
     if occurrence.key.trigger != triggers.UNKNOWN:
         return occurrence.key
-    produced = set[Key]().union(*(_keys_of(each) for each in reductions if each.source == occurrence.outcome.number))
+    own = [each for each in reductions if each.source == occurrence.outcome.number]
+    produced = {key for each in own for key in _keys_of(each)}
     keys = [key for key in produced if key.symptom == occurrence.key.symptom]
     return keys[0] if len(keys) == 1 else occurrence.key
 
@@ -165,18 +170,34 @@ def was_tried(failure: Failure, reductions: Sequence[Reduction]) -> bool:
     )
 
 
+class _Urgency(NamedTuple):
+    """A sort key for the failures that wait for a reduction. The lowest is next."""
+
+    was_tried: bool
+    reductions_of_same_harm: int
+    """Wrong data has so many symptoms that it must take turns with crashes and outages."""
+    has_known_class: bool
+
+
+def _was_reduced(occurrence: Occurrence, reductions: Sequence[Reduction]) -> bool:
+    return any(reduction.was_for(occurrence) for reduction in reductions)
+
+
 def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Reduction]) -> list[Occurrence]:
     """Returns the failures that may still get a schedule, in the order in which to reduce them."""
-    sources = [each for each in occurrences_in(outcomes) if any(attempt.was_for(each) for attempt in reductions)]
+    sources = [each for each in occurrences_in(outcomes) if _was_reduced(each, reductions)]
     reduced_places = {each.place for each in sources}
-    attempts = Counter(key for key, _ in {(each.key, each.place) for each in sources})
+    attempted = {(each.key, each.place) for each in sources}
+    attempts = Counter(key for key, _ in attempted)
     unreduced = [each for bug in list_bugs(outcomes, reductions) if not bug.schedule for each in bug.occurrences]
     waiting = [each for each in unreduced if each.place not in reduced_places and attempts[each.key] < MAX_ATTEMPTS]
     harms = Counter(triggers.harm_of(each.failure) for each in reductions)
 
-    def urgency(occurrence: Occurrence) -> tuple[bool, int, bool]:
-        """A new symptom comes first. Wrong data has so many that it must take turns with crashes and outages."""
-        is_known = occurrence.key.trigger != triggers.UNKNOWN
-        return was_tried(occurrence.failure, reductions), harms[triggers.harm_of(occurrence.failure)], is_known
+    def urgency(occurrence: Occurrence) -> _Urgency:
+        return _Urgency(
+            was_tried=was_tried(occurrence.failure, reductions),
+            reductions_of_same_harm=harms[triggers.harm_of(occurrence.failure)],
+            has_known_class=occurrence.key.trigger != triggers.UNKNOWN,
+        )
 
     return sorted(waiting, key=urgency)

@@ -1,8 +1,8 @@
 """Turns the bugs of a search cell into journal entries, so that a night lists what the search lists.
 
-A search counts as the runs that it kept: the first run of its worst bug, a run of each reduced schedule, and one for
-each other bug and each circumstance of an expected failure. Only one directory comes back from a worker, so the first
-holds the others until they have arrived.
+A night counts a search as the runs that it keeps: the first run of the worst bug, a run of each reduced schedule, and
+one run for each other bug and for each circumstance of an expected failure. A worker returns only one directory, so the
+other runs travel inside the first.
 """
 
 from __future__ import annotations
@@ -38,10 +38,12 @@ def kept_runs(store: SearchStore, outcomes: Sequence[Outcome]) -> list[KeptRun]:
     titles = {entry.number: entry.group.title for entry in entries}
     kept: list[KeptRun] = []
     for entry in entries:
-        same, covers = titles.get(entry.possibly_same_as or 0, ""), tuple(titles[each] for each in entry.also_covers)
+        same = titles.get(entry.possibly_same_as or 0, "")
+        covers = tuple(titles[number] for number in entry.also_covers)
         found = SearchFinding(len(entry.seeds), len(outcomes), entry.trigger, entry.patterns, same, covers)
         found_in, reduced_run = store.kept_run(entry.found_in), store.kept_run(entry.reduced_run)
-        if found_in and not (kept and reduced_run):
+        is_worst = not kept
+        if found_in and (is_worst or not reduced_run):
             kept.append(KeptRun(found_in, entry, found))
         if reduced_run:
             kept.append(KeptRun(reduced_run, entry, found, entry.schedule))
@@ -60,7 +62,7 @@ def entry_of(kept: KeptRun, stored: JournalEntry) -> JournalEntry:
         return replace(
             stored,
             failures=tuple(each for each in stored.failures if each.failure.pattern),
-            circumstances=tuple(each for each in stored.circumstances if each[0].pattern),
+            circumstances=tuple((failure, name) for failure, name in stored.circumstances if failure.pattern),
         )
     system = stored.tested.system
     group = FailureGroup(

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftstorm.checkers.fault_effects import ABSENCES
 from raftstorm.harness import plugins
@@ -33,22 +33,31 @@ Labels = Mapping[str, int]
 def labels_of(episode: Episode, *, to_blame: bool = False) -> dict[str, int]:
     """Returns an episode's labels with their levels, narrowest first.
 
-    A strike at a moment is not blamed on the faults that only prepare it, but it is avoided because of them."""
-    labels = dict(zip(episode.aim, (EXACT, SIMILAR), strict=True)) if episode.aim else {episode.name: EXACT}
+    `to_blame` asks for the labels that a failure after the episode counts against. If the episode strikes at a
+    particular moment, they leave out the faults that only prepare that moment."""
+    labels = {episode.name: EXACT}
+    if episode.aim:
+        labels = dict(zip(episode.aim, (EXACT, SIMILAR), strict=True))
     for fault in episode.faults:
-        if fault.actions or not (to_blame and episode.aim):
+        only_prepares = bool(episode.aim) and not fault.actions
+        if not (to_blame and only_prepares):
             labels |= labels_of_fault(fault, to_blame=to_blame)
     return dict(sorted(labels.items(), key=lambda label: label[1]))
 
 
+class _Strike(NamedTuple):
+    action: str
+    hits_leader: bool
+
+
 def labels_of_fault(fault: Fault, *, to_blame: bool = False) -> dict[str, int]:
     details = fault.details or {}
-    strikes = [(step["do"], LEADER in (step.get("node"), step.get("target"))) for step in details.get(STEPS, ())]
-    if to_blame and strikes and strikes[0][0] in DISK_ERRORS:  # the kill that follows only shows the damage
-        strikes = strikes[:1]
+    strikes = [_Strike(step["do"], LEADER in (step.get("node"), step.get("target"))) for step in details.get(STEPS, ())]
     if not strikes:
         sides = [details.get("nodes", ()), *details.get("groups", ()), *details.get("links", ())]
-        strikes = [(fault.kind, LEADER in (fault.variant or "") or any(LEADER in side for side in sides))]
+        strikes = [_Strike(fault.kind, LEADER in (fault.variant or "") or any(LEADER in side for side in sides))]
+    elif to_blame and strikes[0].action in DISK_ERRORS:  # the kill that follows only shows the damage
+        strikes = [strikes[0]]
     labels = {}
     for action, hits_leader in strikes:
         kind = KIND_NAMES.get(action, action)
@@ -75,7 +84,9 @@ def avoided_labels(suspects: Iterable[Labels]) -> list[str]:
             counts.update(labels.keys())
             shared = [label for label, level in labels.items() if level > EXACT and counts[label] >= level]
             chosen = next(iter(shared or labels))
-            avoided = {label: own for label, own in avoided.items() if chosen not in own} | {chosen: labels}
+            # The chosen label replaces those of the earlier episodes that it covers too.
+            avoided = {label: own for label, own in avoided.items() if chosen not in own}
+            avoided[chosen] = labels
     return [*avoided]
 
 

@@ -243,8 +243,10 @@ class Composition(NamedTuple):
 
     @property
     def priority(self) -> tuple[int, ...]:
-        """Orders equally new compositions. A crash is best at a rare moment, unless it is to interrupt a request. An
-        error is best at a usual one, and most likely at a write."""
+        """A sort key for equally new compositions.
+
+        A disk error is best at a write, and at a frequent moment. So is a kill between two calls, which is meant to
+        interrupt a request. Any other crash is best at a rare moment."""
         if self.moment is None:
             return ()
         if self.moment.point is not None and self.action in CALL_ACTIONS:
@@ -259,7 +261,10 @@ class Composition(NamedTuple):
             victim = "the followers" if self.victim == OTHERS else victims[self.victim]
             when = f"after {state.subject} was away" if state.watched == ABSENT else state.clause
             return f"{verb} {victim} {when}".strip()
-        victim, subject = (state.subject, "it") if self.victim == NODE else (victims[self.victim], state.subject)
+        if self.victim == NODE:
+            victim, subject = state.subject, "it"
+        else:
+            victim, subject = victims[self.victim], state.subject
         return f"{verb} {victim} when {subject} {_predicate(self.moment)} {state.clause}".strip()
 
     def episode(self, context: RunContext) -> Episode:
@@ -292,10 +297,11 @@ class Composition(NamedTuple):
         else:
             fault = self._trigger(self.moment, context)
             fired = Condition(fired=True, timeout_s=min(context.timing.outage_s + 0.5, MAX_WAIT_S))
-            steps = [fault, *([ARMING_S, *after] if after else []), fired]
+            steps = [fault, ARMING_S, *after, fired] if after else [fault, fired]
         return [*before, *self._quietly([*steps, Heal(fault)], context)]
 
     def _aim(self) -> tuple[str, str] | None:
+        """Returns the exact and the more general label of a strike at a moment (avoidance.py)."""
         if self.moment is None:
             return None
         general = self.moment
@@ -333,9 +339,8 @@ class Composition(NamedTuple):
             event, keys["points"] = POINT.strip(), [str(moment.point)]
             is_only_chance = moment.replaces_a_file or moment.completes_a_rename
             if moment.point.unsynced and not is_only_chance:
-                keys["skip"] = context.rng.randint(
-                    0, MAX_SKIPPED
-                )  # the later the sync, the more may depend on the thing
+                # The later the sync, the more may depend on the unsynced change.
+                keys["skip"] = context.rng.randint(0, MAX_SKIPPED)
         elif context.rng.random() < 0.5:
             keys["after"] = round(log_uniform(context.rng, *DELAY_S), 4)
         seconds = context.timing.outage_s if _action(self.action).lasts or self.victim == LEADER else BRIEF_S
@@ -381,13 +386,13 @@ def _states_of_roles(context: RunContext) -> Iterator[State]:
     """Yields the states of the roles whose nodes are neither leaders nor followers, in a cluster of several."""
     space = context.space
     callers = {caller for caller, _ in space.dependencies}
-    for role in space.supporting_roles if context.followers else dict.fromkeys(space.roles.values()):
+    roles = space.supporting_roles if context.followers else dict.fromkeys(space.roles.values())
+    for role in roles:
         state = State(role, role, "", (STEADY, CATCH_UP, OUTAGE), _healthy, OTHER_TIMES, role=role)
         yield state._replace(makes_calls=role in callers)
         if role in space.supporting_roles:
-            yield State(
-                ABSENT, role, "as it restarts", (START_UP,), partial(_restarting_in, role), "during start-up", role=role
-            )
+            restart = partial(_restarting_in, role)
+            yield State(ABSENT, role, "as it restarts", (START_UP,), restart, "during start-up", role=role)
 
 
 def _can_occur(moment: Moment, state: State, context: RunContext) -> bool:
@@ -404,12 +409,12 @@ def _can_occur(moment: Moment, state: State, context: RunContext) -> bool:
 def compositions(context: RunContext, moments: list[Moment]) -> Iterator[Composition]:
     """Yields the compositions that suit the cluster, in the order of the tables."""
     victims = VICTIMS.keys() if context.followers else {NODE, ALL}
-    roles = (
-        dict.fromkeys(context.space.roles[node] for node in context.replicas) if context.space.supporting_roles else ()
-    )
+    replicas = ""
+    if context.space.supporting_roles:
+        replicas = " and ".join(dict.fromkeys(context.space.roles[node] for node in context.replicas))
     for each in chain(_at_once(context), _in_requests(context, moments), _at_moments(context, moments)):
         if each.victim in victims:
-            yield each._replace(replicas=" and ".join(roles))
+            yield each._replace(replicas=replicas)
 
 
 def _at_once(context: RunContext) -> Iterator[Composition]:

@@ -317,8 +317,8 @@ TABLE: Final = (
 def single_fault(kind: str, context: RunContext, role: str | None = None) -> Steps:
     """Returns the steps for a random variant of a kind of fault, within `role` if that is given."""
     variants = context.space.kinds[kind].variants
-    names = [name for name in variants if role in (None, name.partition(IN_ROLE)[2])]
-    nodes = [*context.space.roles.values()].count(role) if role else len(context.replicas)
+    names = [name for name in variants if role is None or name.partition(IN_ROLE)[2] == role]
+    nodes = list(context.space.roles.values()).count(role) if role else len(context.replicas)
     names = [name for name in names if variants[name].min_nodes <= nodes] or names
     [name] = context.rng.choices(names, [variants[each].weight for each in names])
     variant, seconds = variants[name], context.timing.outage_s

@@ -1,9 +1,11 @@
 """The moments at which a search can strike: every crash point, log event and change of role that its runs have seen.
 
-Tasks of a server that overlap by chance make hundreds of crash points from a few calls and a few unsynced things. So a
-point is listed as its call and file alone. It is listed once more for each thing that is regularly unsynced when a
-server renames a file or syncs another one, because that is what a missing sync looks like. So is a file that is
-being rewritten in place, whose own sync comes too late, and the sync of a directory that completes a rename.
+Tasks of a server that overlap by chance make hundreds of crash points from a few calls and a few unsynced changes. So a
+point is listed as its call and file alone. It is listed once more, together with one unsynced change, if:
+
+- that change is regularly unsynced when a server renames a file or syncs another one, as it is if a sync is missing;
+- a file is being rewritten in place, so that its own sync comes too late;
+- the sync of a directory completes a rename.
 """
 
 from __future__ import annotations
@@ -30,6 +32,19 @@ LINES_PER_EPISODE: Final = {ELECTION: 0.1, START_UP: 0.1, CATCH_UP: 0.1, OUTAGE:
 """A line that is logged less often than this in a situation would hardly come while a trigger waits there."""
 
 
+class CrashOrder(NamedTuple):
+    """A sort key for the moments at which to crash a server. The lowest is tried first."""
+
+    keeps_files: bool
+    """False if unsynced content replaces a file, which is the likeliest way to lose data."""
+    call: int
+    """The position in CALL_ORDER."""
+    never_recurred: bool
+    frequency: int
+    """The occurrences, so that the steps of a recovery precede routine ones. It is negated if a change is unsynced,
+    because a rare unsynced change is only left over from another task by chance."""
+
+
 class Moment(NamedTuple):
     event: str
     point: CrashPoint | None
@@ -46,23 +61,24 @@ class Moment(NamedTuple):
         return self.point is not None and _completes_a_rename(self.point)
 
     @property
-    def crash_order(self) -> tuple[int, ...]:
-        """A sort key. What only a recovery does comes before what is routine, unless it has never recurred.
-
-        It is the other way round with an unsynced thing, since a rare one is left over from another task by chance."""
+    def crash_order(self) -> CrashOrder:
         call = CALL_ORDER.index(self.point.call) if self.point and self.point.call in CALL_ORDER else 0
         if self.completes_a_rename:
             call = CALL_ORDER.index("rename")
         is_at_risk = self.point is not None and bool(self.point.unsynced) and not self.completes_a_rename
-        order = -self.occurrences if is_at_risk else self.occurrences
-        return not self.replaces_a_file, call, self.occurrences == 1, order
+        return CrashOrder(
+            keeps_files=not self.replaces_a_file,
+            call=call,
+            never_recurred=self.occurrences == 1,
+            frequency=-self.occurrences if is_at_risk else self.occurrences,
+        )
 
 
 def listed_events(event: str) -> list[str]:
     """Returns the entries of the list that an occurrence of an event counts for. The first is the most general."""
     if (point := crash_point_in(event)) is None:
         return [event]
-    choices = [(), *((thing,) for thing in point.unsynced)]
+    choices = [(), *((change,) for change in point.unsynced)]
     return [point_event(CrashPoint(point.call, point.path, unsynced)) for unsynced in choices]
 
 
@@ -78,7 +94,7 @@ def count_situations(runs: Iterable[Observed]) -> dict[str, Counter[str]]:
 
 
 def _unlisted(situations: Mapping[str, Counter[str]]) -> set[str]:
-    """Returns the points at which a thing was unsynced only by chance, or was about to be synced."""
+    """Returns the points at which a change was unsynced only by chance, or was about to be synced."""
     points = {event: point for event in situations if (point := crash_point_in(event)) and point.unsynced}
     most: Counter[Unsynced] = Counter()
     for event, point in points.items():
@@ -87,28 +103,28 @@ def _unlisted(situations: Mapping[str, Counter[str]]) -> set[str]:
         event
         for event, point in points.items()
         if situations[event].total() < REGULAR_SHARE * most[point.unsynced[0]]
-        or not (_may_depend_on_its_thing(point) or _completes_a_rename(point))
+        or not (_may_depend_on_its_change(point) or _completes_a_rename(point))
     }
 
 
-def _may_depend_on_its_thing(point: CrashPoint) -> bool:
+def _may_depend_on_its_change(point: CrashPoint) -> bool:
     """Returns whether a server may need what is unsynced if the power fails at this point."""
-    [thing] = point.unsynced
+    [change] = point.unsynced
     if point.call != "sync":
-        return point.call == "rename" and thing.is_content
-    if thing.is_content:
-        return thing.kind == TRUNCATION or thing.path != point.path
-    return point.path != str(PurePosixPath(thing.path).parent)
+        return point.call == "rename" and change.is_content
+    if change.is_content:
+        return change.kind == TRUNCATION or change.path != point.path
+    return point.path != str(PurePosixPath(change.path).parent)
 
 
 def _completes_a_rename(point: CrashPoint) -> bool:
-    directories = [str(PurePosixPath(thing.path).parent) for thing in point.unsynced if thing.kind == RENAMING]
+    directories = [str(PurePosixPath(change.path).parent) for change in point.unsynced if change.kind == RENAMING]
     return point.call == "sync" and point.path in directories
 
 
 def list_moments(runs: Sequence[Observed], changed: frozenset[str], declared: Iterable[str] = ()) -> list[Moment]:
     """Returns the moments that can occur in a run that changes these parameters. `declared` events always can."""
-    needed: dict[str, frozenset[str]] = {}
+    needed: dict[str, frozenset[str]] = {}  # the parameters that every run with an event had changed
     roles: defaultdict[str, set[str]] = defaultdict(set)
     for run in runs:
         for seen, own in run.reach.event_roles.items():
@@ -126,10 +142,8 @@ def list_moments(runs: Sequence[Observed], changed: frozenset[str], declared: It
             continue
         point, usual = points[event], _usual_situations(recurring)
         moments.append(Moment(event, point, usual, counts.total(), frozenset(roles[event]), _replaces(point, renamed)))
-    return [
-        *(Moment(event, None, frozenset({STEADY, ELECTION, START_UP, CATCH_UP}), 0) for event in declared),
-        *moments,
-    ]
+    anywhere = frozenset({STEADY, ELECTION, START_UP, CATCH_UP})
+    return [Moment(event, None, anywhere, 0) for event in declared] + moments
 
 
 def _recurring(event: str, counts: Counter[str], capable: Sequence[Reach], runs: int) -> Counter[str]:
@@ -144,19 +158,21 @@ def _is_predictable(line: str, situation: str, runs: Sequence[Reach]) -> bool:
     """Returns whether bringing a situation about is likely to make a node log a line.
 
     The rarest lines are not: they have a random id in their text, or follow from an accident that is not repeated."""
-    counts = [run.events.get(line, {}).get(situation, 0) for run in runs]
+    by_run = [run.events.get(line, {}) for run in runs]
+    counts = [situations.get(situation, 0) for situations in by_run]
     if situation not in LINES_PER_EPISODE:  # a kind of fault, which few runs inject
-        return sum(counts) >= MIN_SHARE * sum(sum(run.events.get(line, {}).values()) for run in runs)
+        total = sum(sum(situations.values()) for situations in by_run)
+        return sum(counts) >= MIN_SHARE * total
     is_in_most_runs = 2 * sum(map(bool, counts)) >= len(runs)
     return is_in_most_runs and sum(counts) >= LINES_PER_EPISODE[situation] * sum(len(run.episodes) for run in runs)
 
 
 def _replaces(point: CrashPoint | None, renamed: Collection[str]) -> bool:
-    """`renamed` files got their names while they were unsynced. Before that rename, nothing depends on them."""
+    """Returns whether unsynced content has replaced a file's, by a truncation or by a rename to one of `renamed`."""
     if point is None or not point.unsynced:
         return False
-    [thing] = point.unsynced
-    return thing.is_content and (thing.path in renamed or (thing.kind, thing.path) == (TRUNCATION, point.path))
+    [change] = point.unsynced
+    return change.is_content and (change.path in renamed or (change.kind, change.path) == (TRUNCATION, point.path))
 
 
 def _usual_situations(counts: Counter[str]) -> frozenset[str]:

@@ -13,7 +13,7 @@ from collections.abc import Collection, Sequence
 from itertools import combinations
 from math import inf
 from statistics import median
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftstorm.checkers.fault_effects import CRASHES
 from raftstorm.harness.exploring.real_search.compositions import COINCIDENCES, Composition, compositions
@@ -33,6 +33,15 @@ MIN_EPISODE_S: Final = 0.3
 
 Entry = Row | Composition
 Choices = tuple[str, ...]
+
+
+class _Rank(NamedTuple):
+    """A sort key for the entries of one family. The lowest is played next."""
+
+    stage: int
+    tries: int
+    minus_new_pairs: int
+    has_no_new_kind: bool
 
 
 class Planner:
@@ -70,7 +79,8 @@ class Planner:
                 self._count_try(played.family, choices)
                 if age < RECENT_RUNS:
                     self._spent_s[played.family] += played.seconds
-                    self._rounds[choices] += run.reach.background == context.background.name
+                    if run.reach.background == context.background.name:
+                        self._rounds[choices] += 1
                     if run.changed == changed:
                         self._lengths_s[played.name].append(played.seconds)
 
@@ -128,14 +138,17 @@ class Planner:
         return entry.stage if isinstance(entry, Row) and not self._tries[entry.choices] else LAST_STAGE
 
     def _charged_s(self, family: str) -> float:
+        """Returns a family's time, multiplied by one more than the number of times that all its entries were played."""
         rounds = min(self._rounds[choices] for choices in self._families[family])
         return self._spent_s[family] * (1 + rounds)
 
-    def _rank(self, entry: Entry, choices: Choices) -> tuple[int, ...]:
+    def _rank(self, entry: Entry, choices: Choices) -> _Rank:
         tried: Collection[Choices] = self._pairs[entry.family]
         new_pairs = sum(pair not in tried for pair in combinations(choices, 2))
         is_new_kind = isinstance(entry, Row) and not self._used_kinds.issuperset(entry.kinds(self._context))
-        return self._stage(entry), self._tries[choices], -new_pairs, not is_new_kind
+        return _Rank(
+            self._stage(entry), self._tries[choices], minus_new_pairs=-new_pairs, has_no_new_kind=not is_new_kind
+        )
 
     def _expected_s(self, episode: Episode) -> float:
         waits = max(1, sum(isinstance(step, Condition) for step in episode.steps))

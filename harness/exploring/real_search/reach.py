@@ -175,13 +175,20 @@ def measure(
 def _hits(
     faults: Iterable[Fault], roles: Mapping[str, str], connections: Collection[tuple[str, str]]
 ) -> dict[str, tuple[str, ...]]:
-    """A fault on a link counts for the connection along it, whichever end opened that."""
+    """Returns the faults on each role and connection. A fault on a link counts whichever end opened the connection."""
+    if len(set(roles.values())) < 2:
+        return {}
     hits: defaultdict[str, set[str]] = defaultdict(set)
-    for fault in faults if len({*roles.values()}) > 1 else ():
-        links = [(roles.get(source, source), roles.get(target, target)) for source, target in links_of(fault)]
-        opened = [link[::-1] if link[::-1] in connections and link not in connections else link for link in links]
-        places = [*map(connection_name, opened)] or [roles.get(node, node) for node in fault.names("targets")]
-        for place in places if not fault.is_idle else ():
+    for fault in faults:
+        if fault.is_idle:
+            continue
+        places = []
+        for source, target in links_of(fault):
+            caller, called = roles.get(source, source), roles.get(target, target)
+            if (called, caller) in connections and (caller, called) not in connections:
+                caller, called = called, caller
+            places.append(connection_name((caller, called)))
+        for place in places or [roles.get(node, node) for node in fault.names("targets")]:
             hits[place].add(fault_name(fault.kind, fault.details))
     return {place: tuple(sorted(names)) for place, names in hits.items()}
 
@@ -191,7 +198,9 @@ def connection_name(pair: tuple[str, str]) -> str:
 
 
 def fault_name(kind: str, details: Mapping[str, Any]) -> str:
-    return "child kill" if details.get(CHILD) else "silent drop" if details.get(SILENT) else kind
+    if details.get(CHILD):
+        return "child kill"
+    return "silent drop" if details.get(SILENT) else kind
 
 
 def _event_roles(
@@ -241,8 +250,11 @@ class _Service:
 
     def stalled_ns(self, period: Gap) -> int:
         """Leaves out the time in which no client sent anything."""
-        stalls = [_common(stall, period) for stall in self._stalls]
-        return sum(stall.length - sum(_common(stall, pause).length for pause in self._pauses) for stall in stalls)
+        total_ns = 0
+        for whole_stall in self._stalls:
+            stall = _common(whole_stall, period)
+            total_ns += stall.length - sum(_common(stall, pause).length for pause in self._pauses)
+        return total_ns
 
     def election_period(self, polled_ns: int) -> Gap:
         """Returns the stall that an election ended. A poll may show the new leader some time later."""
@@ -258,12 +270,13 @@ def _common(one: Gap, other: Gap) -> Gap:
 def _played(script: Script, planned: Sequence[Episode], faults: Sequence[Fault], main: Gap) -> Iterator[Played]:
     requested_ns = {fault.id: fault.requested_ns for fault in faults}
     effective = {fault.id.partition(".")[0] for fault in faults if fault.effective and not fault.is_idle}
-    episodes: list[tuple[str, list[str]]] = []
+    episodes: list[tuple[str, list[str]]] = []  # the name of each, and the ids of its faults
     for number, scripted in enumerate(script.faults, start=1):
         if scripted.episode:
-            episodes.append((scripted.episode, []))
-        if episodes:  # a fault before the first is their background
-            episodes[-1][1].append(f"f{number}")
+            fault_ids: list[str] = []
+            episodes.append((scripted.episode, fault_ids))
+        if episodes:  # a fault before the first episode is their background
+            fault_ids.append(f"f{number}")
     by_name = {episode.name: episode for episode in planned}
     starts_ns = [requested_ns[ids[0]] for _, ids in episodes if ids[0] in requested_ns]
     for (name, ids), (begin_ns, end_ns) in zip(episodes, pairwise([*starts_ns, main.end]), strict=False):
@@ -356,6 +369,9 @@ class _Period(NamedTuple):
     gap: Gap
     nodes: Sequence[str] = ()
 
+    def covers(self, node: str) -> bool:
+        return not self.nodes or node in self.nodes
+
 
 def _periods(faults: Sequence[Fault], elections: Iterable[int], service: _Service) -> Iterator[_Period]:
     """Yields the situations of a run. Where they overlap, the one that is yielded first explains an event best."""
@@ -384,11 +400,10 @@ def _count_situations(
 ) -> dict[str, Counter[str]]:
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for time_ns, node, event in moments:
-        current = (each for each in _at(time_ns, periods) if node in (each.nodes or [node]))
-        situation = next((each.situation for each in current), STEADY)
+        situation = next((each.situation for each in _at(time_ns, periods) if each.covers(node)), STEADY)
         # The other states would wait for such a line in vain: in a healthy cluster, or on the wrong node.
         if event.startswith(LOG) and (ongoing := _at(time_ns, outages)):
-            is_absent = any(node in (each.nodes or [node]) for each in ongoing)
+            is_absent = any(each.covers(node) for each in ongoing)
             if situation == STEADY or (situation == CATCH_UP and not is_absent):
                 situation = OUTAGE
         counts[event][situation] += 1

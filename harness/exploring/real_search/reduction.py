@@ -93,9 +93,9 @@ class Reducer:
     def due(self, outcomes: Sequence[Outcome], overhead_s: float) -> Due | None:
         """Returns what to reduce now. Starting and ending a run takes `overhead_s`.
 
-        New symptoms share the allowance, so that one that does not recur cannot use it up. Half of it is kept for the
-        failures that are still to come, if it is enough for that. A symptom that has been tried leaves them the time of
-        one reduction, until the session is about to end."""
+        New symptoms share the time that is left for reductions, so that one that does not recur cannot use it up.
+        Until the session nears its end, two rules save time for later failures: a reduction takes at most half of what
+        is left (but at least the usual time), and a symptom is tried again only if there is time for two reductions."""
         left_s, round_s = self._left_s(), TRIAL_S + overhead_s
         usual_s, is_limited = USUAL_ROUNDS * round_s, isfinite(self.progress.budget_s)
         if left_s < (MIN_ROUNDS * round_s if is_limited else usual_s):
@@ -108,7 +108,8 @@ class Reducer:
             if not new and left_s < 2 * usual_s:
                 return None
             seconds = min(seconds, max(left_s / 2, usual_s))
-        first, known = waiting[0], [each.schedule for each in self.reductions if each.schedule]
+        first = waiting[0]
+        known = [each.schedule for each in self.reductions if each.schedule]
         failures = [each.failure for each in waiting if each.place == first.place]
         return Due(first, min(seconds, left_s, MAX_S), Target(failures, first.key.trigger, known))
 
@@ -127,7 +128,8 @@ class Reducer:
         progress.echo(f"reducing {due.occurrence.group.title} of run {source.number}, for up to {due.seconds:.0f} s")
         experiment = msgspec.structs.replace(self.space.plan.experiment, seed=source.seed)
         template = RealTrial(experiment, self.space.options, source.number, source.choices, Script())
-        shutil.rmtree(folder := self._folder, ignore_errors=True)  # a killed session may have left it
+        folder = self._folder
+        shutil.rmtree(folder, ignore_errors=True)  # a killed session may have left it
         phase, progress.phase = progress.phase, "reducing"
         try:
             reduction, trials = self._attempt(due, template, overhead_s)
@@ -203,7 +205,8 @@ class Reducer:
 
     def _read(self, occurrence: Occurrence, template: RealTrial) -> Recording:
         folder = RunFolder(self.store.run_path(occurrence.outcome))
-        schedule = str(path) if (path := folder.path / SCHEDULE).exists() else None
+        path = folder.path / SCHEDULE
+        schedule = str(path) if path.exists() else None
         plan = plan_trial(replace(template, experiment=msgspec.structs.replace(template.experiment, schedule=schedule)))
         verdict, failure = decode_verdict(folder.verdict()), occurrence.group.primary
         positions = [
@@ -224,9 +227,10 @@ class Reducer:
         )
 
     def _harsher_crashes(self, occurrence: Occurrence, recording: Recording) -> dict[str, str]:
-        """Silent damage has more chances on all nodes. An unreadable file may have been torn by chance.
+        """Returns a harsher variant for each kind of crash that may have caused the failure.
 
-        Only a kind of fault that may have caused the failure is made harsher, since another would change its class."""
+        An unreadable file may have been torn by chance, so the variant always tears a write. Wrong data is likelier
+        if all nodes crash. Other kinds stay as they are, since they would change the class of the trigger."""
         has_crash_point = any(fault.pinned_steps for fault in recording.faults)
         if occurrence.failure.cannot_restart and not has_crash_point:
             variant = TORN_ON_ONE
@@ -239,17 +243,24 @@ class Reducer:
 
 
 def _short_schedule(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
-    """Describes a schedule by what its trials have shown, which need not be all that its source has."""
-    example, names = shrunk.example.reproductions[0], [*dict.fromkeys(each.kind for each in shrunk.schedule.episodes)]
+    """Describes a schedule by what its trials have shown, which may be less than the original run showed."""
+    example = shrunk.example.reproductions[0]
+    names = list(dict.fromkeys(each.kind for each in shrunk.schedule.episodes))
+
+    # The circumstances that all failures of the usual class have in common.
     reproductions = [each for trial in shrunk.trials for each in trial.reproductions]
     known = [each for each in reproductions if each.key.trigger != triggers.UNKNOWN] or reproductions
     usual_class = mode(each.key.trigger for each in known)
-    common = set.intersection(*({*each.after} for each in known if each.key.trigger == usual_class))
+    common = set.intersection(*(set(each.after) for each in known if each.key.trigger == usual_class))
+
+    # The share of the trials that show each symptom. A single trial shows no rate.
     classes = (triggers.harshest_class(common), triggers.UNKNOWN)
-    trials = shrunk.trials if len(shrunk.trials) > 1 else []  # one run shows no rate
-    shown = [each for each in occurrences_in(trial.outcome for trial in trials) if each.key.trigger in classes]
-    runs = Counter(symptom for symptom, _ in {(each.key.symptom, each.outcome.number) for each in shown})
-    shares = {each.failure: round(runs[each.key.symptom] / len(trials), 2) for each in shown}
+    outcomes = [trial.outcome for trial in shrunk.trials] if len(shrunk.trials) > 1 else []
+    shown = [each for each in occurrences_in(outcomes) if each.key.trigger in classes]
+    sightings = {(each.key.symptom, each.outcome.number) for each in shown}
+    runs = Counter(symptom for symptom, _ in sightings)
+    shares = {each.failure: round(runs[each.key.symptom] / len(outcomes), 2) for each in shown}
+
     played = source.outcome.reach.episodes if source.outcome.reach else ()
     labels = next((each.labels for each in played if each.name in names), source.suspect if names else {})
     return ShortSchedule(

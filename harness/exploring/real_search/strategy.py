@@ -125,7 +125,10 @@ class RealStrategy:
 
         def trials() -> Iterator[RealTrial]:
             nonlocal is_waiting
-            while not should_stop() and not (is_waiting := bool(self._due())) and self._has_time():
+            while not should_stop():
+                is_waiting = self._due() is not None
+                if is_waiting or not self._has_time():
+                    return
                 if (run := next(remaining, None)) is None:
                     return
                 yield self.trial(*run)
@@ -161,22 +164,25 @@ class RealStrategy:
         return self._time_left_s() - self._overhead_s()
 
     def trial(self, number: int, seed: int) -> RealTrial:
-        choices, rng, runs = self._corrected_services(), stream(seed, "search"), observed(self._outcomes)
+        """Plans a run. Until the cluster's failover has been measured, that is a calibration."""
+        choices = self._corrected_services()
+        rng, runs = stream(seed, "search"), observed(self._outcomes)
         choices["param"] = self._settings(number, rng)
         changed = setting_names(choices["param"])
         timing = estimate_timing(runs, changed)
         choices |= self._unless_given(self._load(number, timing, rng))
         context = RunContext(self._space, timing, self._replicas(choices), rng)
-        if not (wait_s := calibration_s(runs)) or context.is_application:
+        wait_s = calibration_s(runs)  # None once the search is calibrated
+        if not wait_s or context.is_application:
             context = self._with_background(context, number, choices)
         is_early = number < EARLY_RUNS
         planner = Planner(context, runs, changed, is_early=is_early)
         avoided = avoided_by(self._outcomes, self._reductions, self._space)
-        if avoided and not wait_s and (number + 1) % UNRESTRICTED_EVERY:
+        is_unrestricted = (number + 1) % UNRESTRICTED_EVERY == 0
+        if avoided and not wait_s and not is_unrestricted:
             restricted = replace(context, avoided=frozenset(avoided))
-            if (
-                narrower := Planner(restricted, runs, changed, is_early=is_early)
-            ).has_episodes() or not self._space.kinds:
+            narrower = Planner(restricted, runs, changed, is_early=is_early)
+            if narrower.has_episodes() or not self._space.kinds:
                 context, planner = restricted, narrower
         if wait_s and not context.is_application and (episodes := _calibration(context, wait_s)):
             choices["time-limit"] = limit_s = wait_s + 10.0
@@ -217,9 +223,9 @@ class RealStrategy:
         if limit_s := self._space.options.get("time-limit"):
             return planner.plan(limit_s, limit_s), limit_s
         available_s = max(MIN_LENGTH_S, self._available_s())
-        wanted_s = max(
-            FAILOVERS_PER_RUN * timing.failover_s, 0 if is_short else LENGTH_IN_OVERHEADS * self._overhead_s()
-        )
+        wanted_s = FAILOVERS_PER_RUN * timing.failover_s
+        if not is_short:
+            wanted_s = max(wanted_s, LENGTH_IN_OVERHEADS * self._overhead_s())
         length_s = min(max(LENGTH_S[0], wanted_s), LENGTH_S[1], available_s)
         limit_s = min(2.5 * length_s, available_s)
         episodes = planner.plan(length_s, limit_s)
@@ -250,7 +256,9 @@ class RealStrategy:
         return [rng.choice(safe) for safe in self._space.settings.values() if rng.random() < share]
 
     def _workloads_and_shapes(self, episodes: Sequence[Episode], context: RunContext) -> dict[str, Any]:
-        """Chooses the workloads and the load shape that the families of these episodes have met least often."""
+        """Chooses the workloads and the load shape that have been combined least often with these episodes' families.
+
+        For each workload or shape, `meetings` counts its runs and those combinations, and `met` has the families."""
         families = {episode.family for episode in episodes}
         earlier = [(run.choices, {each.family for each in run.reach.episodes}) for run in self._outcomes if run.reach]
         earlier += [(run.choices, {each.family for each in run.episodes}) for run in self._running.values()]
@@ -275,7 +283,8 @@ class RealStrategy:
         groups: dict[object, list[str]] = {}
         pool = [name for name in space.workloads if workload_label(name) not in context.avoided] or space.workloads
         for name in sorted(context.rng.sample(pool, len(pool)), key=meetings.__getitem__):
-            groups.setdefault(tuple(getattr(plugins.load("workload", name), "needs", ())) or name, []).append(name)
+            needs = tuple(getattr(plugins.load("workload", name), "needs", ()))
+            groups.setdefault(needs or name, []).append(name)
         ordered = sorted(groups.values(), key=lambda group: sum(meetings[name] for name in group))
         names = [group[0] for group in ordered] + [name for group in ordered for name in group[1:]]
         if not meetings:  # the calibration needs writes that do not wait for each other, as the default workload has
@@ -319,8 +328,9 @@ def avoided_by(outcomes: Sequence[Outcome], reductions: Sequence[Reduction], spa
         hiding = [each for each in bug.occurrences if each.finding.hides_others]
         needed = [each.labels for each in schedules if each.labels]
         if hiding or needed:
-            suspects = [each.suspect for each in hiding if each.outcome.number not in sources]
-            suspects = [] if all(key.trigger == NO_FAULT for key in bug.keys) else [*needed, *suspects]
+            suspects = []
+            if any(key.trigger != NO_FAULT for key in bug.keys):
+                suspects = needed + [each.suspect for each in hiding if each.outcome.number not in sources]
             failures = [each.failure for each in schedules] + [each.failure for each in bug.occurrences]
             avoided += what_to_avoid(suspects, [*{failure.workload for failure in failures}], space.workloads)
     return [*dict.fromkeys(avoided)]

@@ -65,8 +65,8 @@ class RealTrials:
         self.jobs = jobs or executor.machines
         self._running: dict[int, RealTrial] = {}
         self._phases: dict[int, str] = {}
-        self._company: dict[int, list[int]] = {}
-        """For each run, samples of how many were going. Its CPU measurement covers them all."""
+        self._running_counts: dict[int, list[int]] = {}
+        """For each run, samples of how many runs were going. Its CPU measurement covers them all."""
         self._finished: list[Outcome] = []
         self._notices: set[str] = set()
         self._expected: set[tuple[str, str]] = set()
@@ -85,13 +85,13 @@ class RealTrials:
             self._read_mailbox()
             self._keep_to_the_time()
             for number in self._running:
-                self._company.setdefault(number, []).append(len(self._running))
+                self._running_counts.setdefault(number, []).append(len(self._running))
             tick()
 
         self._runner.concurrency = 1
         for trial, result in self._runner.run(map(self._prepare, trials), follow):
             del self._running[trial.number]
-            running = fmean(self._company.pop(trial.number, [1]))
+            running = fmean(self._running_counts.pop(trial.number, [1]))
             if result.outcome is None and trial.path is None and not self._progress.interrupted():
                 self._progress.echo(f"run {trial.number}: stopped before its end, so it does not count")
             self._show(result.notices)
@@ -135,7 +135,8 @@ class RealTrials:
         schedule = None
         if trial.script != Script():
             make_folder(path)
-            write_atomically(schedule := path / SCHEDULE, write_script(trial.script).encode())
+            schedule = path / SCHEDULE
+            write_atomically(schedule, write_script(trial.script).encode())
         placed = {"results": str(path.parent), "name": path.name, "schedule": schedule and str(schedule)}
         trial = replace(trial, experiment=msgspec.structs.replace(trial.experiment, **placed), mailbox=self._mailbox)
         self._running[trial.number] = trial

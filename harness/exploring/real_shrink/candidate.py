@@ -90,17 +90,19 @@ class Schedule:
     def description(self) -> str:
         faults = plain(self.recipe, 120) if self.episodes else ", ".join(self.script.kinds)
         removed = ", ".join(sorted(setting.flags for setting in self.removed))
-        return f"{self}{faults and f': {faults}'}{removed and f'; without {removed}'}"
+        text = f"{self}: {faults}" if faults else str(self)
+        return f"{text}; without {removed}" if removed else text
 
     @property
     def recipe(self) -> str:
         """Says what the schedule does, as in "isolate the leader, 40 times"."""
         episodes = self.episodes or split_episodes(self.script)
         counts = Counter(episode.kind for episode in episodes if not episode.is_background)
-        parts = [f"{kind}, {'once' if count == 1 else f'{count} times'}" for kind, count in counts.items()]
+        parts = [f"{kind}, once" if count == 1 else f"{kind}, {count} times" for kind, count in counts.items()]
         parts += [episode.kind for episode in episodes if episode.is_background]
-        restart = ["a restart of all nodes at the end"] if self.final_restart else []
-        return "; ".join([*parts, *restart]) or "no fault"
+        if self.final_restart:
+            parts.append("a restart of all nodes at the end")
+        return "; ".join(parts) or "no fault"
 
     def __str__(self) -> str:
         restart = ", final restart" if self.final_restart else ""
@@ -109,7 +111,8 @@ class Schedule:
 
 def schedule_of(candidate: FaultSelection, recording: Recording) -> Schedule:
     """Lays out a candidate's faults. Their order and overlaps are those of the recording."""
-    schedule = (_schedule_of_episodes if candidate.episodes else _schedule_of_faults)(candidate, recording)
+    lay_out = _schedule_of_episodes if candidate.episodes else _schedule_of_faults
+    schedule = lay_out(candidate, recording)
     if candidate.relaxed:
         return replace(schedule, script=schedule.script.with_power_semantics(strict=False))
     return schedule
@@ -119,7 +122,8 @@ def _schedule_of_faults(candidate: FaultSelection, recording: Recording) -> Sche
     if recording.operations:  # they were written for particular times
         candidate = replace(candidate, gap_s=inf, stretch=1.0)
     end_s = min(candidate.end_s, recording.length_s)
-    kept = [fault for position in sorted(candidate.faults) if (fault := recording.faults[position]).at_s < end_s]
+    chosen = [recording.faults[position] for position in sorted(candidate.faults)]
+    kept = [fault for fault in chosen if fault.at_s < end_s]
     faults = [replace(_spelling(fault, kept, candidate), until_s=min(fault.until_s, end_s)) for fault in kept]
     new_time = _time_map(faults, end_s, candidate)
     length_s = max(MIN_LENGTH_S, new_time(end_s))
@@ -161,6 +165,7 @@ def repeated(candidate: FaultSelection, recording: Recording, times: int = REPEA
 
 
 def _spelling(fault: RecordedFault, kept: Sequence[RecordedFault], candidate: FaultSelection) -> ScriptedFault:
+    """Returns the fault with its targets given by name or by role, as the candidate requires."""
     if candidate.pinned and fault.pinned_steps:
         return replace(fault.by_name, exact={STEPS: fault.pinned_steps})
     if candidate.by_name:
@@ -231,7 +236,7 @@ def _longest_fault_s(candidate: FaultSelection, recording: Recording) -> float:
 
 @dataclass(frozen=True)
 class TimelineCandidates:
-    """The candidates for a run that is not made of episodes. Those of one that is have the same methods."""
+    """The candidates for a run that is not made of episodes. `EpisodeCandidates` has the same methods."""
 
     recording: Recording
 
@@ -242,7 +247,8 @@ class TimelineCandidates:
         recording = self.recording
         whole, suspects = whole_run(recording), _distinct_suspects(recording)
         alone = [FaultSelection(recording.with_outages([position]), GAP_S) for position in suspects[:3]]
-        aimed = [each for each in alone if any(recording.faults[position].pinned_steps for position in each.faults)]
+        pinnable = {position for position, fault in enumerate(recording.faults) if fault.pinned_steps}
+        aimed = [each for each in alone if each.faults & pinnable]
         ordered = [whole, *(replace(each, pinned=True) for each in aimed)]
         ordered += [with_ample_time(candidate, recording) for candidate in alone]
         ordered.append(without_faults(recording))

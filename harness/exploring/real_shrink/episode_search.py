@@ -32,7 +32,9 @@ class EpisodeCandidates:
     """The first guesses repeat their episodes for about this long. Each further round doubles that."""
 
     def guesses(self) -> Iterator[FaultSelection]:
-        """Yields no fault, the likeliest fault, its episode, that with others, and all. One may prepare another."""
+        """Yields ever larger guesses, because one episode may prepare the failure in another.
+
+        They are: no fault, the likeliest fault, its episode, that episode with others, and the whole run."""
         recording, whole = self.recording, whole_run(self.recording)
         first, *others = [each for each in self.parts(whole) if not recording.episodes[each].is_background]
         background = [position for position, episode in enumerate(recording.episodes) if episode.is_background]
@@ -60,7 +62,7 @@ class EpisodeCandidates:
         return [*likeliest.values()]
 
     def with_only(self, candidate: FaultSelection, parts: Sequence[int], attempt: int) -> FaultSelection | None:
-        """A later attempt is longer, since the candidate may have been lucky. A background is seldom enough."""
+        """Returns None for background faults alone. A later attempt is longer: the candidate may have been lucky."""
         if all(self.recording.episodes[each].is_background for each in parts):
             return None
         seconds = schedule_of(candidate, self.recording).time_limit_s * (REPEATS if attempt else 1)
@@ -70,7 +72,8 @@ class EpisodeCandidates:
         """An episode of several faults makes a long test already, so it may be played only once."""
         faults = max((len(each.faults) for each in episodes_of(candidate, self.recording)), default=1)
         least = ceil(REPEATS / faults)
-        if 2 * (repeats := max(least, ceil(candidate.repeats / 4))) <= candidate.repeats:
+        repeats = max(least, ceil(candidate.repeats / 4))
+        if 2 * repeats <= candidate.repeats:
             yield replace(candidate, repeats=repeats)
 
     def more_reliable(self, accepted: Sequence[FaultSelection]) -> Iterator[FaultSelection]:

@@ -71,7 +71,8 @@ def split_episodes(script: Script) -> list[ScriptedEpisode]:
         _add_loads(episodes, loads_of(script))
     for position, episode in enumerate(episodes):
         ends_s = [_end_s(episode.faults) + TICK_S, *(load.at_s + RESUMED_S for load in episode.loads)]
-        ends_s += [following.start_s for following in episodes[position + 1 : position + 2]]
+        if position + 1 < len(episodes):
+            ends_s.append(episodes[position + 1].start_s)
         episodes[position] = episode._replace(length_s=max(ends_s) - episode.start_s)
     return episodes + backgrounds
 
@@ -99,7 +100,7 @@ def _describe(fault: ScriptedFault) -> str:
         return ", ".join(dict.fromkeys(f"{step.get('do')} on {step.get('on')}" for step in details[STEPS]))
     if details.keys() == {"links", "delay_s"}:
         return "slow links"
-    targets = details.get("nodes") or details.get("groups") or details.get("links") or []
+    targets: Sequence[object] = next((details[key] for key in ("nodes", "groups", "links") if details.get(key)), [])
     separator = "->" if "links" in details else "+"
     names = [separator.join(map(str, each)) if isinstance(each, list) else str(each) for each in targets]
     roles = dict.fromkeys(re.sub(r"\d+", "*", name).replace("follower-*", "follower") for name in names)
@@ -114,13 +115,19 @@ def outage_alone(
     details = fault.exact or {}
     groups = details.get("groups") or [details.get("nodes") or [fault.variant]]
     is_outage = not {Effect.STOPS_PROCESS, *ABSENCES}.isdisjoint(effects.get(fault.kind, ()))
-    if not is_outage or len(episode.faults) == 1 or [*map(len, groups)] != [1] or not groups[0][0]:
+    has_one_target = len(groups) == 1 and len(groups[0]) == 1
+    if not is_outage or len(episode.faults) == 1 or not has_one_target:
         return None
-    victim = _VICTIMS.get(groups[0][0]) or re.sub(r"follower-\d+", "a follower", groups[0][0])
+    [[target]] = groups
+    if not target:
+        return None
+    victim = _VICTIMS.get(target) or re.sub(r"follower-\d+", "a follower", target)
     writes = fault.end_when.writes if fault.end_when else 0
     kind = f"{_verb(fault.kind, effects)} {victim}" + (f" for {plural(writes, 'write')}" if writes else "")
-    pairs = zip(episode.loads[::2], episode.loads[1::2], strict=False)
-    loads = [load for pair in pairs if pair[0].at_s <= fault.until_s and fault.at_s <= pair[1].at_s for load in pair]
+    loads: list[TimedCommand] = []
+    for change, restoration in zip(episode.loads[::2], episode.loads[1::2], strict=False):
+        if change.at_s <= fault.until_s and fault.at_s <= restoration.at_s:
+            loads += [change, restoration]
     alone = ScriptedEpisode(kind, (replace(fault, begin_when=episode.faults[0].begin_when),), 0.0, loads=tuple(loads))
     length_s = max([fault.until_s, *(load.at_s for load in loads)]) + RESUMED_S - alone.start_s
     return alone._replace(length_s=length_s, took_s=max(length_s, lasted_s + RESUMED_S))

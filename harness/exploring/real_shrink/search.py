@@ -113,7 +113,9 @@ class RealShrinker:
         """The reason why some candidates were not tried, if there is one."""
         if len(self.errors) >= MAX_CONSECUTIVE_ERRORS:
             return f"trials could not run: {self.errors[-1]}".rstrip(".")
-        return INTERRUPTED if self._interrupted else OUT_OF_TIME if self._out_of_time else None
+        if self._interrupted:
+            return INTERRUPTED
+        return OUT_OF_TIME if self._out_of_time else None
 
     @property
     def attempts(self) -> str:
@@ -123,7 +125,7 @@ class RealShrinker:
         conclusive = sum(outcome.verdict is not Verdict.UNKNOWN for outcome in outcomes)
         parts = sum(map(len, self._trials_of.values())) - len(outcomes)
         if outcomes and not conclusive:
-            reason = "".join(outcomes[-1].reasons[:1])
+            reason = next(iter(outcomes[-1].reasons), "")
             return f"the whole schedule was inconclusive in {plural(len(outcomes), 'run')} ({reason})"
         if conclusive:
             others = f", or in {plural(parts, 'run')} of parts of it" if parts else ""
@@ -264,10 +266,15 @@ class RealShrinker:
         self.progress.status = lambda: [*self.runner.status(), f"smallest so far: {self._schedule(candidate)}"]
 
     def _accept_first_failure(self, candidates: Sequence[FaultSelection], *, reserve: int = 0) -> bool:
-        """Of several that fail at once, one that sets off other failures too cannot tell them apart."""
+        """Accepts a candidate from the first batch with a failure, and returns whether there was one.
+
+        It prefers fewer episodes, and then a trial without other failures, which could not be told apart."""
         for batch in self._run(candidates, reserve):
-            if failing := [(candidate, trial) for candidate, trial in batch if trial.reproductions]:
-                self._accept(min(failing, key=lambda each: (len(each[0].episodes), bool(each[1].other_failures)))[0])
+            failing = [(candidate, trial) for candidate, trial in batch if trial.reproductions]
+            if failing:
+                costs = [(len(candidate.episodes), bool(trial.other_failures)) for candidate, trial in failing]
+                best, _ = failing[costs.index(min(costs))]
+                self._accept(best)
                 return True
         return False
 

@@ -66,9 +66,14 @@ class Trial(NamedTuple):
         return [each for each in occurrences_in([self.outcome]) if each.failure not in reproduced]
 
     def __str__(self) -> str:
-        result = self.outcome.verdict.value + "".join(f" ({reason})" for reason in self.outcome.reasons[:1])
-        if shown := self.reproductions or self.other_failures:
-            result = f"{'the same' if self.reproductions else 'a different'} failure ({shown[0].group.title})"
+        if self.reproductions:
+            result = f"the same failure ({self.reproductions[0].group.title})"
+        elif others := self.other_failures:
+            result = f"a different failure ({others[0].group.title})"
+        elif self.outcome.reasons:
+            result = f"{self.outcome.verdict.value} ({self.outcome.reasons[0]})"
+        else:
+            result = self.outcome.verdict.value
         return f"trial {self.number} ({self.schedule.description}): {result}"
 
 
@@ -89,7 +94,8 @@ def keep_as_test(folder: RunFolder, trial: Trial, rate: object) -> None:
         "To keep it as a regression test, copy this file, and pass it to `raftstorm run`.",
     ]
     comment, _, tables = write_script(script, head=head).partition("\n\n")
-    text = f"{comment.strip()}\n\n{''.join(lines)}\n{tables}".replace("\n[[", "\n[[schedule.")
+    nested_tables = f"\n{tables}".replace("\n[[", "\n[[schedule.")  # an experiment file has them under `schedule`
+    text = f"{comment.strip()}\n\n{''.join(lines)}{nested_tables}"
     write_atomically(folder.path / REPRODUCER, text.encode())
     facts = {"command": repeat_command(folder.path), "name": folder.name, "shrunk": f"{trial.schedule.recipe}: {rate}"}
     folder.save_run(run | facts)
