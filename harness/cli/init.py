@@ -226,7 +226,9 @@ def init(compose: tuple[str, ...], services: str, client: str | None, debug: boo
     is_application = project.application is not None and not any(map(project.is_store, topology.client_nodes))
     if is_application and not project.selected:
         entries = [*_role_entries(topology), *entries]
-    template = PROGRAM_CLIENT if client else APPLICATION_CLIENT if is_application else CLIENT
+    template = APPLICATION_CLIENT if is_application else CLIENT
+    if client:
+        template = PROGRAM_CLIENT
     system = template.format(
         program=f"{'service' if service else 'command'} = {json.dumps(client, ensure_ascii=False)}",
         ports="()  # `services` in raftstorm.toml has the port" if is_application else _ports_line(project, topology),
@@ -271,8 +273,9 @@ def _option_files(path: str, overrides: list[str], entries: list[str], topology:
 def _role_entries(topology: Topology) -> list[str]:
     """Returns a `services` entry for each role, beginning with the one that clients call."""
     entries: dict[str, str] = {}
+    roles = [node.role for node in topology]
     for node in sorted(topology, key=lambda node: not node.clients):
-        name = node.role if [other.role for other in topology].count(node.role) > 1 else node.name
+        name = node.role if roles.count(node.role) > 1 else node.name
         port = next(iter(node.client_ports), None)
         entries.setdefault(name, str(Selector(name, clients=node.clients, port=port)))
     return list(entries.values())

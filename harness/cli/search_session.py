@@ -105,7 +105,8 @@ class Session(ABC):
         conclusive = plural(totals.runs - totals.unknown, "conclusive run")
         if self.verdict is Verdict.VALID:
             extent = f"VALID, but {plural(totals.unknown, 'run')} unknown" if totals.unknown else "VALID"
-            yield f"{extent}: no {'unexpected ' if totals.expected else ''}failures in {conclusive}"
+            failures = "unexpected failures" if totals.expected else "failures"
+            yield f"{extent}: no {failures} in {conclusive}"
         elif self.verdict is Verdict.UNKNOWN:
             yield self._unknown_summary(f"UNKNOWN: {totals.inconclusive_reason}")
         else:
@@ -238,12 +239,8 @@ class SimulatedSession(Session):
 
     def _hints(self) -> Iterator[str]:
         workloads = len(self.experiment.workload)
-        if (
-            self.verdict is Verdict.UNKNOWN
-            and self.explorer.totals.reasons
-            and not self.experiment.swarm
-            and workloads > 1
-        ):
+        is_unknown = self.verdict is Verdict.UNKNOWN and self.explorer.totals.reasons
+        if is_unknown and not self.experiment.swarm and workloads > 1:
             yield f"hint: {workloads} workloads share each run; select fewer with --workload, or raise --rate"
 
     def _run_command(self, outcome: Outcome) -> str:
@@ -272,7 +269,7 @@ class RealSession(Session):
     def _explore(self, progress: BatchProgress, max_runs: int | None) -> None:
         progress.line_every_s *= 3  # each run prints its own lines
         with open_trials(self.store, progress, self.executor, self.jobs, is_remote=self.is_remote) as trials:
-            progress.status = lambda: [*trials.status(), *self._statistics()[:1]]
+            progress.status = lambda: [*trials.status(), self._statistics()[0]]
             self._search(trials, progress, max_runs)
         self.tested = trials.tested
 
@@ -310,7 +307,8 @@ class RealSession(Session):
             yield f"tried: {coverage}"
             yield from (f"  {plain(line)}" for line in service_coverage(self.explorer.totals.real, self.space))
         if texts := self._warnings():
-            yield f"warning: {texts[0]}" + (f" The report has {len(texts) - 1} more." if texts[1:] else "")
+            more = f" The report has {len(texts) - 1} more." if len(texts) > 1 else ""
+            yield f"warning: {texts[0]}{more}"
 
     def _unknown_summary(self, text: str) -> str:
         path = self._first_stored(self.explorer.totals.undecided)
@@ -320,17 +318,20 @@ class RealSession(Session):
         counts = [*self._expected()]
         for count in counts:
             runs = count.by_circumstance()
-            places = {each: self._first_stored(outcomes) for each, outcomes in runs.items()}
-            parts = [
-                f"{describe(each) + ' ' if each else ''}in {plural(len(runs[each]), 'run')}"
-                + (f" ({path})" if path else "")
-                for each, path in places.items()
-            ]
-            if parts:
+            if runs:
+                parts = (self._describe_runs(circumstance, outcomes) for circumstance, outcomes in runs.items())
                 yield f"expected {count.pattern!r}: {', '.join(parts)}"
-            yield from filter(None, [no_fault_warning(count.pattern, runs)])
+            if warning := no_fault_warning(count.pattern, runs):
+                yield warning
         if unmatched := [repr(count.pattern) for count in counts if not count.outcomes]:
             yield f"expected {', '.join(unmatched)}: matched nothing"
+
+    def _describe_runs(self, circumstance: str, outcomes: Sequence[Outcome]) -> str:
+        """Returns words such as "after a failover in 3 runs (PATH)"."""
+        when = f"{describe(circumstance)} " if circumstance else ""
+        path = self._first_stored(outcomes)
+        where = f" ({path})" if path else ""
+        return f"{when}in {plural(len(outcomes), 'run')}{where}"
 
     def _warnings(self) -> list[str]:
         return [] if self.verdict is Verdict.INVALID else [*warnings(self.explorer.totals.real, self.space)]
@@ -338,7 +339,9 @@ class RealSession(Session):
     def _to_shrink(self) -> Path | None:
         """Returns a run of the worst bug that has no schedule. `shrink` keeps the failure that a run names first."""
         for entry in self._entries():
-            runs = (each for each in self.explorer.totals.failures if each.seed in entry.seeds and not entry.schedule)
+            if entry.schedule:
+                continue
+            runs = [each for each in self.explorer.totals.failures if each.seed in entry.seeds]
             if path := self._first_stored(each for each in runs if each.groups[0].includes(entry.group.primary)):
                 return path
         return None

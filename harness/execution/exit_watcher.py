@@ -3,8 +3,8 @@
 The node keeps a record of every exit, so none is missed, however soon a fault starts the server again. Reading it costs
 a command on the node, so a server that responds to status polls is inspected only now and then.
 
-A fault may excuse an exit whose panic still fails the run through its log. That counts as a crash here, so that the run
-ends instead of going on for minutes.
+A fault may excuse an exit, and yet a panic in the server's log fails the run. Such an exit counts as a crash here, so
+that the run ends instead of going on for minutes.
 """
 
 from __future__ import annotations
@@ -123,10 +123,12 @@ class ExitWatcher:
         """Returns whether a fault should have started this server again, but was verified as healed too early.
 
         A server may exit over an impaired disk after its repair, and a start may fail just after it has responded."""
-        return self._is_failed_restart(exited) or any(
-            Effect.IMPAIRS_DISK in period.effects and period.covers(exited) and exited.started <= period.healing
-            for period in self._downtimes
-            if period.healing is not None
+        if self._is_failed_restart(exited):
+            return True
+        disk_faults = [period for period in self._downtimes if Effect.IMPAIRS_DISK in period.effects]
+        return any(
+            period.healing is not None and period.covers(exited) and exited.started <= period.healing
+            for period in disk_faults
         )
 
     def _is_failed_restart(self, exited: ServerExit) -> bool:
@@ -189,10 +191,12 @@ class ExitWatcher:
             if self._accidents is not None:
                 await self._accidents.poll()
             for exited in self.exits:
-                if exited not in self._reported and (is_crash(exited, self._downtimes) or await self._panicked(exited)):
+                if exited in self._reported:
+                    continue
+                if is_crash(exited, self._downtimes) or await self._panicked(exited):
                     self._reported.append(exited)
                     await on_crash(exited)
-                elif exited not in self._reported:
+                else:
                     await self._notice_failed_restart(exited)
             for server in self._servers:
                 if server.down and server.exits and not is_crash(server.exits[-1], self._downtimes):
@@ -204,7 +208,8 @@ class ExitWatcher:
 
     async def _notice_failed_restart(self, exited: ServerExit) -> None:
         if self._is_failed_restart(exited):
-            attempt = exited.node, [period.healing for period in self._downtimes if period.covers(exited)][-1]
+            covering = [period for period in self._downtimes if period.covers(exited)]
+            attempt = exited.node, covering[-1].healing
             if attempt not in self._failed_restarts:
                 self._failed_restarts.add(attempt)
                 self.on_failed_restart(await self.describe(exited), exited)
@@ -226,7 +231,7 @@ class ExitWatcher:
 
     def _is_due(self, server: _Server) -> bool:
         name = server.node.name
-        if any(name in period.targets and period.end is period.healing is None for period in self._downtimes):
+        if any(name in period.targets and period.end is None and period.healing is None for period in self._downtimes):
             return False  # the fault explains every exit, and a command might compete for the node's scarce memory
         status = self._monitor.view()[name]
         responds = status is not None and status.role != UNAVAILABLE
@@ -268,8 +273,9 @@ class _Server:
         before_ns = self._world.now()
         running = await node_pid(self._system, self.node) is not None
         records = await read_exits(self.node, self._world.now, skip=self._records or 0)
-        first, self._records = self._records is None, (self._records or 0) + len(records)
-        if first:  # a server may have needed several attempts to start
+        is_first = self._records is None
+        self._records = (self._records or 0) + len(records)
+        if is_first:  # a server may have needed several attempts to start
             records = [] if running else records[-1:]
         for exited in records:
             self.exits.append(self._classify(exited))
@@ -304,16 +310,11 @@ class _Server:
         self._alive_ns = None
 
 
-# Restarts servers that have exited without crashing, in place of Docker or systemd.
-#
-# The engine's own restart policies are off, because they would undo every kill. A node that a fault holds is left to
-# that fault, which starts it when it heals.
-
-
 class Watchdog:
-    """Applies each node's restart policy. `is_held` tells whether a fault is responsible for a node.
+    """Restarts the servers that have exited without crashing, by their restart policies, in place of Docker or systemd.
 
-    A server that `is_left_by_fault` is started whatever its policy."""
+    The engine's own restart policies are off, because they would undo every kill. A node that `is_held` by a fault is
+    left to that fault, which starts it when it heals. One that `is_left_by_fault` is started whatever its policy."""
 
     def __init__(
         self,

@@ -45,7 +45,7 @@ class ShellResets:
         """The nodes that have the rules of each silent drop."""
 
     async def begin(self, fault: str, links: Collection[Link], every_s: float) -> Evidence:
-        resets = self._resets[fault] = Counter(dict.fromkeys((link.label for link in sorted(links)), 0))
+        resets = self._resets[fault] = Counter({link.label: 0 for link in sorted(links)})
         try:
             resets.update(await self._reset(await self._wait_for_connections(links)))
         except FaultError as error:

@@ -253,7 +253,7 @@ class ShellPower(DiskCapability):
         return {"pid": pid, "state": state, **outage}
 
     async def _request_cut(self, node: Node, command: dict[str, Any]) -> Details:
-        """An --image may have the disk of an earlier release, which does not know the word, but behaves so anyway."""
+        """Cuts the power. The disk of an earlier release's --image rejects the variants, and is always strict."""
         if self.semantics != LINUX:
             with suppress(FaultError):
                 variant = "strict" if self.semantics == POSIX else "any_byte"
@@ -357,7 +357,8 @@ class ShellDisks(CorruptibleDisks):
         step, error = _EXPECTED_ERRORS[failure]
         if probe[step] != error:
             raise FaultError(f"{node.name}: the probe's {step} returned {probe[step]} instead of {error}")
-        return {**process, "probe": probe, **(await self._try_start(node) if reads else {})}
+        started = await self._try_start(node) if reads else {}
+        return {**process, "probe": probe, **started}
 
     async def _synced_files(self, node: Node) -> Sequence[SyncedFile]:
         [response] = await request_disk(node, {"do": "files"})
@@ -397,12 +398,6 @@ class ShellDisks(CorruptibleDisks):
             raise FaultError(f"{node.name}: the disk is not repaired: {failures}")
 
 
-# Chooses where to corrupt a server's files, in the same way on all backends.
-#
-# Damage at the end of the newest log file looks like a torn write, which a correct system discards. So the last file by
-# path is never truncated, and its bits are flipped only before data that was synced later.
-
-
 class SyncedFile(NamedTuple):
     """A file with `size` synced bytes.
 
@@ -426,19 +421,22 @@ def choose_damage(
 ) -> Damage | None:
     """Chooses random damage in a file that matches one of the patterns, or returns None if there is none.
 
-    The pattern is chosen first, so that a snapshot is hit as often as all log segments together.
+    The pattern is chosen first, so that a snapshot is hit as often as all log segments together. Damage at the end of
+    the newest log file looks like a torn write, which a correct system discards. So the last file by path is never
+    truncated, and its bits are flipped only before data that was synced later.
     """
     *older, last = sorted(files) or [SyncedFile("", 0, 0)]
     candidates = [(file.path, file.size) for file in older]
     if corruption is Corruption.BIT_FLIP:
         candidates.append((last.path, last.settled))
-    groups = [
-        [candidate for candidate in candidates if candidate[1] and fnmatchcase(candidate[0], pattern)]
-        for pattern in among
-    ]
-    if not any(groups):
+
+    def matching(pattern: str) -> list[tuple[str, int]]:
+        return [(path, size) for path, size in candidates if size and fnmatchcase(path, pattern)]
+
+    groups = [group for group in map(matching, among) if group]
+    if not groups:
         return None
-    path, size = rng.choice(rng.choice([group for group in groups if group]))
+    path, size = rng.choice(rng.choice(groups))
     return Damage(path, rng.randrange(size), rng.randrange(8) if corruption is Corruption.BIT_FLIP else None)
 
 

@@ -59,7 +59,8 @@ async def read_sockets(node: Node) -> Sockets:
 
 def _parse(line: str) -> _Socket:
     state, _, _, local, peer, *_ = line.split()
-    (host, _, port), (peer_host, _, peer_port) = local.rpartition(":"), peer.rpartition(":")
+    host, _, port = local.rpartition(":")
+    peer_host, _, peer_port = peer.rpartition(":")
     return _Socket(state, host.strip("[]"), int(port), peer_host.strip("[]"), peer_port)
 
 
@@ -73,7 +74,8 @@ async def is_starting(node: Node, limit_s: float) -> bool:
 
     It returns False from `limit_s` after the start, since a scheduler may have nothing to do for hours."""
     recent = f"find {node.layout.state} -name {_OPENED_FILE} -newermt '-{round(limit_s)} seconds' -exec cat {{}} +"
-    *before, now = map(int, (await run_checked(node, "count the connections", f"{recent}; {_COUNT_OPENED}")).split())
+    output = await run_checked(node, "count the connections", f"{recent}; {_COUNT_OPENED}")
+    *before, now = map(int, output.split())  # the count at the start is missing if that was too long ago
     if not before or now > before[0]:
         return False
     sockets = await read_sockets(node)

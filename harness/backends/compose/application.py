@@ -86,28 +86,25 @@ class Stack:
             text = " ".join(words(" ".join([name, image, *program(service)])))
             runs_store_client = name in self.stores and program(service) and self._shares_image(name, self._needs[name])
             is_called = any(name in needed for needed in self._needs.values())
-            if (
-                JOB_NAME.search(" ".join(words(name)))
-                or _JOB_PROGRAM.search(text)
-                or (runs_store_client and not is_called)
-            ):
+            sounds_like_job = JOB_NAME.search(" ".join(words(name))) or _JOB_PROGRAM.search(text)
+            if sounds_like_job or (runs_store_client and not is_called):
                 jobs[name] = "a job (guess)"
         return jobs
 
     def _find_tools(self) -> dict[str, str]:
-        """An "admin-ui" from the application's own vendor is a part of it, if it uses a store."""
+        """Returns the tools, each with its description.
+
+        One from the application's own vendor, such as an "admin-ui", belongs to the application if it uses a store."""
         tools = {name for name, service in self._services.items() if is_tool_image(service)}
         vendors = {vendor(each) for name, each in self._services.items() if name not in tools | self.stores} - {""}
-        own = {
-            name
-            for name in tools
-            if vendor(self._services[name]) in vendors and "flower" not in arguments(self._services[name])
-        }
-        return {
-            name: "a tool (guess)" if name in own else "a tool"
-            for name in tools
-            if not (name in own and self._needs[name] & self.stores)
-        }
+        descriptions = {}
+        for name in tools:
+            service = self._services[name]
+            if vendor(service) not in vendors or "flower" in arguments(service):
+                descriptions[name] = "a tool"
+            elif not self._needs[name] & self.stores:
+                descriptions[name] = "a tool (guess)"
+        return descriptions
 
     def _shares_image(self, name: str, others: Collection[str]) -> bool:
         return any(
@@ -165,14 +162,13 @@ class Stack:
         return group_services(self._services, self._are_alike)
 
     def _are_alike(self, one: Service, other: Service) -> bool:
-        """One image often runs all of an application's services, and several stores that do not know each other."""
+        """Returns True for replicas of one role. An equal image is not enough: one often runs several services."""
         if one.name not in self.stores or other.name not in self.stores:
             is_same_program = repository(one) == repository(other) and program(one) == program(other)
             return is_same_program and has_same_name(one.name, other.name)
         are_linked = one.name in self._needs[other.name] or other.name in self._needs[one.name]
-        return are_alike(one, other) and (
-            has_same_name(one.name, other.name) or are_linked or self._are_listed(one, other)
-        )
+        is_related = has_same_name(one.name, other.name) or are_linked
+        return are_alike(one, other) and (is_related or self._are_listed(one, other))
 
     def _are_listed(self, one: Service, other: Service) -> bool:
         """Returns True if one setting, such as a connection string, names both."""
@@ -212,7 +208,7 @@ class Stack:
         return best, rivals == [best] and (self._is_own_code(best) or self._is_proxy(best))
 
     def _rank(self, name: str) -> Rank:
-        behind = [name]
+        behind = [name]  # it grows during the loop, to all that the service needs directly or indirectly
         for each in behind:
             behind += sorted(self._needs[each].difference(behind, self._tools))
         # A worker often waits for the web service, which migrates the database.

@@ -115,8 +115,12 @@ class ComposeCluster(DockerCluster):
 
     def images(self) -> dict[str, dict[str, Any]]:
         used = {name: image_record(self._project.services[name].image, image) for name, image in self._images.items()}
-        used |= {name: used[name] | {"built": True} for name, image in self._images.items() if _is_built(image)}
-        return used | ({"--upgrade-to": image_record(self._upgrade.tag, self._upgrade.image)} if self._upgrade else {})
+        for name, image in self._images.items():
+            if _is_built(image):
+                used[name] = used[name] | {"built": True}
+        if self._upgrade:
+            used["--upgrade-to"] = image_record(self._upgrade.tag, self._upgrade.image)
+        return used
 
     async def container_logs(self) -> dict[str, bytes]:
         return await self._read_logs(stamped=False) if self._failed_logs is None else self._failed_logs
@@ -179,6 +183,7 @@ class ComposeCluster(DockerCluster):
                 self._notify(f"warning: {warning}")
 
     async def _close(self, name: str) -> None:
+        """Blocks a service's outbound connections. A supporting service first gets a holder for the rules."""
         image = await in_thread(lambda: self.client.images.get(self._image).attrs)
         service = replace(self._project.services[name], platform=None, stop_signal=None)
         holder = ServiceContainer(self.client, self._resource_name(name), service, image)
@@ -248,9 +253,8 @@ class ComposeCluster(DockerCluster):
             return node
         known = find_ports(self._project, node.name)
         sockets = await read_sockets(node)
-        ports = sorted(
-            (sockets.listening | sockets.loopback) & {*known.listed, *known.configured, *known.internal, known.default}
-        )
+        in_file = {*known.listed, *known.configured, *known.internal, known.default}
+        ports = sorted((sockets.listening | sockets.loopback) & in_file)
         return replace(node, layout=replace(node.layout, supporting_ports=tuple(ports)))
 
     async def _prepare_launcher(self) -> None:
@@ -328,7 +332,9 @@ class ComposeCluster(DockerCluster):
 
     def _node_spec(self, name: str) -> NodeSpec:
         service, port = self._project.services[name], self._main_ports[name]
-        mounts = [self._assertions_volume(name), *([self._clock_volume(name)] if self._clocks.method else [])]
+        mounts = [self._assertions_volume(name)]
+        if self._clocks.method:
+            mounts.append(self._clock_volume(name))
         if self._faulty_disks:
             volume = self._resource_name(f"{name}-disk")
             disk = create_shared_mount(self.client, volume, IMAGE.data, self._labels, self._image)
@@ -472,7 +478,7 @@ class ComposeCluster(DockerCluster):
     def _candidate_ports(self, node: TopologyNode) -> list[int]:
         """Returns the ports on which the client may turn out to work, best first."""
         if self._traits.client_ports:
-            return [*node.client_ports[:1]] or [self._traits.client_ports[0]]
+            return [node.client_ports[0] if node.client_ports else self._traits.client_ports[0]]
         known = find_ports(self._project, node.name)
         exposed = self._images[node.name]["Config"].get("ExposedPorts") or ()
         from_image = sorted(int(port.removesuffix("/tcp")) for port in exposed if port.endswith("/tcp"))

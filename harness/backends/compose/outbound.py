@@ -60,12 +60,16 @@ async def block(holder: ServiceContainer) -> None:
 async def blocked_destinations(holder: ServiceContainer, inside: Collection[str]) -> list[str]:
     """Returns the outside names that a service has looked up, and the addresses it has tried. Raises CannotRun."""
     lines = (await holder.execute(["head", "-n", "1000", _LOG], timeout_s=_TIMEOUT_S)).stdout.lower().split()
-    # The resolver also tries each name with its search domains.
     lookups = [line for line in lines if line.endswith(".")]
-    names = [name[:-1] for name in lookups if not any(name != other and name.startswith(other) for other in lookups)]
-    names = [name for name in names if re.fullmatch(_HOST, name) and _is_outside(name, inside)]
-    addresses = [match for line in lines if (match := _DESTINATION.fullmatch(line))]
-    return names + [":".join(filter(None, match.groups())) for match in addresses if match[2] != "53"]
+    names = []
+    for lookup in lookups:
+        # The resolver also tries each name with its search domains appended.
+        has_search_domain = any(lookup != other and lookup.startswith(other) for other in lookups)
+        name = lookup.removesuffix(".")
+        if not has_search_domain and re.fullmatch(_HOST, name) and _is_outside(name, inside):
+            names.append(name)
+    destinations = [match.groups() for match in map(_DESTINATION.fullmatch, lines) if match]
+    return names + [f"{host}:{port}" if port else host for host, port in destinations if port != "53"]
 
 
 def outside_hosts(services: Iterable[Service], inside: Collection[str]) -> list[str]:
@@ -73,7 +77,9 @@ def outside_hosts(services: Iterable[Service], inside: Collection[str]) -> list[
     hosts: set[str] = set()
     for service in services:
         for name, value in settings(service):
-            hosts.update(_URL.findall(value), _ADDRESS.findall(value) if _ADDRESS_SETTING.search(name) else ())
+            hosts.update(_URL.findall(value))
+            if _ADDRESS_SETTING.search(name):
+                hosts.update(_ADDRESS.findall(value))
     return sorted(host for host in hosts if _is_outside(host, inside))
 
 

@@ -39,11 +39,10 @@ ImageVolumes = Callable[[str], Collection[str] | None]
 """Returns the VOLUME paths of a node's image, or None if the image is not available yet."""
 
 
-# Static addresses. A run has one network, which takes over the subnet that the compose file's addresses are in.
-
-
 @dataclass(frozen=True)
 class Subnet:
+    """The subnet of a compose file's static addresses, which the run's one network takes over."""
+
     network: IPv4Network
     gateway: str
     addresses: Mapping[str, str]
@@ -167,19 +166,21 @@ class Project:
         one node mounts."""
         if volume.read_only or (volume.kind == "bind" and os.path.isfile(volume.source)):
             return False
-        users = [name for name in self.nodes if volume.source in {v.source for v in self.services[name].volumes}]
+        users = [name for name in self.nodes if self._mounts(name, volume.source)]
         if volume.source and len(users) > 1:
             return False
-        return (
-            volume.kind != "bind" or not users or self.is_store(users[0]) or not self._is_overlapped(users[0], volume)
-        )
+        if volume.kind != "bind" or not users:
+            return True
+        return self.is_store(users[0]) or not self._is_overlapped(users[0], volume)
+
+    def _mounts(self, name: str, source: str) -> bool:
+        return any(volume.source == source for volume in self.services[name].volumes)
 
     def _is_overlapped(self, name: str, volume: Volume) -> bool:
         """Returns True if a node of another role writes to a directory above or below a node's bind mount."""
         others = [self.services[other] for other in self.nodes if self.roles[other] != self.roles[name]]
-        paths = [
-            each.source for other in others for each in other.volumes if each.kind == "bind" and not each.read_only
-        ]
+        volumes = [volume for other in others for volume in other.volumes]
+        paths = [each.source for each in volumes if each.kind == "bind" and not each.read_only]
         return any(os.path.commonpath([path, volume.source]) in (path, volume.source) for path in paths)
 
     def is_stateless(self, name: str) -> bool:
@@ -191,10 +192,9 @@ class Project:
         if self.application is not None:
             return name in self.application.stores
         software = identify(self.services[name])
-        peers = [
-            other for other in needs(self.services[name], self.services) if self.roles.get(other) == self.roles[name]
-        ]
-        return bool(peers) or (software.name in KNOWN and software.tier != Tier.PROXY)
+        needed = needs(self.services[name], self.services)
+        has_peers = any(self.roles.get(other) == self.roles[name] for other in needed)
+        return has_peers or (software.name in KNOWN and software.tier != Tier.PROXY)
 
     def dependencies(self, name: str) -> list[str]:
         """Returns the other nodes that a node needs, directly or through another service."""
@@ -274,9 +274,8 @@ def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_va
     selected = {name: entry._replace(name=name) for entry in selectors for name in file.members(entry.name)}
     candidates = _without(file.services, left_out)
     stack = Stack(candidates) if file.is_application else None
-    outsiders = settle_outsiders(
-        candidates, stack.outsiders(file.problems) if stack else find_outsiders(candidates, file.roles)
-    )
+    found = stack.outsiders(file.problems) if stack else find_outsiders(candidates, file.roles)
+    outsiders = settle_outsiders(candidates, found)
     chosen = list(selected) if selectors else [name for name in candidates if name not in outsiders]
     if not chosen:
         raise BadInput(f"The compose file {path} has no services{' to run' if file.replicas else ''}.")
@@ -338,9 +337,8 @@ def _parse_file(path: str, config: Config) -> _ComposeFile:
             services[name], problems[name] = outline_service(name, config), str(error)
     stack = Stack(services)
     is_application = stack.is_application()
-    return _ComposeFile(
-        services, problems, replicas, stack.roles() if is_application else group_services(services), is_application
-    )
+    roles = stack.roles() if is_application else group_services(services)
+    return _ComposeFile(services, problems, replicas, roles, is_application)
 
 
 def _left_out(file: _ComposeFile, excluded: Sequence[str]) -> dict[str, str]:
@@ -393,8 +391,9 @@ def _without(services: Mapping[str, Service], left_out: Collection[str]) -> dict
 def _needed(nodes: Sequence[str], services: Mapping[str, Service]) -> list[str]:
     """Returns the nodes, their sidecars, and everything that these need in turn."""
     needed = [*nodes, *(name for name, service in services.items() if service.network_of in nodes)]
-    for name in needed:
-        needed += sorted(needs(services[name], services) - set(needed)) if name in services else ()
+    for name in needed:  # the list grows during the loop
+        if name in services:
+            needed += sorted(needs(services[name], services) - set(needed))
     return needed
 
 
@@ -433,12 +432,15 @@ def _replica_names(path: str, name: str, service: Config) -> list[str]:
 
 def _references(service: Config, names: dict[str, list[str]]) -> dict[str, Any]:
     """Returns `depends_on`, including what other keys imply, and `network_mode`, in terms of containers."""
-    owner, declared = service.get("network_mode", "").partition("service:")[2], service.get("depends_on", {})
+    owner = service.get("network_mode", "").partition("service:")[2]
+    declared = service.get("depends_on", {})
     implied = [owner, *(link.partition(":")[0] for link in service.get("links", ()))]
     settings: dict[str, Config] = {name: {} for name in [*implied, *declared] if name}
-    settings |= declared if isinstance(declared, dict) else {}
+    if isinstance(declared, dict):
+        settings |= declared
     depends_on = {replica: setting for name, setting in settings.items() for replica in names.get(name, [name])}
     if not owner:
         return {"depends_on": depends_on}
-    [owner, *_] = names.get(owner) or [owner]
+    if names.get(owner):
+        owner = names[owner][0]
     return {"depends_on": {owner: {}, **depends_on}, "network_mode": f"service:{owner}"}

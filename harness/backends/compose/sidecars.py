@@ -45,7 +45,8 @@ class ProcessesWithSidecars(ShellProcesses):
         return await on_each(self._world, actions, name=name)
 
     async def _change(self, name: str, action: str) -> Details:
-        container, (command, wanted) = self._sidecars[name], _CHANGES[action]
+        container = self._sidecars[name]
+        command, wanted = _CHANGES[action]
         try:
             state = await _state(container)
             if wanted == "running" and (state == wanted or name not in self._disturbed):

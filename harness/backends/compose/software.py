@@ -71,6 +71,7 @@ _TIER_NAME: Final = re.compile(
 _FRONT_NAME: Final = re.compile(r"\b(frontend|gateway)\b")
 _ROLE_VARIABLE: Final = re.compile(r"(^|[_.])(roles?|target|service_?type|node_?type)$", re.IGNORECASE)
 _WAITING: Final = frozenset({"wait", "sleep", "tail", "done", "fi"})
+_SHELL_OPTION: Final = re.compile(r"-[elx]*c[ex]*|--|-\S+=\S*")
 _INTERPRETER: Final = re.compile(r"python[\d.]*|node|bun|ruby|php|perl|dotnet")
 _EXPOSED: Final = re.compile(r"([1-9][0-9]{0,4})(/tcp)?")
 _SHELLS: Final = frozenset({"sh", "bash", "ash", "exec", "env", "tini", "dumb-init"})
@@ -101,7 +102,7 @@ def program(service: Service) -> tuple[str, ...]:
     In a shell script, that is the last command that does more than wait."""
     commands = [command.split() for command in re.split(r";|&&|\s&\s", " ".join(arguments(service)))]
     argv = next((each for each in reversed(commands) if each and each[0] not in _WAITING), commands[0])
-    while argv and (argv[0].rpartition("/")[2] in _SHELLS or re.fullmatch(r"-[elx]*c[ex]*|--|-\S+=\S*", argv[0])):
+    while argv and (argv[0].rpartition("/")[2] in _SHELLS or _SHELL_OPTION.fullmatch(argv[0])):
         del argv[0]
     if not argv or argv[0].startswith("-"):
         return ()
@@ -119,7 +120,8 @@ def settings(service: Service) -> Iterator[tuple[str, str]]:
         if word.startswith("-"):
             option, _, word = word.partition("=")
         yield option, word.strip("'\";")
-        option = "" if word else option
+        if word:  # otherwise the option's value is the next word
+            option = ""
 
 
 def _dockerfile(service: Service) -> str:
@@ -139,7 +141,8 @@ def exposed_ports(service: Service) -> tuple[int, ...]:
     for line in re.sub(r"\\\s*\n", " ", text.lower()).splitlines():
         instruction, *words = [word for word in line.split() if not word.startswith("--")] or [""]
         if instruction == "from" and words:
-            ports = stages[words[-1]] = [*stages.get(words[0], ())]
+            ports = list(stages.get(words[0], ()))  # FROM BASE [AS NAME]
+            stages[words[-1]] = ports
         elif instruction == "expose":
             ports += [int(match[1]) for word in words if (match := _EXPOSED.fullmatch(word))]
     return tuple(stages.get(str(build.get("target")).lower(), ports))
@@ -180,7 +183,8 @@ def identify(service: Service) -> Software:
     if _TOOL.search(" ".join(_image_words(service))) or _TOOL.search(" ".join(name)):
         return Software("tool", Tier.TOOL)
     if software.tier in (Tier.STORE, Tier.UNKNOWN):
-        if match := _TIER_NAME.search(" ".join(name)) or _TIER_NAME.fullmatch(" ".join(configured_roles(service))):
+        match = _TIER_NAME.search(" ".join(name)) or _TIER_NAME.fullmatch(" ".join(configured_roles(service)))
+        if match:
             return KNOWN.get(match[1], Software(match[1], Tier.INTERNAL))
         if "mongos" in name:
             return KNOWN["mongos"]

@@ -88,7 +88,8 @@ class Volumes:
         if faulty_disks:
             nodes = self._project.nodes
             separate |= {each.source for name, each in binds if name in nodes and self._project.holds_node_data(each)}
-        for name, volume in sorted(binds, key=lambda bind: len(bind[1].source)):
+        binds.sort(key=lambda bind: len(bind[1].source))  # outer directories come before those inside them
+        for name, volume in binds:
             outer = [root for root in self._roots if volume.source.startswith(f"{root.source}/")]
             if outer and volume.source not in separate:
                 self._outer[_key(name, volume)] = outer[-1]
@@ -135,8 +136,9 @@ class Volumes:
     def _written_below(self, name: str) -> list[Volume]:
         """Returns mounts that show, in a service's read-only directories, the copies that others write to."""
         taken, below = [volume.target for volume in self._declared[name]], []
-        for outer in self._declared[name]:
-            for inner in self._roots if outer.kind == "bind" and outer.read_only else ():
+        read_only_binds = [each for each in self._declared[name] if each.kind == "bind" and each.read_only]
+        for outer in read_only_binds:
+            for inner in self._roots:
                 target = _rebase(inner, outer, outer.target)
                 is_covered = any(Path(target).is_relative_to(each) for each in taken if len(each) > len(outer.target))
                 if inner.source.startswith(f"{outer.source}/") and os.path.isdir(inner.source) and not is_covered:

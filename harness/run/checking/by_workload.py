@@ -1,7 +1,7 @@
 """Checks a raftstorm history file without its run directory, using the workload that owns each key.
 
-A run's checkers depend on what its system has and guarantees. The operations show what it has. `--guarantee` states the
-guarantees, and one that is not stated must not matter: a history that violates only its strongest form is unknown.
+The checkers that apply depend on the system's features and guarantees. The operations show the features, and
+`--guarantee` states the guarantees. If the verdict depends on a guarantee that is not stated, it is unknown.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ class Guarantee(NamedTuple):
     subject: str
     default: str
     weakest: str
-    otherwise: str
-    """What to pass if the default does not hold."""
+    alternative: str
+    """The value to pass if the default does not hold, and when to pass it."""
 
 
 GUARANTEES: Final[Mapping[str, Guarantee]] = {
@@ -47,19 +47,19 @@ GUARANTEES: Final[Mapping[str, Guarantee]] = {
         "the delivery guarantee",
         "exactly-once",
         "at-least-once",
-        "--guarantee at-least-once if it may redeliver and reorder",
+        "at-least-once if it may redeliver and reorder",
     ),
     "isolation": Guarantee(
         "the isolation level",
         "strict-serializable",
         "read-uncommitted",
-        "--guarantee LEVEL if it promises a weaker level",
+        "LEVEL if it promises a weaker level",
     ),
     "lease_ttl_s": Guarantee(
         "the leases' time to live",
         "lease-ttl=1",
         "lease-ttl=0",
-        "--guarantee lease-ttl=SECONDS with the run's --lease-ttl",
+        "lease-ttl=SECONDS with the run's --lease-ttl",
     ),
 }
 """By the field of WorkloadOptions that holds each."""
@@ -89,9 +89,8 @@ def check_by_workload(
     if any(workload.name == "leases" for workload in used):
         results = [result for result in results if result.checker != "leases: lease-expiry"]
         remarks.append("lease-expiry was left out, because it needs the run's status polls.")
-        remarks.append(
-            None if "lease_ttl_s" in known else "Leases count as 1 s long; --guarantee lease-ttl=SECONDS sets that."
-        )
+        if "lease_ttl_s" not in known:
+            remarks.append("Leases count as 1 s long; --guarantee lease-ttl=SECONDS sets that.")
     results[0].details["remark"] = " ".join(filter(None, remarks))
     return results
 
@@ -99,12 +98,14 @@ def check_by_workload(
 def _implied_options(history: History) -> dict[str, Any]:
     """Returns the fields of WorkloadOptions that the operations show."""
     functions = history.functions
-    options = {
+    options: dict[str, Any] = {
         "broker_operations": [method for f, method in BROKER_OPERATIONS.items() if f in functions],
         "omitted_operations": () if "cas" in functions else ("cas",),
         "renews_leases": "renew" in functions,
     }
-    return options | ({"at_least_once": True} if "abandon-delivery" in functions else {})
+    if "abandon-delivery" in functions:
+        options["at_least_once"] = True
+    return options
 
 
 def _stated_options(expect: str | None) -> dict[str, Any]:
@@ -134,16 +135,22 @@ def _with_any_guarantee(
             continue
         weaker = [*_by_read_mode(workload, history, budget, weakest)]
         if verdict_of(weaker) is not verdict:
-            kinds = ", ".join(dict.fromkeys(anomaly.kind for result in results for anomaly in result.anomalies))
-            advice = (
-                f"--guarantee {guarantee.default} if the system promises that ({verdict}{kinds and f': {kinds}'}), "
-                f"or {guarantee.otherwise}"
-            ).replace("--guarantee ", f"--guarantee {expect}," if expect else "--guarantee ")
-            reason = f"the verdict depends on {guarantee.subject}, which the file does not state: pass {advice}"
-            return withhold([each for each in results if each.verdict is not Verdict.VALID][:1] or results, reason)
+            failed = [each for each in results if each.verdict is not Verdict.VALID]
+            return withhold([failed[0]] if failed else results, _ask_for_guarantee(guarantee, results, expect))
         if verdict is Verdict.INVALID:
             results = weaker  # only its anomalies are certain
     return results
+
+
+def _ask_for_guarantee(guarantee: Guarantee, results: list[Result], expect: str | None) -> str:
+    """Says which options would settle the verdict. `results` are those under the guarantee's default."""
+    option = f"--guarantee {expect}," if expect else "--guarantee "
+    kinds = ", ".join(dict.fromkeys(anomaly.kind for result in results for anomaly in result.anomalies))
+    outcome = f"{verdict_of(results)}: {kinds}" if kinds else f"{verdict_of(results)}"
+    return (
+        f"the verdict depends on {guarantee.subject}, which the file does not state: pass {option}{guarantee.default} "
+        f"if the system promises that ({outcome}), or {option}{guarantee.alternative}"
+    )
 
 
 def _common_results(history: History, budget: Budgets) -> Iterator[Result]:
@@ -198,7 +205,7 @@ def _read_modes(workload: Workload, own: Sequence[Operation]) -> list[str | None
             f"choose from {', '.join(READ_MODES)}."
         )
     unnamed = any(operation.f in READS and operation.invoke.read is None for operation in own)
-    return [*([None] if unnamed or not named else []), *sorted(named)]
+    return [None, *sorted(named)] if unnamed or not named else [*sorted(named)]
 
 
 def _without_other_reads(mode: str | None, operation: Operation) -> bool:

@@ -56,7 +56,7 @@ class ProgressCheck:
         self._limit_s = self._terms.work_limit_s or self._earlier_limit_s()
 
     def settled_recording(self) -> Recording:
-        """Returns the recording without the final reads' claim to show a final state, where that is premature."""
+        """Returns the recording, with the final reads that came too early marked as ordinary reads."""
         premature = [event for wait in self._waits if not self._is_settled(wait) for event in wait.events]
         if not any(event.final for event in premature):
             return self.recording
@@ -90,9 +90,10 @@ class ProgressCheck:
 
     def _follow_work(self) -> Iterator[FinalWait]:
         history = self.recording.history
-        if self._terms.work_limit_s is None and not any(
+        has_eventual_work = self._terms.work_limit_s is not None or any(
             each.final or each.read == "eventual" for each in history.events
-        ):
+        )
+        if not has_eventual_work:
             return
         restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), len(history.events))
         done = {step.name for step in self.run.steps if step.done}
@@ -104,9 +105,12 @@ class ProgressCheck:
                 yield FinalWait(after_main, step in done, self._backlog.pause())
 
     def _earlier_limit_s(self) -> float:
-        """Release 0.7 stored the limit only if it was a parameter, but waited for that long for missing work."""
-        values = dict(setting.partition("=")[::2] for setting in self.settings)
-        if (value := values.get("convergence_timeout_s", "")).replace(".", "", 1).isdecimal():
+        """Returns the limit of a run of release 0.7, which stored it only if it was a parameter.
+
+        Otherwise the length of its final reads shows the limit, because it waited that long for missing work."""
+        values = {name: value for name, _, value in (setting.partition("=") for setting in self.settings)}
+        value = values.get("convergence_timeout_s", "")
+        if value.replace(".", "", 1).isdecimal():
             return float(value)
         for wait in self._waits:
             times = [event.time for event in wait.events if event.final]
@@ -167,11 +171,11 @@ class ProgressCheck:
         if wait.pause is None or self._is_settled(wait):
             return None
         pause, waiting = wait.pause, plural(wait.pause.waiting, "accepted request")
-        if wait.is_done and pause.advanced[0] > self.run.main[1]:
+        if wait.is_done and pause.advanced.earliest > self.run.main[1]:
             return f"the backlog was still shrinking at the end, with {waiting} left: {CAPACITY}"
         if pause.is_stall and pause.length_s >= 1:
             text = f"{describe_pause(pause, self.evidence)} at the last read, before the limit of {self._limit_s:g} s"
-            logged = logged_reason(pause.advanced[0], pause.until_ns, None, self.evidence)
+            logged = logged_reason(pause.advanced.earliest, pause.until_ns, None, self.evidence)
             return text + "".join(claim.text for claim in logged)
         return (
             f"{waiting} had waited for only {pause.length_s:.0f} s of the limit of {self._limit_s:g} s at the last read"
@@ -190,10 +194,10 @@ class ProgressCheck:
         """Returns for how long after healing the backlog shrank without a long pause."""
         if any(pause.until_ns > self.run.main[1] for pause in self._backlog.pauses):
             return 0.0
-        return (self._backlog.advanced[0] - max(self.run.main[1], self._backlog.quiet.since_ns or 0)) / NS
+        return (self._backlog.advanced.earliest - max(self.run.main[1], self._backlog.quiet.since_ns or 0)) / NS
 
 
 def _anomaly(pause: Pause, text: str) -> Anomaly:
-    details = {"time": pause.advanced[0], "until": pause.until_ns, "waiting": pause.waiting}
+    details = {"time": pause.advanced.earliest, "until": pause.until_ns, "waiting": pause.waiting}
     node = {} if pause.node is None else {"node": pause.node}
     return Anomaly(kind=STALLED, text=text, operations=sorted(pause.operations), details=details | node)

@@ -340,15 +340,12 @@ def violation_text(finding: Mapping[str, Any]) -> str:
 
 def simulation_result(simulation: Mapping[str, Any]) -> Result:
     """Converts the simulator's invariant violations into a checker result."""
-    anomalies = [
-        Anomaly(
-            kind=finding["kind"],
-            text=violation_text(finding),
-            details={"at_ns": finding["time"]}
-            | ({"rule": finding["rule"], **finding["details"]} if finding["rule"] else {}),
-        )
-        for finding in simulation["findings"]
-    ]
+    anomalies = []
+    for finding in simulation["findings"]:
+        details = {"at_ns": finding["time"]}
+        if finding["rule"]:
+            details |= {"rule": finding["rule"], **finding["details"]}
+        anomalies.append(Anomaly(kind=finding["kind"], text=violation_text(finding), details=details))
     return Result(
         checker="simulation",
         verdict=Verdict.INVALID if anomalies else Verdict.VALID,
@@ -387,13 +384,13 @@ def unused_level_remark(expect: str | None, results: Sequence[Result]) -> str | 
     return f"The isolation level {expect} did not apply: no workload of this history is checked against a level."
 
 
-def filter_history(history: History, kind: Callable[[Operation], bool]) -> History:
+def filter_history(history: History, is_selected: Callable[[Operation], bool]) -> History:
     """Returns the history restricted to the selected operations and the nemesis's events.
 
     Event indexes do not change."""
     kept = {event.index for event in history.nemesis}
     for operation in history.operations:
-        if kind(operation):
+        if is_selected(operation):
             kept.add(operation.invoke.index)
             if operation.completion is not None:
                 kept.add(operation.completion.index)

@@ -253,7 +253,8 @@ class Coordinator:
             await self._nemesis.heal_all(deadline_s=max(HEAL_DEADLINE_S, traits(self._system).startup_timeout_s))
             await self._wait_ready()
             self.steps[HEALING].done = True
-            if was_stuck := self._is_stuck():
+            was_stuck = self._is_stuck()
+            if was_stuck:
                 self._skip(NOT_RECOVERED, CATCHING_UP)
             else:
                 await self._wait_caught_up(CATCH_UP_S)
@@ -500,9 +501,9 @@ async def wait_leader(world: World, monitor: Monitor, seconds: float, since_ns: 
             problem, group = "No leader was elected", None
             if failing or not (monitor.has_one_leader or monitor.leadership.reports_roles):
                 problem = "The cluster did not become ready"
-            elif missing := [name for name, group in monitor.leadership.groups().items() if not group.leaders]:
-                problem += f" in group {missing[0]}"
+            elif missing := [name for name, each in monitor.leadership.groups().items() if not each.leaders]:
                 group = missing[0]
+                problem = f"No leader was elected in group {group}"
             raise StartFailed(f"{problem} within {seconds:g} s: {describe_nodes(monitor, group)}.", "ready")
         await world.sleep(POLL_INTERVAL_S)
 

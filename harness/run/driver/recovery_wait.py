@@ -73,7 +73,7 @@ class RecoveryWait:
         self.silences = Silences(self._nodes, durable=terms.durable)
         self.unrecovered: dict[str, Silence] = {}
         """The silences that the latest wait saw reach the limit."""
-        self._reading: dict[int | str, Event] = {}
+        self._invocations: dict[int | str, Event] = {}
         self._reads: dict[Key, Event] = {}
         """The invocation of the last successful read of each key, oldest first."""
         self._probes = count()
@@ -94,6 +94,7 @@ class RecoveryWait:
         return outage.since_ns if outage is not None and self._reads else None
 
     async def after_final_reads(self) -> None:
+        """Waits for the nodes that are still silent, if a read or a status poll can show their recovery."""
         self._observe_polls()
         self.unrecovered = {}
         can_ask = bool(self._reads) or not all(map(_is_up, self._monitor.view().values()))
@@ -123,8 +124,7 @@ class RecoveryWait:
         # If no request fails for this long, then no client asks the node, and waiting would show nothing.
         timeout_ns = 2 * ((self._interpreter.extended_timeout_s or self._call_timeout_s) + 1) * NS
         limit_s = self._terms.limit_s + MARGIN_S
-        # One response is enough. Otherwise nodes that take turns to time out could prolong the wait forever.
-        while silent := {node: each for node, each in self.silences.current().items() if each.since_ns <= began_ns}:
+        while silent := self._silent_since(began_ns):
             now_ns = self._world.now()
             confirmed = {node: silence for node, silence in silent.items() if silence.until_ns >= began_ns}
             self.unrecovered = {node: each for node, each in confirmed.items() if each.length_s >= limit_s}
@@ -139,18 +139,23 @@ class RecoveryWait:
             await self._world.sleep(POLL_INTERVAL_S)
             self._observe_polls()
 
+    def _silent_since(self, time_ns: int) -> dict[str, Silence]:
+        """Leaves out later silences, because nodes that take turns to time out could prolong the wait forever."""
+        return {node: silence for node, silence in self.silences.current().items() if silence.since_ns <= time_ns}
+
     def _probe(self, silent: Collection[str]) -> None:
         """Sends a read to each silent node. The key changes, because one shard may be down while others work."""
         if not self._reads:
             return
-        key = [*self._reads][-1 - next(self._probes) % len(self._reads)]
+        newest_first = list(reversed(self._reads))
+        key = newest_first[next(self._probes) % len(newest_first)]
         read = read_of(key, self._reads[key])
         threads = self._mix.threads_of(read)
         for position, node in enumerate(self._nodes):
             if node in silent or CLUSTER in silent:
-                # Another process would change its node, and a guarantee may hold only within one connection.
-                own = self._interpreter.free_processes(threads)
-                process = next((each for each in own if each % len(self._nodes) == position), None)
+                # Use a process of this node, because a guarantee may hold only within one connection.
+                free = self._interpreter.free_processes(threads)
+                process = next((each for each in free if each % len(self._nodes) == position), None)
                 if process is not None:
                     self._interpreter.interject(msgspec.structs.replace(read, node=node, process=process))
 
@@ -163,9 +168,9 @@ class RecoveryWait:
         if event.process == NEMESIS:
             return
         if event.type is EventType.INVOKE:
-            self._reading[event.process] = event
+            self._invocations[event.process] = event
             return
-        invoke = self._reading.pop(event.process, event)
+        invoke = self._invocations.pop(event.process, event)
         if event.type is EventType.OK and is_read_only(invoke.f, invoke.value, invoke.read) and invoke.f != "catch-up":
             for key in read_keys(invoke):
                 self._reads.pop(key, None)
