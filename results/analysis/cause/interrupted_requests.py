@@ -20,7 +20,14 @@ from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import ADDITIONS, READS, is_read_only
 from raftstorm.results.analysis.cause.account import fault_event
 from raftstorm.results.analysis.cause.circumstances import DUPLICATES, Circumstance, repeated_requests
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS, REPLICATION_NS, links_of, no_fault, victims
+from raftstorm.results.analysis.cause.disruptions import (
+    NEAR_NS,
+    REPLICATION_NS,
+    interrupts,
+    links_of,
+    no_fault,
+    victims,
+)
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, operation_claim
 from raftstorm.results.analysis.cause.hypotheses import describe_response
