@@ -88,13 +88,13 @@ AT_CALLS: Final = (
            lambda caller, called: exact("partition", links=[[called, caller]]), (FOR_LONG,)),
     # The caller gives up on a connection, whose request arrives after it has been repeated on another.
     Strike(CONNECTIONS, "hold a connection from {} to {}",
-           lambda *pair: exact("packets", links=[[*pair]], connection=1), (FOR_LONG,)),
+           lambda caller, called: exact("packets", links=[[caller, called]], connection=1), (FOR_LONG,)),
 )
 AT_CONNECTIONS: Final = (
     Strike(CONNECTIONS, "reset the connections from {} to {}",
-           lambda *pair: exact("reset", links=[[*pair]], every_s=TIMERS_S), (IDLE, BUSY)),
+           lambda caller, called: exact("reset", links=[[caller, called]], every_s=TIMERS_S), (IDLE, BUSY)),
     Strike(SILENT_CONNECTIONS, "silently drop the connections from {} to {}",
-           lambda *pair: exact("reset", links=[[*pair]], silent=True), (IDLE, BUSY)),
+           lambda caller, called: exact("reset", links=[[caller, called]], silent=True), (IDLE, BUSY)),
 )
 # fmt: on
 
@@ -122,20 +122,22 @@ def connection_rows(context: RunContext, observed: Collection[tuple[str, str]]) 
     calls = sorted({*space.dependencies, *observed})
     has_containers = space.plan.backend.provides_servers
     strikes = (*AT_CALLS, *AT_CONNECTIONS) if context.is_application and has_containers else AT_CALLS
-    for pair in calls:
-        for row in _rows("calls from {} to {}".format(*pair), strikes, *pair):
+    for caller, called in calls:
+        for row in _rows(f"calls from {caller} to {called}", strikes, caller, called):
             yield row if context.is_application else row._replace(stage=LAST_STAGE)
     if not context.is_application:
         return
-    workers = [role for role in space.supporting_roles if any(caller == role for caller, _ in calls)]
+    callers, dependencies = {caller for caller, _ in calls}, {called for _, called in calls}
+    workers = [role for role in space.supporting_roles if role in callers]
     for role in space.supporting_roles:
         if role in workers:
             yield from _rows("end of a busy worker", AT_WORKER, role)
-        if any(called == role for _, called in calls):
+        if role in dependencies:
             yield from _rows("restart of a dependency", AT_DEPENDENCY, role)
-    for pair, (name, steps) in product(calls, OF_PAIRS.items()):
-        if pair[0] in workers:
-            yield Row(TWO_FAULTS, name.format(*pair), partial(steps, *pair), needs_leader=False, stage=PAIRS)
+    for (caller, called), (name, steps) in product(calls, OF_PAIRS.items()):
+        if caller in workers:
+            own_steps = partial(steps, caller, called)
+            yield Row(TWO_FAULTS, name.format(caller, called), own_steps, needs_leader=False, stage=PAIRS)
     everything = partial(_under_load, _kill(*dict.fromkeys(space.roles.values())))
     yield Row(TWO_FAULTS, "kill all services", everything, needs_leader=False, stage=PAIRS)
 

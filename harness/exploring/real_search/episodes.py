@@ -177,13 +177,13 @@ def _deafen_leader(context: RunContext) -> Fault:
 
 
 def _hold_connection(context: RunContext) -> Fault:
-    return exact(
-        "packets", links=[["leader", each] for each in context.followers], connection=context.rng.choice((1, 1, 2))
-    )
+    links = [["leader", each] for each in context.followers]
+    return exact("packets", links=links, connection=context.rng.choice((1, 1, 2)))
 
 
 def _skew(context: RunContext, target: str) -> Fault:
-    return Fault("clock", f"{context.rng.choice(('jump-back', 'jump-forward', 'strobe'))}-{target}")
+    variant = context.rng.choice(("jump-back", "jump-forward", "strobe"))
+    return Fault("clock", f"{variant}-{target}")
 
 
 def _failover(context: RunContext, *faults: Fault) -> Steps:
@@ -273,35 +273,35 @@ TIMERS: Final = "long outage or quiet period"
 TABLE: Final = (
     Row(FAILOVER, "take the leader and then its successor away", _second_failover),
 
-    Row(ONE_WAY, "cut the leader's outgoing links", lambda s: _failover(s, _mute_leader(s))),
-    Row(ONE_WAY, "cut the leader's incoming links", lambda s: _failover(s, _deafen_leader(s))),
+    Row(ONE_WAY, "cut the leader's outgoing links", lambda run: _failover(run, _mute_leader(run))),
+    Row(ONE_WAY, "cut the leader's incoming links", lambda run: _failover(run, _deafen_leader(run))),
 
     Row(COMPANION, "skew the leader's clock and take it away",
-        lambda s: _failover(s, _skew(s, "leader"), s.any_outage("leader"))),
+        lambda run: _failover(run, _skew(run, "leader"), run.any_outage("leader"))),
     Row(COMPANION, "skew the followers' clocks and isolate the leader",
-        lambda s: _failover(s, _skew(s, "followers"), ISOLATE_LEADER)),
+        lambda run: _failover(run, _skew(run, "followers"), ISOLATE_LEADER)),
     Row(COMPANION, "isolate the leader and set the clocks back",
-        lambda s: [ISOLATE_LEADER, Fault("clock", "jump-back-all"), s.timing.served]),
+        lambda run: [ISOLATE_LEADER, Fault("clock", "jump-back-all"), run.timing.served]),
     Row(COMPANION, "slow the followers' disks and isolate the leader",
-        lambda s: _failover(s, exact("disk", nodes=s.followers, shape="slow", sync_s=0.03), ISOLATE_LEADER)),
+        lambda run: _failover(run, exact("disk", nodes=run.followers, shape="slow", sync_s=0.03), ISOLATE_LEADER)),
     Row(COMPANION, "lose responses and take the leader away",
-        lambda s: _failover(s, Fault("client-network", "drop-responses-all"), s.any_outage("leader"))),
+        lambda run: _failover(run, Fault("client-network", "drop-responses-all"), run.any_outage("leader"))),
 
     Row(DELAY, "stall the leader's disk and isolate it", _stall_and_isolate),
     Row(DELAY, "deliver the leader's messages late", _late_delivery),
     Row(DELAY, "deliver the leader's messages after a failover",
-        lambda s: _failover(s, _hold_connection(s), s.any_outage("leader"))),
+        lambda run: _failover(run, _hold_connection(run), run.any_outage("leader"))),
 
     Row(LAG, "isolate a replica and then rely on it", partial(_lag_then_lead, "partition"), needs_leader=False),
     Row(LAG, "pause a replica and then rely on it", partial(_lag_then_lead, "pause"), needs_leader=False),
     Row(LAG, "kill a replica and then rely on it", partial(_lag_then_lead, "kill"), needs_leader=False),
 
-    Row(CRASH, "restart the leader at once", lambda s: [s.any_outage("leader", ("power", "kill"))]),
+    Row(CRASH, "restart the leader at once", lambda run: [run.any_outage("leader", ("power", "kill"))]),
     Row(CRASH, "cut the followers' power in turn", _power_off_in_turn),
     Row(CRASH, "fail a sync, restart the node and cut its power", _failed_sync, needs_leader=False),
     Row(CRASH, "cut a recovering node's power repeatedly", _interrupted_recovery, needs_leader=False),
 
-    Row(TORN_WRITE, "power off a node in the middle of a write", lambda s: [Fault("power", TORN_ON_ONE)],
+    Row(TORN_WRITE, "power off a node in the middle of a write", lambda run: [Fault("power", TORN_ON_ONE)],
         needs_leader=False),
 
     Row(TIMERS, "leave the cluster alone after a failover", _quiet_period),
@@ -309,7 +309,7 @@ TABLE: Final = (
     Row(TIMERS, "pause the leader for long", partial(_long_outage, PAUSE_LEADER)),
     Row(TIMERS, "stall the leader's disk for long", partial(_long_outage, STALL_LEADER)),
     Row(TIMERS, "take a replica away for long",
-        lambda s: _long_outage(s.any_outage(s.any_follower()), s), needs_leader=False),
+        lambda run: _long_outage(run.any_outage(run.any_follower()), run), needs_leader=False),
 )
 # fmt: on
 

@@ -115,6 +115,7 @@ class Planner:
             episodes.sort(key=self._restarts_servers)
         for position, staged in enumerate(self._staged_episodes()):
             episodes.insert(2 * position, staged)
+        # Each episode but the first begins with the user's interval.
         return episodes[:1] + [episode._replace(steps=[interval_s, *episode.steps]) for episode in episodes[1:]]
 
     def _next_episode(self, limit_s: float) -> Episode | None:

@@ -80,8 +80,8 @@ class Convergence:
             rounds = {number: gen.lift(self._through_every_node(own)) for number, own in pending.items()}
             await self._interpreter.run(self._mix.combine(ROUND_TIMEOUT_S, rounds))
             pause = backlog.pause()
-            since_ns = max(began_ns, pause.since_ns if pause else backlog.advanced[1])
-            is_draining = pause is not None and pause.advanced[0] > began_ns + self._progress.terms.limit_s * NS
+            since_ns = max(began_ns, pause.since_ns if pause else backlog.advanced.latest)
+            is_draining = pause is not None and pause.advanced.earliest > began_ns + self._progress.terms.limit_s * NS
             if round_ns >= since_ns + self._timeout_ns or self._progress.has_stalled or is_draining:
                 return
             pending = self._unsettled(pending)

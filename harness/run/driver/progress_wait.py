@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NS, Backlog, Key, ReplicaLag
+from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NO_ADVANCE, NS, Backlog, Key, ReplicaLag
 from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.harness.plugins.client import Invocation
@@ -86,11 +86,11 @@ class ProgressWait:
 
     async def for_replicas(self) -> bool:
         """Waits until each lagging replica has advanced. Returns False if one has stalled."""
-        lagging = {node: pause.advanced for node, pause in self.lag.pauses().items()}
+        last_advances = {node: pause.advanced for node, pause in self.lag.pauses().items()}
 
         def is_paused() -> bool:
-            pauses = self.lag.pauses().values()
-            return not self.lag.stalls and any(lagging.get(str(each.node)) == each.advanced for each in pauses)
+            pauses = self.lag.pauses().items()
+            return not self.lag.stalls and any(last_advances.get(node) == pause.advanced for node, pause in pauses)
 
         await self._wait_while(is_paused, UNCONFIRMED_LIMITS * self.terms.limit_s)
         return not self.lag.stalls
@@ -112,7 +112,7 @@ class ProgressWait:
         return self._latest_key is not None and self.backlog.newest_accepted_ns < (self.backlog.quiet.since_ns or 0)
 
     async def send_fresh_request(self) -> None:
-        """Adds one more element. An idle worker shows nothing, and neither do requests that a fault may have lost."""
+        """Adds one more element, to show whether work goes on. The fault may have lost all earlier requests."""
         began_ns = self._world.now()
         for _ in range(MAX_FRESH_REQUESTS):
             self._is_answered = False
@@ -123,15 +123,18 @@ class ProgressWait:
             await self._world.sleep(POLL_INTERVAL_S)
 
     def _awaits_fresh_work(self) -> bool:
-        """A request that the fault has met may be redelivered much later, so only those after the fault count.
+        """Returns True until a request that was sent after the last fault has completed.
 
-        Any advance does too, once the work that was in progress during the fault must have ended."""
+        An earlier request may be redelivered much later, so it is not awaited. Any advance ends the wait too, once the
+        work that was in progress during the fault must have ended."""
         backlog, pause = self.backlog, self.backlog.pause()
-        if backlog.advanced == (0, 0):  # a fault would hit a worker that is still starting
+        if backlog.advanced == NO_ADVANCE:  # a fault would hit a worker that is still starting
             return bool(backlog.waiting()) and self._world.now() < self._first_work_deadline_ns
         if pause is None or self.lacks_fresh_request or self.has_stalled:
             return False
-        return backlog.newest_complete_ns < pause.quiet_ns and backlog.advanced[0] < pause.quiet_ns + IN_PROGRESS_NS
+        return (
+            backlog.newest_complete_ns < pause.quiet_ns and backlog.advanced.earliest < pause.quiet_ns + IN_PROGRESS_NS
+        )
 
     async def _wait_while(self, is_waiting: Callable[[], bool], timeout_s: float) -> None:
         deadline_ns = self._world.now() + timeout_s * NS
@@ -139,7 +142,7 @@ class ProgressWait:
             await self._world.sleep(POLL_INTERVAL_S)
 
     def _send(self, probe: Invocation) -> bool:
-        """The processes take turns, because a node may see only the additions that it accepted itself."""
+        """Returns False if no process is free. They take turns, because a node may see only its own additions."""
         if free := self._interpreter.free_processes(self._mix.threads_of(probe)):
             self._interpreter.interject(msgspec.structs.replace(probe, process=free[next(self._probes) % len(free)]))
         return bool(free)
@@ -156,4 +159,5 @@ class ProgressWait:
             return
         if event.type is EventType.OK:
             self._latest_key = event.key
-        self._is_answered |= type(event.value) is int and event.value >= FIRST_FRESH_ELEMENT
+        if type(event.value) is int and event.value >= FIRST_FRESH_ELEMENT:
+            self._is_answered = True

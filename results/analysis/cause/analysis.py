@@ -281,7 +281,8 @@ def _by_events(anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
     if not evidence.nodes:
         return cause(UNKNOWN, [Claim(text="not known: the history does not show what the nodes did", fact=NOT_KNOWN)])
     suspects, own = _suspects_of(anomaly, evidence)
-    miss, deleted = find_miss(anomaly.kind, own.operations_at(anomaly.operations), own), []
+    miss = find_miss(anomaly.kind, own.operations_at(anomaly.operations), own)
+    deleted = []
     if miss and is_delete(miss.write) and miss.write.outcome is EventType.OK:
         deleted = [operation_claim(f". The key had been deleted at {format_time(miss.written)}", miss.write)]
     claims = explanation(suspects, own, MAX_SENTENCES - len(deleted))

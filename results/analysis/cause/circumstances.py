@@ -9,7 +9,7 @@ node "was first seen as leader" at a time.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -89,7 +89,7 @@ class Circumstance(NamedTuple):
 
     @property
     def doubt(self) -> tuple[bool, int, bool]:
-        """Puts first a proven loss, then what has few explanations, and then what the suspect itself acknowledged."""
+        """A sort key: proven losses first, then few explanations, then operations that the suspect acknowledged."""
         is_indirect = self.subject.outcome is not EventType.OK or self.subject.node not in self.nodes[:1]
         return not self.is_loss, self.explanations, is_indirect
 
@@ -108,11 +108,17 @@ def find_circumstance(kind: str, operations: Sequence[Operation], evidence: Evid
         return None
     # A cut-off or paused node misses writes whether or not they survive, so its read proves no loss.
     losses = (_lost_in_failover, _lost_while_isolated, _lost_in_crash)
-    rules = (_isolated_reader, _paused_reader, *losses, _restarted_reader, _lagging_reader)
-    applicable = losses if miss.is_lost else [rule for rule in rules if not (miss.by_index and rule in losses)]
-    found = next(filter(None, (rule(miss, evidence) for rule in applicable)), None)
+    rules: Sequence[Callable[[Miss, Evidence], Circumstance | None]]
+    if miss.is_lost:
+        rules = losses
+    elif miss.by_index:
+        rules = (_isolated_reader, _paused_reader, _restarted_reader, _lagging_reader)
+    else:
+        rules = (_isolated_reader, _paused_reader, *losses, _restarted_reader, _lagging_reader)
+    found = next(filter(None, (rule(miss, evidence) for rule in rules)), None)
     # Two leaders at the time of a write explain nothing if it was still seen once there was only one.
-    was_split = _during_two_leaders(disappearance(miss, evidence)[:1], evidence)
+    last_right, _ = disappearance(miss, evidence)
+    was_split = _during_two_leaders([last_right], evidence)
     found = found or _during_two_leaders([miss.write, miss.reader] if was_split else [miss.reader], evidence)
     return found and found._replace(claims=[*found.claims, *disagreement(miss, evidence)])
 

@@ -63,7 +63,8 @@ def caveats_of(damages: Sequence[Damage]) -> list[Claim]:
     if lost:
         first = min(lost, key=lambda each: each.undone != CREATING)
         return [Claim(text=f"In the power failure, {first.text}. {DIRECTORY_CAVEAT}", fact=CAVEAT)]
-    return [Claim(text=each.limitation, fact=LIMITATION) for each in damages if each.limitation][:1]
+    limitation = next((each.limitation for each in damages if each.limitation), "")
+    return [Claim(text=limitation, fact=LIMITATION)] if limitation else []
 
 
 def _describe_loss(file: Mapping[str, Any]) -> str:

@@ -169,8 +169,9 @@ def _failed_by(kind: str, operations: Sequence[Operation], faults: Sequence[Faul
     reader = operations[-1]
     earlier = [each for each in evidence.on_key(reader.key) if each.invoked < reader.returned]
     failed_ns = [each.span_ns[1] for each in earlier if each.outcome is EventType.FAIL and shows(reader, each)]
-    outages = [fault for fault in faults if fault.effects & OUTAGES and failed_ns and fault.from_ns <= max(failed_ns)]
-    return outages[-1:]
+    if not failed_ns:
+        return []
+    return [fault for fault in faults if fault.effects & OUTAGES and fault.from_ns <= max(failed_ns)][-1:]
 
 
 def _suspect(faults: Sequence[Fault], cause: Cause | None, miss: Miss | None, evidence: Evidence) -> str:

@@ -132,6 +132,7 @@ class _Life:
         return [each for each in self.exits if each.code == own.code and each.time >= (self.responded or 0)]
 
     def sentence(self, prefix: str) -> Claim:
+        """Says when the server last responded, and when it failed."""
         before = "" if self.responded is None else f"last responded at {format_time(self.responded)}, and "
         outcome = "has failed at every start since" if self._failed_to_start else "failed at"
         text = f"{prefix}{self.node} {before}{outcome} {format_time(self.failed_ns)}"
@@ -212,10 +213,11 @@ def _last_fault(
     faults = [fault for fault in evidence.during(begin, end) if {*nodes} & {*victims(fault)}]
     faults = [fault for fault in faults if fault.effective] or faults
     if crashes_first:
-        faults = [*filter(crash_effect, faults)] or faults
+        faults = [fault for fault in faults if crash_effect(fault)] or faults
     if not faults:
         return None
-    return fault_event(faults[-1], next(node for node in nodes if node in victims(faults[-1])), evidence)
+    last = faults[-1]
+    return fault_event(last, next(node for node in nodes if node in victims(last)), evidence)
 
 
 class _Match(NamedTuple):

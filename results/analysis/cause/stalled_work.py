@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NS, STALLED, Pause
+from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NO_ADVANCE, NS, STALLED, Pause
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.cause.account import fault_event
 from raftstorm.results.analysis.cause.disruptions import crash_effect, interrupts, victims
@@ -28,20 +28,20 @@ _ERROR: Final = re.compile(r"\b(?:ERROR|CRITICAL|FATAL|PANIC)\b|level\W{1,3}(?:e
 def describe_pause(pause: Pause, evidence: Evidence) -> str:
     """Returns a clause such as "work stopped at 4.0 s, when db was killed, and had not resumed 14 s after ..."."""
     waited = f"{(pause.until_ns - pause.quiet_ns) / NS:.0f} s after {_last_end(pause, evidence)}"
-    if pause.advanced[0] >= pause.quiet_ns:
-        waited = f"{(pause.until_ns - pause.advanced[0]) / NS:.0f} s later"
+    if pause.advanced.earliest >= pause.quiet_ns:
+        waited = f"{(pause.until_ns - pause.advanced.earliest) / NS:.0f} s later"
     if pause.node is not None:
-        stopped = f"{pause.node} answered, but applied nothing after {format_time(pause.advanced[1])}"
+        stopped = f"{pause.node} answered, but applied nothing after {format_time(pause.advanced.latest)}"
         return f"{stopped}, and was {plural(pause.waiting, 'entry')} behind its leader {waited}"
     waiting = f"{plural(pause.waiting, 'accepted request')} {'was' if pause.waiting == 1 else 'were'}"
     if not pause.is_stall:
         return f"{waiting} still waiting {waited}"
-    if pause.advanced == (0, 0):
+    if pause.advanced == NO_ADVANCE:
         return f"no read had shown any work by {format_time(pause.until_ns)}; {waiting} waiting"
-    stopped = f"at {format_time(pause.advanced[0])}"
-    if (fault := _stopping_fault(pause.advanced[0], pause.operations, pause.node, evidence)) is not None:
+    stopped = f"at {format_time(pause.advanced.earliest)}"
+    if (fault := _stopping_fault(pause.advanced.earliest, pause.operations, pause.node, evidence)) is not None:
         event = fault_event(fault, main_victim(fault, ()), evidence)
-        if pause.advanced[0] < event.moment_ns + IN_PROGRESS_NS:
+        if pause.advanced.earliest < event.moment_ns + IN_PROGRESS_NS:
             stopped = f"{event.moment}, when {event.node} {event.text}"
     return f"work stopped {stopped}, and had not resumed {waited}; {waiting} waiting"
 
@@ -51,7 +51,8 @@ def describe_resumption(pause: Pause, seen_ns: int, evidence: Evidence) -> str:
     faults = [fault for fault in evidence.disruptions if fault.in_force and pause.until_ns <= fault.from_ns < seen_ns]
     if not faults:
         return f"Work resumed by {format_time(seen_ns)}"
-    fault = ([*filter(crash_effect, faults)] or faults)[-1]
+    crashes = [fault for fault in faults if crash_effect(fault)]
+    fault = crashes[-1] if crashes else faults[-1]
     if not fault.id:
         return "Work resumed only after the final restart"
     event = fault_event(fault, main_victim(fault, ()), evidence)
@@ -106,10 +107,12 @@ def _stopping_fault(
     """Returns the first fault between the last advance and the request that waits in vain, or else the last before."""
     faults = [fault for fault in evidence.disruptions if fault.effective and victims(fault)]
     faults = [fault for fault in faults if replica is None or replica in victims(fault)]
-    waiting_ns = [request.done_ns for request in evidence.operations_at(operations)[:1]]
-    meanwhile = evidence.during(stopped_ns, max([stopped_ns, *waiting_ns]) + IN_PROGRESS_NS, faults)
-    outages = [fault for fault in meanwhile if interrupts(fault)]
-    return next(iter(outages or meanwhile or evidence.during(0, stopped_ns, faults)[-1:]), None)
+    requests = evidence.operations_at(operations)
+    waiting_ns = max(stopped_ns, requests[0].done_ns) if requests else stopped_ns
+    if meanwhile := evidence.during(stopped_ns, waiting_ns + IN_PROGRESS_NS, faults):
+        return next(filter(interrupts, meanwhile), meanwhile[0])
+    earlier = evidence.during(0, stopped_ns, faults)
+    return earlier[-1] if earlier else None
 
 
 def _last_end(pause: Pause, evidence: Evidence) -> str:
