@@ -201,15 +201,16 @@ def _described(bug: Bug, paths: Sequence[Path | None]) -> ObservedFailure:
     for path in filter(None, paths):
         with suppress(StoreError):
             described += [each.evidence[0] for each in failure_groups({}, RunFolder(path).verdict() or {})]
-    alike = [each for each in described if replace(each.failure, system="").group_key == reported.failure.group_key]
+    keys = {reported.failure.group_key, bug.schedule and bug.schedule.failure.group_key}
+    alike = [each for each in described if replace(each.failure, system="").group_key in keys]
     best = min(alike, key=lambda each: not each.cause, default=reported)
     return replace(best, failure=replace(bug.failure, system=""))
 
 
 def _patterns(bug: Bug) -> list[str]:
     """Returns the narrowest patterns that cover every occurrence. What needs no fault can also come after one."""
-    patterns = []
-    for failure in [each.group.primary for each in bug.occurrences] or [bug.failure]:
+    patterns, reduced = [], [bug.schedule.failure] if bug.schedule else []
+    for failure in [*reduced, *(each.group.primary for each in bug.occurrences)]:
         afters = [each.after for each in bug.occurrences if each.group.primary.has_name_of(failure)]
         afters += [bug.schedule.circumstances] if bug.schedule else []
         common = triggers.narrowest(set.intersection(*map(set, afters)))

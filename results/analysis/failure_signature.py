@@ -41,10 +41,11 @@ MAX_TITLE_CHARACTERS: Final = 80
 QUEUE_CHECKER: Final = "total-queue"
 FAILED_WRITES: Final = frozenset({"read-of-failed-write", "element-of-failed-add"})
 _SYNONYMS: Final = {
-    **dict.fromkeys(FAILED_WRITES, "failed write took effect"),
-    **dict.fromkeys(("counter-too-high", "counter-too-low"), "counter is wrong"),
+    "element-of-failed-add": "read-of-failed-write",
+    "counter-too-low": "counter-too-high",
+    "lost-element": "lost",
 }
-"""Chance decides between the kinds with one name: which request a bug has hit, or the sign of its amount."""
+"""Chance decides between these: which request a bug has hit, the sign of its amount, or which checker is first."""
 _EARLIER_EXIT_SITE: Final = re.compile(r"exited with code [1-9]\d*")
 """Earlier releases gave this site to crashes whose error they did not recognize."""
 _TRAILING_VARIABLE: Final = re.compile(r" \S*#\S*$")
@@ -92,7 +93,7 @@ class Failure(msgspec.Struct, frozen=True, order=True):
         """What went wrong, whichever checker has noticed it. The symptom of a crash is its site."""
         if self.rule or self.site:
             return self.rule, self.site
-        return (_SYNONYMS[self.kind],) if self.kind in _SYNONYMS else (self.workload, self.kind)
+        return "" if self.kind in FAILED_WRITES else self.workload, _SYNONYMS.get(self.kind, self.kind)
 
     @property
     def name_key(self) -> tuple[str, ...]:

@@ -29,6 +29,7 @@ from raftstorm.results.nightly.reader import NightlyResult
 CRASH = {"checker": "server-exits", "kind": "node-failed", "rule": "nodes-keep-running"}
 SYMPTOMS = {
     "lost": {"checker": "set: set-full", "kind": "lost"},
+    "element": {"checker": "set: linearizable", "kind": "lost-element"},
     "stale": {"checker": "register: linearizable", "kind": "stale-read"},
     "gone": {"checker": "register: linearizable", "kind": "lost-write"},
     "vague": {"checker": "set: linearizable", "kind": "not-linearizable"},
@@ -96,6 +97,7 @@ def listing(outcomes, reductions=()):
         (["lost/disk", "lost/power", "lost/cut", "lost/none"], [], "lost/none:1 lost/net:1 lost/power:1 lost/disk:1"),
         (["lost/cut/none"], [], "lost/none:1 lost/net:1"),
         (["crash/cut panic/cut"], [], "panic/net:1 crash/net:1"),
+        (["lost/cut", "element/cut"], [], "lost+element/net:2"),
         (["high/cut", "low/cut"], [], "high+low/net:2"),
         (["lost/cut", "lost/power"], [reduced("lost", "cut")], "lost/net:1 lost/power:1"),
         (["lost/cut stale/cut", "stale/none"], [reduced("lost", "cut", stale=1)], "lost+stale/net:1 stale/none:1"),

@@ -57,7 +57,8 @@ def test_a_reduced_bug_has_the_title_and_trigger_of_the_search_and_is_known_to_t
     Path("search.toml").write_text(SEARCH)
     assert command("explore", "search.toml", "--keep-going", "--runs=1", "--minutes=10", "--name=done", "--json") == 1
     output = capsys.readouterr().out.splitlines()[-1]
-    [bug], known, run_child = json.loads(output)["bugs"], [], real_run.run_child
+    # The first is the reduced one. Chance decides whether another symptom of the loss has an entry of its own.
+    (bug, *others), known, run_child = json.loads(output)["bugs"], [], real_run.run_child
 
     def run_stored_search(arguments, should_abort):
         """A child process would need minutes, because nothing can shorten its trials."""
@@ -71,10 +72,12 @@ def test_a_reduced_bug_has_the_title_and_trigger_of_the_search_and_is_known_to_t
         return real_run.ChildResult(int(not known[-1]), output, "", 0.0)
 
     monkeypatch.setattr(real_run, "run_child", run_stored_search)
-    monkeypatch.setattr(session, "find_short_schedule", lambda *_: pytest.fail("it was shrunk again"))
+    shrunk = []
+    monkeypatch.setattr(session, "find_short_schedule", lambda _, group, *__: shrunk.append(group.title) or "no time")
     Path("night.toml").write_text(f'[[cell]]\nname = "search"\nexplore = "1m"\n{SEARCH}')
     assert command("nightly", "night.toml", "--seed=1") == 1  # orders nights of the same second
-    [failure], summary = found(), capsys.readouterr().out
+    (failure, *_), summary = found(), capsys.readouterr().out
+    assert sorted(each["failure"]["id"] for each in found()) == sorted(each["id"] for each in (bug, *others))
     assert (failure["failure"]["id"], failure["trigger"]) == (bug["id"], bug["trigger"])
     assert (failure["seen"], failure["of"], failure["patterns"]) == (1, 1, bug["patterns"])
     assert f"FOUND  {bug['title']}, search" in summary
@@ -82,13 +85,14 @@ def test_a_reduced_bug_has_the_title_and_trigger_of_the_search_and_is_known_to_t
     assert Path("results/nights/latest", failure["artifact"], "schedule.toml").exists()
 
     assert command("nightly", "night.toml", "--seed=2") == 1
-    assert [each["word"] for each in found()] == ["KNOWN"]
-    assert known == [[], [bug["trigger"]]]
+    assert (bug["id"], "KNOWN") in [(each["failure"]["id"], each["word"]) for each in found()]
+    assert (known[0], bug["trigger"] in known[1], bug["title"] in shrunk) == ([], True, False)
 
-    assert rows_of_serve() == 1
+    rows = rows_of_serve()
+    assert rows == 1 + len(others)
     write_night_that_loses_without_faults(monkeypatch, "")
     assert command("nightly", "night.toml", "--seed=3") == 1
-    assert rows_of_serve() == 2, "the same symptom without any fault is another bug"
+    assert rows_of_serve() == rows + 1, "the same symptom without any fault is another bug"
 
 
 @pytest.mark.parametrize(("pattern", "code"), [("set: lost", 0), ("set: lost after a fault", 1)])
