@@ -147,6 +147,11 @@ class Backlog:
             since_ns, max(since_ns, until_ns), quiet_ns, self.advanced, len(waiting), bool(blocked), operations
         )
 
+    def is_behind(self, now_ns: int) -> bool:
+        """Returns True if the workers have yet to get to a request that was accepted a while ago."""
+        queued = [request for request in self._waiting() if not self._is_overtaken(request)]
+        return any(request.invoke.time < now_ns - IN_PROGRESS_NS for request in queued)
+
     def has_stalled(self, limit_s: float) -> bool:
         pause = self.pause()
         return pause is not None and pause.is_stall and pause.length_s >= limit_s

@@ -45,6 +45,7 @@ from raftstorm.harness.run.config.loading import select_plugins
 from raftstorm.harness.run.config.validation import check_isolation_level
 from raftstorm.harness.run.driver.coordinator import Interrupted
 from raftstorm.harness.run.driver.replica_comparison import compare_states
+from raftstorm.results.analysis.cause.direct_violations import CANNOT_RESTART
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.expected import with_circumstances, with_expected
 from raftstorm.results.analysis.cause.verdict_json import with_causes
@@ -54,6 +55,7 @@ from raftstorm.results.storage.format_versions import written_by
 from raftstorm.results.storage.recorded_cluster import recorded_backend
 from raftstorm.results.storage.sanitize import encodable
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.storage.untrusted_values import mappings, plain
 from raftstorm.results.views.formatting import interrupted_text
 from raftstorm.results.views.junit import write_junit
@@ -190,8 +192,6 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
     if any(result.anomalies for result in results):
         # An anomaly may show long after the upgrade that caused it, and the summary then omits what was tested.
         remarks += describe_changes(version_changes(recording.history.nemesis))
-        if experiment.compose is not None:
-            remarks += exit_advice(results)
         further_logs = unchecked_logs(stored.folder.path)
         if "abandon-delivery" in recording.history.functions:
             remarks.append(
@@ -199,14 +199,17 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
             )
     if unused_level := unused_level_remark(experiment.expect, results):
         remarks.append(unused_level)
-    if remarks:
-        verdict = verdict | {"remark": " ".join(remarks)}
     evidence = _evidence(stored, further_logs)
     if any(result.anomalies for result in results):
         options = experiment.workload_options(traits(experiment.select_system()))
         workloads = (plugins.load("workload", name) for name in experiment.workload)
         evidence = replace(evidence, checkers={each.name: each.checkers(options) for each in workloads})
     verdict = with_causes(verdict, evidence)
+    cannot_restart = any(cause.circumstance == CANNOT_RESTART for cause in decode_verdict(verdict).causes)
+    if experiment.compose is not None and not cannot_restart:  # no server does that by design
+        remarks += exit_advice(results)
+    if remarks:
+        verdict = verdict | {"remark": " ".join(remarks)}
     if not experiment.simulated:
         verdict = with_circumstances(verdict, evidence)
     return with_expected(verdict, experiment.expected, experiment.system, evidence)

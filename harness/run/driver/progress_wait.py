@@ -27,6 +27,7 @@ POLL_INTERVAL_S: Final = 0.1
 REREAD_AFTER_NS: Final = NS
 MAX_FRESH_REQUESTS: Final = 3
 """A front end may refuse the first, on a connection that a fault has broken."""
+CATCH_UP_S: Final = 10.0
 RESPONSE_TIMEOUT_S: Final = 5.0
 FIRST_FRESH_ELEMENT: Final = 1_000_001
 """The workload numbers the elements of each set from 0."""
@@ -82,6 +83,8 @@ class ProgressWait:
         if self.lacks_fresh_request:
             await self.send_fresh_request()
         await self._wait_while(self._awaits_fresh_work, UNCONFIRMED_LIMITS * (self.terms.work_limit_s or 0))
+        # Otherwise each burst of requests would add to the backlog of the last.
+        await self._wait_while(lambda: self.backlog.is_behind(self._world.now()) and not self.has_stalled, CATCH_UP_S)
         return not self.has_stalled and await self.for_replicas()
 
     async def for_replicas(self) -> bool:

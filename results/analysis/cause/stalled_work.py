@@ -17,12 +17,12 @@ from raftstorm.results.analysis.cause.formatting import format_time
 from raftstorm.results.analysis.cause.interrupted_requests import main_victim
 from raftstorm.results.analysis.cause.log_messages import NETWORK_ERROR, log_message
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.model.logs.lines import Line
+from raftstorm.results.model.logs.lines import WARNING, Line
 from raftstorm.results.storage.claims import NOT_KNOWN, UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import mappings, plain, whole
 
-_ERROR: Final = re.compile(r"\b(?:ERROR|CRITICAL|FATAL|PANIC)\b|level\W{1,3}(?:error|fatal)")
+_ERROR: Final = re.compile(r"(?i:err|fatal|ftl|panic|critical)|\b[EFC]\d*\b")
 
 
 def describe_pause(pause: Pause, evidence: Evidence) -> str:
@@ -67,12 +67,14 @@ def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Ca
         return cause(UNKNOWN, [Claim(text="not known: no fault preceded it", fact=NOT_KNOWN)], [position])
     event = fault_event(fault, replica or main_victim(fault, ()), evidence)
     until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
-    claims = [replace(event, text=event.as_sentence()), *logged_reason(stopped_ns, until_ns, replica, evidence)]
+    # A worker may do a last job between the error that dooms it and its end.
+    since_ns = fault.from_ns if stopped_ns < fault.until_ns + IN_PROGRESS_NS else stopped_ns - IN_PROGRESS_NS
+    claims = [replace(event, text=event.as_sentence()), *logged_reason(since_ns, until_ns, replica, evidence)]
     return replace(cause(UNKNOWN, claims, [position]), circumstance=STALLED)
 
 
-def logged_reason(stopped_ns: int, until_ns: int, replica: str | None, evidence: Evidence) -> list[Claim]:
-    """Quotes the first error that the replica or a worker logged once work had stopped, or else a worker's last line.
+def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: Evidence) -> list[Claim]:
+    """Quotes the first error that the replica or a worker logged in a period, or else a worker's last line.
 
     A worker is a service that calls others, and that clients do not connect to."""
     nodes = mappings(evidence.run.get("topology"))
@@ -80,9 +82,10 @@ def logged_reason(stopped_ns: int, until_ns: int, replica: str | None, evidence:
     last_lines = []
     for node in [replica] if replica else workers:
         lines = [line for line in evidence.log_lines(node) if line.text.strip()]
-        lines = [line for line in lines if line.time is None or stopped_ns - IN_PROGRESS_NS <= line.time <= until_ns]
+        lines = [line for line in lines if line.time is None or since_ns <= line.time <= until_ns]
         for position, line in enumerate(lines):
-            if _ERROR.search(line.text) and not NETWORK_ERROR.search(line.text):
+            severity = WARNING.search(line.text)  # the first, since a warning may quote another server's error
+            if severity and _ERROR.search(severity[0]) and not NETWORK_ERROR.search(line.text):
                 return [_quote(node, "logged", line, _exception(lines[position + 1 :]))]
         if timed := [line for line in lines if line.timestamp]:
             last_lines.append(_quote(node, "last logged", timed[-1]))

@@ -23,6 +23,7 @@ _ZONES_NS: Final = (3600 * NS, 14 * 3600 * NS)
 
 WARNING: Final = re.compile(
     r'"level":"(?:warn|error|fatal|panic)"|"s":"[WEF]"|\[(?:WRN|ERR|FTL|Warning)\]|\b(?:WARN(?:ING)?|ERROR|FATAL|PANIC)\b'
+    r"|\bCRITICAL\b"
     r"|\[(?:warn(?:ing)?|error|critical)\]|\blevel=(?:warn(?:ing)?|error|fatal)\b| [WEC] \| |^[WEF]\d{4,6} "
 )
 PREFIX_CHARACTERS: Final = 80
