@@ -30,7 +30,7 @@ FILE: Final = "bugs.json"
 
 
 class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
-    """Its runs are relative to the search's directory."""
+    """One bug in the list. The paths of its runs are relative to the search's directory."""
 
     number: int
     evidence: tuple[ObservedFailure, ...]
@@ -58,8 +58,10 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def also_as(self) -> str:
+        """Names the symptoms other than the first, if there are any."""
         titles = dict.fromkeys(failure_title(replace(each, trigger="")) for each in self.group.symptoms)
-        return f"also as {', '.join([*titles][1:])}" if len(titles) > 1 else ""
+        others = list(titles)[1:]
+        return f"also as {', '.join(others)}" if others else ""
 
     @property
     def trigger(self) -> str:
@@ -151,39 +153,54 @@ def bug_entries(
     """Returns the stored list. `runs` is the number of runs, if `outcomes` has only the failures. Raises BadInput.
 
     A search that is in progress, was killed or is from an earlier release has no current list, so one is made."""
-    reductions = [*store.reductions.read()]
-    lengths = (runs := runs or len(outcomes)), len(reductions)
+    reductions = list(store.reductions.read())
+    runs = runs or len(outcomes)
+    lengths = runs, len(reductions)
     with suppress(OSError, msgspec.MsgspecError):
         stored = msgspec.json.decode((store.folder / FILE).read_bytes(), type=_StoredList)
         if stored.journal_lengths == lengths and all(entry.evidence for entry in stored.bugs):
             return stored.bugs
-    bugs = list_bugs(outcomes, reductions)
-    bugs = [bug for bug in bugs if bug.occurrences or any(each.source != CARRIED_OVER for each in bug.reductions)]
-    entries = [_entry(bug, dict(enumerate(bugs, start=1)), store, reductions, runs) for bug in bugs]
+    bugs = dict(enumerate(filter(_was_seen, list_bugs(outcomes, reductions)), start=1))
+    entries = [_entry(number, bugs, store, reductions, runs) for number in bugs]
     if save:
         with suppress(StoreError):  # the journals have all that it takes to make it again
             write_atomically(store.folder / FILE, msgspec.json.encode(_StoredList(lengths, entries)))
     return entries
 
 
-def _entry(bug: Bug, bugs: dict[int, Bug], store: SearchStore, reductions: Sequence[Reduction], runs: int) -> BugEntry:
-    others = {number: other for number, other in bugs.items() if other is not bug}
+def _was_seen(bug: Bug) -> bool:
+    """Returns False for a bug that was only carried over from an earlier search."""
+    return bool(bug.occurrences) or any(each.source != CARRIED_OVER for each in bug.reductions)
+
+
+def _entry(
+    own_number: int, bugs: dict[int, Bug], store: SearchStore, reductions: Sequence[Reduction], runs: int
+) -> BugEntry:
+    bug = bugs[own_number]
+    others = {number: other for number, other in bugs.items() if number != own_number}
+    # The occurrences that have the bug's own name come first.
     occurrences = sorted(bug.occurrences, key=lambda each: not each.failure.has_name_of(bug.failure))
-    found_in = next(filter(store.kept_run, (store.run_name(each.outcome) for each in occurrences)), "")
-    reduced_run, patterns = bug.reductions[0].run if bug.reductions else "", _patterns(bug)
-    evidence = {bug.failure.id + bug.failure.site: _described(bug, [*map(store.kept_run, (reduced_run, found_in))])}
+    run_names = (store.run_name(each.outcome) for each in occurrences)
+    found_in = next(filter(store.kept_run, run_names), "")
+    reduced_run = bug.reductions[0].run if bug.reductions else ""
+    patterns = _patterns(bug)
+
+    first = _described(bug, [store.kept_run(reduced_run), store.kept_run(found_in)])
+    evidence = {bug.failure.id + bug.failure.site: first}
     for each in occurrences:
         failure = replace(each.failure, trigger=bug.failure.trigger)
         evidence.setdefault(failure.id + failure.site, replace(each.group.evidence[0], failure=failure))
+    symptom_ids = [symptom.id for each in occurrences for symptom in each.group.symptoms]
+    in_vain = [each for each in reductions if not each.schedule and any(map(each.was_for, occurrences))]
     showing = (number for number, other in others.items() if other.schedule and other.schedule.share_of(bug.failure))
     return BugEntry(
-        number=min(bugs.keys() - others.keys()),
+        number=own_number,
         evidence=tuple(evidence.values()),
-        symptoms=[*dict.fromkeys([bug.failure.id, *(own.id for each in occurrences for own in each.group.symptoms)])],
+        symptoms=list(dict.fromkeys([bug.failure.id, *symptom_ids])),
         seeds=[outcome.seed for outcome in bug.outcomes],
         search_runs=runs,
         schedule=bug.schedule,
-        trials=sum(each.trials for each in reductions if not each.schedule and any(map(each.was_for, occurrences))),
+        trials=sum(each.trials for each in in_vain),
         patterns=patterns,
         also_covers=[number for number, other in others.items() if _is_covered(other, patterns)],
         possibly_same_as=None if bug.schedule else next(showing, None),
@@ -203,18 +220,25 @@ def _described(bug: Bug, paths: Sequence[Path | None]) -> ObservedFailure:
             described += [each.evidence[0] for each in failure_groups({}, RunFolder(path).verdict() or {})]
     keys = {reported.failure.group_key, bug.schedule and bug.schedule.failure.group_key}
     alike = [each for each in described if replace(each.failure, system="").group_key in keys]
-    best = min(alike, key=lambda each: not each.cause, default=reported)
+    best = min(alike, key=lambda each: not each.cause, default=reported)  # the first that has a cause
     return replace(best, failure=replace(bug.failure, system=""))
 
 
 def _patterns(bug: Bug) -> list[str]:
-    """Returns the narrowest patterns that cover every occurrence. What needs no fault can also come after one."""
-    patterns, reduced = [], [bug.schedule.failure] if bug.schedule else []
-    for failure in [*reduced, *(each.group.primary for each in bug.occurrences)]:
-        afters = [each.after for each in bug.occurrences if each.group.primary.has_name_of(failure)]
-        afters += [bug.schedule.circumstances] if bug.schedule else []
-        common = triggers.narrowest(set.intersection(*map(set, afters)))
-        circumstance = {triggers.NO_FAULT: "", triggers.UNKNOWN: triggers.FAULT}.get(bug.failure.trigger, common)
+    """Returns the narrowest patterns that cover a bug's schedule and every occurrence."""
+    failures = [bug.schedule.failure] if bug.schedule else []
+    failures += [each.group.primary for each in bug.occurrences]
+    patterns = []
+    for failure in failures:
+        circumstances = [set(each.after) for each in bug.occurrences if each.group.primary.has_name_of(failure)]
+        if bug.schedule:
+            circumstances.append(set(bug.schedule.circumstances))
+        if bug.failure.trigger == triggers.NO_FAULT:
+            circumstance = ""  # a failure that needs no fault can also come after one
+        elif bug.failure.trigger == triggers.UNKNOWN:
+            circumstance = triggers.FAULT
+        else:
+            circumstance = triggers.narrowest(set.intersection(*circumstances))
         patterns.append(narrowest_pattern(failure, circumstance))
     return [*dict.fromkeys(patterns)]
 
