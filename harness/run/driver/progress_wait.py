@@ -54,6 +54,7 @@ class ProgressWait:
         self.lag = ReplicaLag(terms.limit_s)
         self._first_work_deadline_ns = world.now() + (terms.work_limit_s or 0) * NS
         """A system may show no work at all before its `before_final_reads`."""
+        self._caught_up_after_ns: int | None = None
         self._probes = count()
         self._elements = count(FIRST_FRESH_ELEMENT)
         self._latest_key: Key = None
@@ -83,9 +84,16 @@ class ProgressWait:
         if self.lacks_fresh_request:
             await self.send_fresh_request()
         await self._wait_while(self._awaits_fresh_work, UNCONFIRMED_LIMITS * (self.terms.work_limit_s or 0))
-        # Otherwise each burst of requests would add to the backlog of the last.
-        await self._wait_while(lambda: self.backlog.is_behind(self._world.now()) and not self.has_stalled, CATCH_UP_S)
+        await self._catch_up()
         return not self.has_stalled and await self.for_replicas()
+
+    async def _catch_up(self) -> None:
+        """Keeps a burst from adding to the backlog of the last. It waits once per fault, and so not in the burst."""
+        if self._caught_up_after_ns != self.backlog.quiet.since_ns:
+            self._caught_up_after_ns = self.backlog.quiet.since_ns
+            await self._wait_while(
+                lambda: self.backlog.is_behind(self._world.now()) and not self.has_stalled, CATCH_UP_S
+            )
 
     async def for_replicas(self) -> bool:
         """Waits until each lagging replica has advanced. Returns False if one has stalled."""
