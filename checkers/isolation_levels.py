@@ -79,7 +79,6 @@ ALIASES: Final[Mapping[str, str]] = {
     "conflict-serializable": "serializable",
     "strong-serializable": "strict-serializable",
 }
-
 """Adya's and Elle's names. With unique values, view and conflict serializability are treated as the same."""
 
 FORBIDS: Final[Mapping[str, tuple[str, ...]]] = {

@@ -175,24 +175,27 @@ class FaultInterval:
 
     def overlaps(self, begin_ns: int, end_ns: int) -> bool:
         """Returns True if the fault may have been active at any time in a period."""
-        return self.in_force and self.from_ns <= end_ns and self.to_ns(begin_ns) >= begin_ns
+        return self.in_force and self.from_ns <= end_ns and self.until_ns >= begin_ns
 
     def locate(self, operations: Sequence[Operation] = (), exits: Sequence[Mapping[str, Any]] = ()) -> None:
         """Works out `onsets`. `operations` are in the order of their invocations, and `exits` are those of run.json."""
         if self.begun is None or not self.effective:
             return
+        only_halts = bool(self.effects & _HALTING) and self.effects <= _HALTING | {Effect.LOSES_UNSYNCED_DATA}
         for node in self.names("targets") or [""]:
             onset = _recorded(Moment(self.requested_ns, self.begun.time), self.begun, node)
             seen = self.evidence_on(node)
             if FORCED in seen:  # a server may go on serving while it shuts down
                 if isinstance(waited_s := seen.get("waited_s"), float):
                     onset = onset.within(0, self.begun.time - round(waited_s * 1e9))
-            elif self.effects - {Effect.LOSES_UNSYNCED_DATA} <= _HALTING and self.effects & _HALTING:
+            elif only_halts:
                 onset = self._after_last_request(node, _at_exit(node, onset, exits), operations)
             self.onsets[node] = onset
 
     def _after_last_request(self, node: str, onset: Moment, operations: Sequence[Operation]) -> Moment:
-        """A node that served a request was running when that was sent, unless its client goes elsewhere unnoticed."""
+        """Moves the earliest onset to the last request that the node served, since it was running then.
+
+        That assumes that its client does not go to another node unnoticed."""
         if onset.earliest == onset.latest:
             return onset
         healing_ns = NEVER_NS if self.end is None else self.end.time
@@ -247,7 +250,7 @@ def fault_intervals(
 def injected_faults(
     nemesis: Iterable[Event], operations: Sequence[Operation] = (), exits: Sequence[Mapping[str, Any]] = ()
 ) -> list[FaultInterval]:
-    """Returns the faults that took effect, or may have, in the order in which their injections completed."""
+    """Returns the faults whose injection completed with an effect or an unknown result, in the order of completion."""
     faults = fault_intervals(nemesis, FaultInterval, operations, exits)
     injected = [fault for fault in faults if fault.begun and fault.in_force]
     return sorted(injected, key=lambda fault: fault.begun.index if fault.begun else 0)

@@ -11,7 +11,7 @@ list. Where a run does not show the class, it is unknown, and only the reduction
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
@@ -85,9 +85,9 @@ class Occurrence(NamedTuple):
 
 def occurrences_in(outcomes: Iterable[Outcome], *, expected: bool = False) -> Iterator[Occurrence]:
     for outcome in outcomes:
-        findings = {each.failure: each for each in reversed(outcome.expected if expected else outcome.findings)}
+        findings = outcome.expected if expected else outcome.findings
         for group in outcome.expected_groups if expected else outcome.groups:
-            finding = findings[group.primary]
+            finding = next(each for each in findings if each.failure == group.primary)
             yield from (Occurrence(outcome, group, finding, after) for after in finding.after or [()])
 
 
@@ -118,22 +118,28 @@ def list_bugs(outcomes: Iterable[Outcome], reductions: Sequence[Reduction] = ())
     """Returns the bugs that have a schedule, and then the others, each worst first.
 
     One that an earlier night has reduced may have no occurrence yet."""
+    bugs = _reduced_bugs(reductions)
+    for occurrence in occurrences_in(sorted(outcomes, key=lambda outcome: outcome.number)):
+        key = _established_key(occurrence, reductions)
+        bugs.setdefault(key, Bug({key})).occurrences.append(occurrence)
+    # A bug is filed under each of its keys, and listed under the lowest.
+    distinct = [bugs[key] for key in sorted(bugs) if key == min(bugs[key].keys)]
+    return sorted(distinct, key=lambda bug: (rank(bug.failure, bug.schedule), -len(bug.outcomes)))
+
+
+def _reduced_bugs(reductions: Sequence[Reduction]) -> dict[Key, Bug]:
+    """Applies rule 2: the keys that one schedule produces share a Bug, with all keys that any of them shared before."""
     bugs: dict[Key, Bug] = {}
-    ordered = sorted(reductions, key=_unreliability)
-    for reduction in ordered:
+    for reduction in reductions:
         keys = _keys_of(reduction)
         merged = Bug(set(keys))
         for key in keys & bugs.keys():
             merged.keys |= bugs[key].keys
         bugs |= dict.fromkeys(merged.keys, merged)
-    for reduction in ordered:
+    for reduction in sorted(reductions, key=_unreliability):
         if keys := _keys_of(reduction):
             bugs[min(keys)].reductions.append(reduction)
-    for occurrence in occurrences_in(sorted(outcomes, key=lambda outcome: outcome.number)):
-        key = _established_key(occurrence, reductions)
-        bugs.setdefault(key, Bug({key})).occurrences.append(occurrence)
-    distinct = [bugs[key] for key in sorted(bugs) if key == min(bugs[key].keys)]
-    return sorted(distinct, key=lambda bug: (rank(bug.failure, bug.schedule), -len(bug.outcomes)))
+    return bugs
 
 
 def rank(failure: Failure, schedule: ShortSchedule | None) -> tuple[object, ...]:
@@ -177,6 +183,7 @@ class _Urgency(NamedTuple):
     reductions_of_same_harm: int
     """Wrong data has so many symptoms that it must take turns with crashes and outages."""
     has_known_class: bool
+    """Only its own reduction can put a failure of unknown class into the right entry."""
 
 
 def _was_reduced(occurrence: Occurrence, reductions: Sequence[Reduction]) -> bool:
@@ -187,11 +194,13 @@ def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Redu
     """Returns the failures that may still get a schedule, in the order in which to reduce them."""
     sources = [each for each in occurrences_in(outcomes) if _was_reduced(each, reductions)]
     reduced_places = {each.place for each in sources}
-    attempted = {(each.key, each.place) for each in sources}
-    attempts = Counter(key for key, _ in attempted)
-    unreduced = [each for bug in list_bugs(outcomes, reductions) if not bug.schedule for each in bug.occurrences]
-    waiting = [each for each in unreduced if each.place not in reduced_places and attempts[each.key] < MAX_ATTEMPTS]
+    places_by_key: dict[Key, set[tuple[int, int | None]]] = defaultdict(set)
+    for source in sources:
+        places_by_key[source.key].add(source.place)
     harms = Counter(triggers.harm_of(each.failure) for each in reductions)
+
+    def is_eligible(occurrence: Occurrence) -> bool:
+        return occurrence.place not in reduced_places and len(places_by_key[occurrence.key]) < MAX_ATTEMPTS
 
     def urgency(occurrence: Occurrence) -> _Urgency:
         return _Urgency(
@@ -200,4 +209,5 @@ def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Redu
             has_known_class=occurrence.key.trigger != triggers.UNKNOWN,
         )
 
-    return sorted(waiting, key=urgency)
+    unreduced = [each for bug in list_bugs(outcomes, reductions) if not bug.schedule for each in bug.occurrences]
+    return sorted(filter(is_eligible, unreduced), key=urgency)

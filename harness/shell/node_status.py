@@ -1,4 +1,7 @@
-"""Finds out whether a node is up, including a node of a supporting role, to which the system's client cannot talk."""
+"""Finds out whether a node is up, including a node of a supporting role, to which the system's client cannot talk.
+
+A node's `supporting_ports` are None if it serves clients. Otherwise they are its own ports, of which a worker has none.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +17,11 @@ from raftstorm.harness.shell.server import node_pid
 from raftstorm.harness.shell.sockets import is_starting
 from raftstorm.harness.world import World
 
-CONNECT_WAIT_S: Final = 8.0
-"""How long a worker may take to connect. It is less than the time that any server has to start."""
+MIN_CONNECT_WAIT_S: Final = 8.0
+CONNECT_WAIT_SHARE: Final = 0.8
+"""A worker that never connects counts as up after this share of its start-up timeout, so that it does not time out."""
+_LISTEN: Final = "0A"
+"""The state of a listening socket in /proc/net/tcp."""
 _CONNECT_SCRIPT: Final = """\
 import sys
 from _socket import socket
@@ -43,16 +49,18 @@ async def node_status(world: World, system: System, node: Node, *, timeout_s: fl
 
 async def _is_up(system: System, node: Node) -> bool:
     """A worker has no port, so it is up once it has connected to something. Before that, a fault would test nothing."""
-    if node.layout.supporting_ports:
-        return await is_listening(node)
-    return not await is_starting(node, max(CONNECT_WAIT_S, 0.8 * traits(system).startup_timeout_s))
+    is_worker = not node.layout.supporting_ports
+    if is_worker:
+        wait_s = max(MIN_CONNECT_WAIT_S, CONNECT_WAIT_SHARE * traits(system).startup_timeout_s)
+        return not await is_starting(node, wait_s)
+    return await is_listening(node)
 
 
 async def is_listening(node: Node) -> bool:
     """Returns whether the server listens on its client port, or on one of its `supporting_ports`."""
     watched = node.layout.supporting_ports
     ports = "|".join(f"{port:04X}" for port in ([node.layout.client_port] if watched is None else watched))
-    listening = f"grep -qsE ':({ports}) [0-9A-F]+:0000 0A ' /proc/net/tcp /proc/net/tcp6"
+    listening = f"grep -qsE ':({ports}) [0-9A-F]+:0000 {_LISTEN} ' /proc/net/tcp /proc/net/tcp6"
     return not ports or (await node.control.run(listening)).exit_code == 0
 
 

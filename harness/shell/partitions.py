@@ -48,6 +48,7 @@ class ShellNetwork:
         self._nodes = by_name(nodes)
         self._cuts: dict[str, frozenset[Link]] = {}
         self._affected: dict[str, Details] = {}
+        self._unblocked: dict[str, Details] = {}
         """The last count of each fault that is being healed, which outlives the fault's rules."""
 
     async def cut(self, fault: str, links: Collection[Link]) -> Evidence:
@@ -59,7 +60,7 @@ class ShellNetwork:
             return evidence({}, [str(error)])
 
     async def _cut(self, fault: str, links: frozenset[Link]) -> Evidence:
-        sources = self._sources(links)
+        sources = self._sources_by_target(links)
         blocks = {name: self._blocker.block(self._nodes[name], fault, sources[name]) for name in sources}
         start_ns = self._world.now()
         await gather(self._world, blocks, name="cut")
@@ -103,18 +104,19 @@ class ShellNetwork:
         if healed.effective:
             self._cuts.pop(fault, None)
             self._affected.pop(fault, None)
+            self._unblocked.pop(fault, None)
         return healed
 
     async def _heal(self, fault: str, links: frozenset[Link]) -> Evidence:
-        targets = self._sources(links)
+        targets = self._sources_by_target(links)
         bypasses = await self._bypasses(fault, links)
         with suppress(FaultError):  # the rules are gone if the cut failed, or if this is not the first attempt
             self._affected[fault] = affected_evidence(await self._count(fault, targets))
         unblocks = {name: self._blocker.unblock(self._nodes[name], fault) for name in targets}
         start_ns = self._world.now()
         await gather(self._world, unblocks, name="heal")
-        # A repeated attempt finds the rules already gone.
-        self._affected[fault] = took_effect(self._world, start_ns) | self._affected.get(fault, {})
+        # Only the first attempt's time counts, because a later one finds the rules already gone.
+        unblocked = self._unblocked.setdefault(fault, took_effect(self._world, start_ns))
         leftovers = await self._leftovers(targets)
         outcomes = await self._probe(self._uncut(links, fault), HEALED_PROBE_S)
         kept = [
@@ -123,7 +125,7 @@ class ShellNetwork:
             if self._blocker.rule_name(fault) in leftovers[name]
         ]
         details = {"probes": by_link(outcomes), "rules_left": kept, **({BYPASS: bypasses} if bypasses else {})}
-        return evidence(details | self._affected.get(fault, {}), kept + unreachable_errors(outcomes))
+        return evidence(details | unblocked | self._affected.get(fault, {}), kept + unreachable_errors(outcomes))
 
     async def verify_healed(self) -> Evidence:
         pairs = [Link(source, target) for source in self._nodes for target in self._nodes if source != target]
@@ -135,8 +137,7 @@ class ShellNetwork:
         kept = [f"{name} still has the rules {', '.join(leftovers[name])}" for name in leftovers if leftovers[name]]
         return evidence({"probes": by_link(outcomes)}, kept + unreachable_errors(outcomes))
 
-    def _sources(self, links: Iterable[Link]) -> dict[str, dict[str, Node]]:
-        """Groups the links' source nodes by target."""
+    def _sources_by_target(self, links: Iterable[Link]) -> dict[str, dict[str, Node]]:
         sources: dict[str, dict[str, Node]] = {}
         for source, target in sorted(links):
             sources.setdefault(target, {})[source] = self._nodes[source]
@@ -219,5 +220,6 @@ def direct_connections(sockets: Sequence[Socket], links: Collection[Link]) -> It
         server = ends.get((client.remote_host, client.remote_port, client.host, client.port))
         if server is None or not {(client.node, server.node), (server.node, client.node)} & set(links):
             continue
+        # Each connection appears once from each end. The server is the end that listens, if only one does.
         if (server.node, server.port) in listening or (client.node, client.port) not in listening:
             yield DirectConnection(client, server)

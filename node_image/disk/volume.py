@@ -344,7 +344,8 @@ class Volume:
     def _flush(self, inode: Inode) -> Node:
         """Stores a file's changes. A new size or block is durable only through a commit of the journal."""
         node = self.node(inode)
-        if self._store(inode, node, node.changes):
+        layout_changes = self._store(inode, node, node.changes)
+        if layout_changes:
             self._committed = self.position
         node.settled = settled_after(node.settled, node.changes)
         self._forget_changes(inode, node)
@@ -399,9 +400,9 @@ class Volume:
         """Discards a random part of what is unsynced. With `tear`, each file's last write is torn where possible.
 
         Unless it is `strict`, metadata survives in the order of the journal: whatever change of a size, a block or a
-        name survives, so do all changes of names, truncations and holes before it. If it is, or with `any_byte`, an
+        name survives, so do all changes of names, truncations and holes before it. With `strict` or `any_byte`, an
         append may end anywhere."""
-        paths, journal = self.paths(), self._names.journal
+        paths = self.paths()
         unsynced = {inode: node for inode, node in self._nodes.items() if node.changes or node.cached_only}
         kept = {inode: _choose_survivors(node, rng, tear, strict or any_byte) for inode, node in unsynced.items()}
         with_zeros = {inode for inode, node in unsynced.items() if _leaves_zeros(node, kept[inode])}
@@ -409,23 +410,29 @@ class Volume:
         for inode, node in unsynced.items():
             layout_changes += self._store(inode, node, kept[inode])
 
-        # The horizon is the position up to which the journal has reached the disk.
-        horizon = max([self._committed, *(change.at for change in layout_changes)])
-        kept_steps = rng.randint(0 if strict else self._names.steps_until(horizon), len(journal))
-        horizon = 0 if strict else max([horizon, *(step.at for step in journal[:kept_steps])])
+        kept_steps, horizon = self._choose_journal_prefix(rng, layout_changes, strict=strict)
         losses = [
             self._lose(inode, node, paths.get(inode, f"inode {inode}"), kept[inode], horizon, inode in with_zeros)
             for inode, node in unsynced.items()
         ]
-        lost = self._names.lose_power(kept_steps)
+        lost_steps = self._names.lose_power(kept_steps)
         self._paths.clear()
-        only_under_posix = [_describe(step, paths) for step in lost if step.at <= self._committed]
+        only_under_posix = [_describe(step, paths) for step in lost_steps if step.at <= self._committed]
         self._committed = self.position
         for node in self._nodes.values():
             node.opened = 0
         self.collect_garbage()
         losses = [loss for loss in losses if loss.lost_bytes or loss.kept_bytes]
-        return Outage(losses, [_describe(step, paths) for step in lost], only_under_posix)
+        return Outage(losses, [_describe(step, paths) for step in lost_steps], only_under_posix)
+
+    def _choose_journal_prefix(self, rng: Random, layout_changes: Sequence[Change], *, strict: bool) -> tuple[int, int]:
+        """Returns how many changes of names survive, and the horizon: the position up to which the journal survives."""
+        journal = self._names.journal
+        if strict:  # nothing is ordered
+            return rng.randint(0, len(journal)), 0
+        committed = max([self._committed, *(change.at for change in layout_changes)])
+        kept_steps = rng.randint(self._names.steps_until(committed), len(journal))
+        return kept_steps, max([committed, *(step.at for step in journal[:kept_steps])])
 
     def _lose(
         self, inode: Inode, node: Node, path: str, surviving: Sequence[Change], horizon: int, left_zeros: bool

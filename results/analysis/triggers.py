@@ -1,7 +1,7 @@
 """What an anomaly came after, and how failures rank: by their harm, and then by how ordinary their trigger is.
 
-The circumstances of an anomaly are the kinds of the faults that may have caused it, and the general terms below.
-cause/expected.py records them, a pattern can be narrowed to one, and they decide the class of its trigger.
+An anomaly's circumstances are the kinds of fault that may have caused it, such as "kill", and general terms, such as
+"failover". cause/expected.py records them. Four of the general terms are CLASSES, of which a trigger has exactly one.
 """
 
 from __future__ import annotations
@@ -36,7 +36,8 @@ UNKNOWN: Final = "unknown trigger"
 CLASSES: Final = (DISK_FAULT, POWER_FAILURE, NO_FAULT, NETWORK_OR_PROCESS)
 _GENERAL: Final = (DISK_FAULT, POWER_FAILURE, FAILOVER, RESTART)
 """Where several of these apply, the first says most."""
-_ORDINARINESS: Final = {NO_FAULT: 0, POWER_FAILURE: 2, DISK_FAULT: 3}
+_WITH_ARTICLE: Final = frozenset({*_GENERAL, NETWORK_OR_PROCESS, FAULT})
+_RARITY: Final = {NO_FAULT: 0, NETWORK_OR_PROCESS: 1, POWER_FAILURE: 2, DISK_FAULT: 3}
 
 
 class Harm(IntEnum):
@@ -56,7 +57,7 @@ def harm_of(failure: Failure) -> Harm:
 
 def rank(failure: Failure, circumstance: str = "", *, is_exotic: bool = False) -> tuple[bool, Harm, int]:
     """Returns a sort key that puts the worst failure first. One that needs an exotic fault comes last."""
-    return is_exotic, harm_of(failure), _ORDINARINESS.get(circumstance, 1)
+    return is_exotic, harm_of(failure), _RARITY.get(circumstance, _RARITY[NETWORK_OR_PROCESS])
 
 
 def circumstances_of(anomaly: StoredAnomaly) -> tuple[str, ...]:
@@ -71,7 +72,7 @@ def narrowest(circumstances: Collection[str]) -> str:
 
 
 def _kinds(circumstances: Collection[str]) -> list[str]:
-    return sorted({*circumstances} - {*_GENERAL, NETWORK_OR_PROCESS, FAULT})
+    return sorted({*circumstances} - _WITH_ARTICLE)
 
 
 def harshest_class(circumstances: Collection[str]) -> str:
@@ -86,4 +87,4 @@ def class_of(circumstances: Collection[str]) -> str:
 
 def describe(circumstance: str) -> str:
     """Returns words such as "after a failover", which a pattern accepts too."""
-    return f"after {circumstance}" if _kinds([circumstance]) else f"after a {circumstance}"
+    return f"after a {circumstance}" if circumstance in _WITH_ARTICLE else f"after {circumstance}"

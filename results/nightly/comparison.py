@@ -146,18 +146,18 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
     """Classifies the failures of `current`. The `earlier` results are in chronological order."""
     now, past = current.conclusive, distinct_runs(run for result in earlier for run in result.conclusive)
     groups = groups_in(now)
-    of_cells = [group for run in now for group in restore_groups(run.expected) + restore_groups(run.tolerated)]
-    covered = expected_groups(groups, expected)
-    merged = merge_by_first_bad_commit(groups, [*earlier, current], covered)
-    names = {group.primary for group in covered}
-    failures = [_current_failure(group, current, earlier, past, group.primary in names) for group in merged]
+    expected_by_cells = [group for run in now for group in restore_groups(run.expected) + restore_groups(run.tolerated)]
+    expected_now = expected_groups(groups, expected)
+    expected_names = {group.primary for group in expected_now}
+    merged = merge_by_first_bad_commit(groups, [*earlier, current], expected_now)
+    failures = [_current_failure(group, current, earlier, past, group.primary in expected_names) for group in merged]
     periods = absent_periods(current, earlier, expected)
     absent = [_absent_failure(period, expected) for period in periods if period.clean]
     return Comparison(
         sorted(failures, key=_urgency),
         sorted(absent, key=lambda each: (each.more, each.failure)),
         confirmed_regressions(current, earlier),
-        [pattern for pattern in expected if not expected_groups([*groups, *of_cells], [pattern])],
+        [pattern for pattern in expected if not expected_groups([*groups, *expected_by_cells], [pattern])],
         display_names((run.tested.system, run.tested.name) for run in [*past, *current.runs]),
     )
 
@@ -282,21 +282,28 @@ def _classify(
     past: Sequence[JournalEntry],
 ) -> tuple[Status, JournalEntry]:
     """Returns the status of a failure and the run in which it appeared."""
-    cells = {run.cell for run in failing}
-    baseline = [run for run in past if run.cell in cells]
-    tested = version_keys(baseline) - {None}
-    changed = [run for run in failing if version_key(run.tested) not in tested | {None}]
     first = next((run for run in past if run.shows(group)), None)
     before = _circumstances(group, past)
     # The same symptom without any fault is another bug.
     is_new_without_fault = before and NO_FAULT not in before and NO_FAULT in _circumstances(group, failing)
-    if first is not None and not is_new_without_fault:
-        if (period := latest_period(group, nights)) is None:  # it occurred in cells that no longer run
-            return Status.KNOWN, first
-        returned = period.returns_in(failing)
-        return (Status.BACK, returned[0]) if returned else (Status.KNOWN, period.failing[0])
+    if first is None or is_new_without_fault:
+        return _classify_first_occurrence(failing, past)
+    if (period := latest_period(group, nights)) is None:  # it occurred in cells that no longer run
+        return Status.KNOWN, first
+    returned = period.returns_in(failing)
+    return (Status.BACK, returned[0]) if returned else (Status.KNOWN, period.failing[0])
+
+
+def _classify_first_occurrence(
+    failing: Sequence[JournalEntry], past: Sequence[JournalEntry]
+) -> tuple[Status, JournalEntry]:
+    """A failure is new only if the version has changed. An unknown version, whose key is None, shows no change."""
+    cells = {run.cell for run in failing}
+    baseline = [run for run in past if run.cell in cells]
     if not baseline:
         return Status.FOUND, failing[0]
+    tested = version_keys(baseline) - {None}
+    changed = [run for run in failing if version_key(run.tested) not in tested | {None}]
     return (Status.NEW, changed[0]) if changed and tested else (Status.RARE, failing[0])
 
 

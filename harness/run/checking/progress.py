@@ -53,20 +53,20 @@ class ProgressCheck:
         self._terms = self.run.recovery
         self._backlog = Backlog(min_pause_s=min(NOTABLE_PAUSE_S, self._terms.work_limit_s or NOTABLE_PAUSE_S))
         self._waits = [*self._follow_work()]
-        self._limit_s = self._terms.work_limit_s or self._earlier_limit_s()
+        self._limit_s = self._terms.work_limit_s or self._limit_of_release_07_s()
 
     def settled_recording(self) -> Recording:
-        """Returns the recording, with the final reads that came too early marked as ordinary reads."""
+        """Returns the recording without premature final reads, except that those of sets become ordinary reads."""
         premature = [event for wait in self._waits if not self._is_settled(wait) for event in wait.events]
         if not any(event.final for event in premature):
             return self.recording
-        # A set can still show an unexpected or repeated element. Other values show nothing for certain.
-        reads = {event.index for event in premature if event.read is not None}
-        events = [
-            msgspec.structs.replace(event, final=False) if event.index in reads else event
-            for event in self.recording.history.events
-            if event.index not in reads or event.key in self._backlog.reads
-        ]
+        premature_reads = {event.index for event in premature if event.read is not None}
+        events = []
+        for event in self.recording.history.events:
+            if event.index not in premature_reads:
+                events.append(event)
+            elif event.key in self._backlog.reads:  # a set can still show an unexpected or repeated element
+                events.append(msgspec.structs.replace(event, final=False))
         return replace(self.recording, history=replace(self.recording.history, events=events))
 
     def result(self, *, has_crashed: bool) -> Result | None:
@@ -79,13 +79,12 @@ class ProgressCheck:
         result = Result(checker=PROGRESS, verdict=Verdict.VALID, operations=len(latencies_ns), details=details)
         if not anomalies:
             result.details["warnings"] = [*self._warnings()]
-            result.reason = self._unfinished_work()
+            if reason := self._unfinished_work():
+                result.verdict, result.reason = Verdict.UNKNOWN, reason
         elif excuse := self._excuse(has_crashed):
-            result.reason = f"{anomalies[0].text}, but {excuse}"
+            result.verdict, result.reason = Verdict.UNKNOWN, f"{anomalies[0].text}, but {excuse}"
         else:
             result.verdict, result.anomalies = Verdict.INVALID, anomalies
-        if result.reason:
-            result.verdict = Verdict.UNKNOWN
         return result
 
     def _follow_work(self) -> Iterator[FinalWait]:
@@ -104,7 +103,7 @@ class ProgressCheck:
                 after_main = [event for event in events if event.time > self.run.main[1]]
                 yield FinalWait(after_main, step in done, self._backlog.pause())
 
-    def _earlier_limit_s(self) -> float:
+    def _limit_of_release_07_s(self) -> float:
         """Returns the limit of a run of release 0.7, which stored it only if it was a parameter.
 
         Otherwise the length of its final reads shows the limit, because it waited that long for missing work."""
@@ -119,11 +118,11 @@ class ProgressCheck:
         return self._terms.limit_s
 
     def _has_expired(self, pause: Pause) -> bool:
-        # Release 0.7 counted from the first final read, which may have been the first to show an earlier advance.
-        is_earlier = self._terms.work_limit_s is None and any(
-            wait.is_done and wait.pause == pause for wait in self._waits
-        )
-        return pause.length_s >= (self._limit_s / 2 if is_earlier else self._limit_s)
+        is_of_release_07 = self._terms.work_limit_s is None
+        if is_of_release_07 and any(wait.is_done and wait.pause == pause for wait in self._waits):
+            # It counted from the first final read, which may have been the first to show an earlier advance.
+            return pause.length_s >= self._limit_s / 2
+        return pause.length_s >= self._limit_s
 
     def _is_settled(self, wait: FinalWait) -> bool:
         if wait.pause is None:

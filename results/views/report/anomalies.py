@@ -102,7 +102,7 @@ def causes_of(data: RunData) -> Sequence[Cause]:
 
 
 def describe_anomalies(data: RunData, context: DiagramContext, causes: Sequence[Cause] = ()) -> list[AnomalyView]:
-    """Returns the anomalies in the order of verdict.json. The clearest one of each cause always has a diagram."""
+    """Returns the first anomalies of verdict.json. Among them, the clearest one of each cause has a diagram."""
     listed = decode_verdict(data.verdict).anomalies[:MAX_LISTED]
     drawn = {*range(MAX_DRAWN), *(position for cause in causes for position in cause.anomalies[:1])}
     return [
@@ -114,15 +114,17 @@ def describe_anomalies(data: RunData, context: DiagramContext, causes: Sequence[
 def group_by_cause(views: Sequence[AnomalyView], causes: Sequence[Cause]) -> list[Group]:
     """Groups anomalies by cause. Unexplained ones come last, grouped by checker and kind."""
     groups, remaining = [], dict(enumerate(views))
-    for cause in causes:
-        members = [remaining.pop(position) for position in cause.anomalies if cause.is_known and position in remaining]
-        groups += [Group(members[0], members[1:], cause)] if members else []
     kinds: dict[tuple[str, str], list[AnomalyView]] = defaultdict(list)
-    clearest = [
-        remaining.pop(position) for cause in causes for position in cause.anomalies[:1] if position in remaining
-    ]
-    for item in (*clearest, *remaining.values()):
-        kinds[item.checker, item.kind].append(item)
+    for cause in causes:
+        positions = [position for position in cause.anomalies if position in remaining]
+        if cause.is_known and positions:
+            first, *others = map(remaining.pop, positions)
+            groups.append(Group(first, others, cause))
+    # The clearest anomaly of an unknown cause has a diagram, so it must lead the group of its kind.
+    clearest = [cause.anomalies[0] for cause in causes if cause.anomalies]
+    for position in dict.fromkeys([*clearest, *remaining]):
+        if view := remaining.get(position):
+            kinds[view.checker, view.kind].append(view)
     return [*groups, *(Group(members[0], members[1:]) for members in kinds.values())]
 
 
@@ -134,6 +136,9 @@ def _describe(
     context = replace(context, leaders=model.about(operations).leader_periods)
     moments = _moments(details, context) if not operations else []
     faults, leaders = _faults_and_leaders(operations, moments, context)
+    drawing = None
+    if drawn and (operations or moments):
+        drawing = draw(operations, _neighbours(operations, model), context, moments)
     return AnomalyView(
         number=number,
         kind=anomaly_title(anomaly),
@@ -143,9 +148,7 @@ def _describe(
         details={plain(name, 60): value for name, value in details.items() if is_flat(value)},
         operations=operations,
         unknown_operations=sum(not model.operations_at([index]) for index in indexes),
-        drawing=draw(operations, _neighbours(operations, model), context, moments)
-        if drawn and (operations or moments)
-        else None,
+        drawing=drawing,
         cycle=draw_cycle(details) if drawn else None,
         faults=faults,
         leaders=leaders[:MAX_LEADERS],

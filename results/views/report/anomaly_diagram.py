@@ -11,7 +11,7 @@ import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.node_timelines import RolePeriod
 from raftstorm.checkers.events import EventType
@@ -164,8 +164,8 @@ def draw(
     picture = Drawing(right=scale.positions[-1], left_out=len(operations) - len(drawn))
     picture.width = picture.right + 8
     draw_faults(picture, context, scale)
-    _draw_operations(picture, drawn, scale)
-    _draw_neighbours(picture, _nearest(neighbours, drawn, scale), scale)
+    row_tops = _draw_operations(picture, drawn, scale)
+    _draw_neighbours(picture, _nearest(neighbours, drawn, scale), scale, row_tops)
     picture.rows_bottom = picture.height
     _draw_leaders(picture, context, scale)
     draw_axis(picture, drawn, scale)
@@ -230,15 +230,15 @@ def _bar(operation: Operation, scale: Scale, y: float, height: float, number: in
     right = scale.positions[-1] if end is None else scale.at(end)
     width = max(right - x, 3.0)
     text = shorten(label(operation), 28)
-    available = width - (34 if number else 6)
-    fits = LABEL_PX * (1 if number else 0.86) * display_width(text) <= available or bool(number)
+    is_involved = number > 0  # only the anomaly's own operations are numbered
+    fits = is_involved or LABEL_PX * 0.86 * display_width(text) <= width - 6
     return Bar(
         x=x,
         y=y,
         width=width,
         height=height,
         text=text if fits else "",
-        caption=_caption(operation) if number else "",
+        caption=_caption(operation) if is_involved else "",
         title=title(operation),
         f=operation.f,
         outcome=operation.outcome.value,
@@ -248,7 +248,8 @@ def _bar(operation: Operation, scale: Scale, y: float, height: float, number: in
     )
 
 
-def _draw_operations(picture: Drawing, operations: Sequence[Operation], scale: Scale) -> None:
+def _draw_operations(picture: Drawing, operations: Sequence[Operation], scale: Scale) -> dict[int, float]:
+    """Returns the top of each process's row."""
     picture.rows_top = picture.height
     row_tops: dict[int, float] = {}
     for number, operation in enumerate(operations, 1):
@@ -257,32 +258,33 @@ def _draw_operations(picture: Drawing, operations: Sequence[Operation], scale: S
             picture.rows.append(Label(GUTTER - 12, picture.height + 24, shorten(f"process {operation.process}", 14)))
             picture.height += ROW
         picture.bars.append(_bar(operation, scale, row_tops[operation.process] + 6, 28, number))
+    return row_tops
 
 
 def _nearest(neighbours: Iterable[Operation], operations: Sequence[Operation], scale: Scale) -> list[Operation]:
     """Selects the surrounding operations to draw, preferring those closest to the anomaly's last operation."""
     involved = {operation.invoked for operation in operations}
     last = operations[-1].invoke.time if operations else scale.begin_ns
-    inside = [
-        other
-        for other in neighbours
-        if other.invoked not in involved
-        and other.invoke.time <= scale.end_ns
-        and (response_ns(other) or scale.end_ns) >= scale.begin_ns
-        and not (response_ns(other) is None and other.invoke.time < scale.begin_ns)
-    ]
+    inside = [other for other in neighbours if other.invoked not in involved and _is_visible(other, scale)]
     nearest = sorted(inside, key=lambda other: abs(other.invoke.time - last))[:MAX_NEIGHBOURS]
     return sorted(nearest, key=lambda other: other.invoked)
 
 
-def _draw_neighbours(picture: Drawing, neighbours: Sequence[Operation], scale: Scale) -> None:
+def _is_visible(operation: Operation, scale: Scale) -> bool:
+    """An operation without a response is drawn only if it began in the period shown."""
+    last_ns = response_ns(operation) or operation.invoke.time
+    return operation.invoke.time <= scale.end_ns and last_ns >= scale.begin_ns
+
+
+def _draw_neighbours(
+    picture: Drawing, neighbours: Sequence[Operation], scale: Scale, own_tops: dict[int, float]
+) -> None:
     """Draws the surrounding operations. Those of processes not involved in the anomaly get separate, dimmed rows."""
-    own = {row.text: row.y - 24 for row in picture.rows}
     row_tops: dict[int, float] = {}
     for other in neighbours:
         name = shorten(f"process {other.process}", 14)
-        if name in own:
-            picture.bars.append(_bar(other, scale, own[name] + 12, 16))
+        if other.process in own_tops:
+            picture.bars.append(_bar(other, scale, own_tops[other.process] + 12, 16))
             continue
         if other.process not in row_tops:
             if len(row_tops) == MAX_DIM_ROWS:
@@ -299,25 +301,19 @@ def draw_faults(picture: Drawing, context: DiagramContext, scale: Scale) -> None
     left_out = 0
     for fault in faults_within(context, scale.begin_ns, scale.end_ns):
         x, right = scale.at(fault.from_ns), scale.at(fault.to_ns(context.end_ns))
-        for text in (fault.name, f"{fault.label} {fault.kind}", fault.label):
-            wide = 12 + SMALL_PX * display_width(text)
-            at_end = x + wide > scale.positions[-1]
-            begin, end = (min(x, right - wide), right) if at_end else (x, max(right, x + wide))
-            lane = next((number for number, limit in enumerate(free) if limit <= begin), None)
-            if lane is not None:
-                break
-        else:
+        placed = _place_label(fault, x, right, scale, free)
+        if placed is None:
             left_out += 1
             continue
-        free[lane] = end + 6
+        free[placed.lane] = placed.band_end + 6
         picture.bands.append(
             Band(
                 x=x,
                 width=max(right - x, 2.0),
-                y=4 + lane * LANE,
-                text=text,
-                text_x=max(right - 6, GUTTER + wide) if at_end else x + 6,
-                anchor="end" if at_end else "start",
+                y=4 + placed.lane * LANE,
+                text=placed.text,
+                text_x=placed.x,
+                anchor=placed.anchor,
                 colour=context.colours[fault.kind],
                 id=fault.id,
                 title=_fault_title(fault, context.end_ns),
@@ -328,6 +324,28 @@ def draw_faults(picture: Drawing, context: DiagramContext, scale: Scale) -> None
     picture.height = 4 + used * LANE + (6 if used else 0)
     if left_out:
         picture.rows.append(Label(GUTTER - 12, 17, plural(left_out, "more fault"), dim=True))
+
+
+class _Placement(NamedTuple):
+    text: str
+    lane: int
+    x: float
+    anchor: str
+    band_end: float
+
+
+def _place_label(fault: Fault, left: float, right: float, scale: Scale, free: Sequence[float]) -> _Placement | None:
+    """Places the longest label that fits. `free` has the position from which each lane is free."""
+    for text in (fault.name, f"{fault.label} {fault.kind}", fault.label):
+        width = 12 + SMALL_PX * display_width(text)
+        if left + width > scale.positions[-1]:  # it would leave the picture, so it ends where the fault does
+            begin, end, x, anchor = min(left, right - width), right, max(right - 6, GUTTER + width), "end"
+        else:
+            begin, end, x, anchor = left, max(right, left + width), left + 6, "start"
+        for lane, free_from in enumerate(free):
+            if free_from <= begin:
+                return _Placement(text, lane, x, anchor, end)
+    return None
 
 
 def _fault_title(fault: Fault, end_ns: int) -> str:

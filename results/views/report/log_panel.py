@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from typing import Any, Final, NamedTuple
 
 from raftstorm.results.model.fault_intervals import Fault
@@ -39,19 +39,18 @@ def log_panel(data: RunData, views: Sequence[AnomalyView], causes: Sequence[Caus
     rows: list[tuple[int, _Row]] = []
     notes: dict[str, list[str]] = {}
     remaining = BUDGET_BYTES
-    for done, (source, log) in enumerate(sorted(enumerate(data.logs), key=lambda each: each[1].size)):
+    by_size = sorted(enumerate(data.logs), key=lambda each: each[1].size)
+    for done, (source, log) in enumerate(by_size):
+        share = remaining // (len(data.logs) - done)
         clock = data.model.clock(log.node, log.name)
         quoted = [claim.log_line for claim in claims if claim.node == log.name and claim.log_line]
         try:
-            timed, count = read_excerpt(log.path, clock, remaining // (len(data.logs) - done), moments, quoted)
+            timed, count = read_excerpt(log.path, clock, share, moments, quoted)
         except OSError as error:
             notes.setdefault(f"the log cannot be read: {error.strerror}", []).append(log.name)
             continue
         remaining -= sum(len(line.text) + LINE_COST for line in timed.lines)
-        own = [*_rows(source, log, timed.lines, count)]
-        # A log keeps its own order, even where its timestamps disagree with that.
-        order = accumulate((UNBOUNDED_NS if row.line.time is None else row.line.time for row in own), max)
-        rows += zip(order, own, strict=True)
+        rows += _with_sort_times([*_rows(source, log, timed.lines, count)])
         for note in _notes(timed.lines, count, timed.zone_ns, clock):
             notes.setdefault(note, []).append(log.name)
     merged = [row for _, row in sorted(rows, key=lambda each: (each[0], each[1].source))]
@@ -63,6 +62,12 @@ def log_panel(data: RunData, views: Sequence[AnomalyView], causes: Sequence[Caus
         "notes": [plain(f"{', '.join(sorted(names))}: {note}.", 600) for note, names in notes.items()],
         **_columns(merged),
     }
+
+
+def _with_sort_times(rows: Sequence[_Row]) -> Iterator[tuple[int, _Row]]:
+    """A log keeps its own order, even where its timestamps disagree with that."""
+    times = (UNBOUNDED_NS if row.line.time is None else row.line.time for row in rows)
+    return zip(accumulate(times, max), rows, strict=True)
 
 
 def _moments(faults: Sequence[Fault], views: Sequence[AnomalyView], causes: Sequence[Cause]) -> list[Moment]:
@@ -77,14 +82,14 @@ def _moments(faults: Sequence[Fault], views: Sequence[AnomalyView], causes: Sequ
 
 def _rows(source: int, log: Log, lines: Sequence[Line], count: int) -> Iterator[_Row]:
     """Yields the lines that are not blank, and a notice for each stretch that is left out."""
-    previous = Line(0, "", lines[0].time if lines else None, -UNBOUNDED_NS, UNBOUNDED_NS, None)
-    for line in (*lines, previous._replace(number=count + 1)):
+    before_first = Line(0, "", lines[0].time if lines else None, -UNBOUNDED_NS, UNBOUNDED_NS, None)
+    after_last = before_first._replace(number=count + 1)
+    for previous, line in pairwise((before_first, *lines, after_last)):
         if (first := previous.number + 1) < line.number:
             text = f"Lines {first:,} to {line.number - 1:,} are omitted: see {log.file}"
             yield _Row(source, previous._replace(number=first, text=text, timestamp=None), OMITTED)
         if line.text.strip():
             yield _Row(source, line, WARNS if WARNING.search(line.text, 0, 200) else PLAIN)
-        previous = line
 
 
 def _notes(lines: Sequence[Line], count: int, zone_ns: int, clock: Clock) -> Iterator[str]:
@@ -113,16 +118,19 @@ def _columns(rows: Sequence[_Row]) -> dict[str, Any]:
         "number": [row.line.number for row in rows],
         "time": [None if row.line.time is None else microseconds(row.line.time) for row in rows],
         "stamped": [int(row.line.timestamp is not None) for row in rows],
-        "bounds": {
-            position: [None if abs(time) >= UNBOUNDED_NS else microseconds(time) for time in bounds]
-            for position, row in enumerate(rows)
-            for bounds in [(row.line.earliest, row.line.latest)]
-            if row.line.timestamp is None or bounds[1] - bounds[0] > DISORDER_NS
-        },
+        "bounds": {position: _bounds(row.line) for position, row in enumerate(rows) if _is_uncertain(row.line)},
         "kind": [row.kind for row in rows],
         "text": texts,
         "skip": [_message_start(row.line, text) for row, text in zip(rows, texts, strict=True)],
     }
+
+
+def _is_uncertain(line: Line) -> bool:
+    return line.timestamp is None or line.latest - line.earliest > DISORDER_NS
+
+
+def _bounds(line: Line) -> list[int | None]:
+    return [None if abs(time) >= UNBOUNDED_NS else microseconds(time) for time in (line.earliest, line.latest)]
 
 
 def _message_start(line: Line, text: str) -> int:
