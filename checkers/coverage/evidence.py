@@ -1,4 +1,4 @@
-"""Works out what a run really tested. CoverageNote no anomaly means little unless anomalies could have been seen.
+"""Works out what a run really tested. Finding no anomaly means little unless anomalies could have been seen.
 
 Each question below yields a fact or a gap. A gap is harmless if the run still tested what it was asked to, and then it
 is only stated. Any other gap makes the verdict unknown. Checkers add their own harmless gaps as `details["warnings"]`.
@@ -94,8 +94,10 @@ def _read_back(history: History, run: RunOutline) -> Iterator[CoverageNote]:
     since = next((event.index for event in history.events if event.time >= run.final_reads_ns), len(history.events))
     unread = unread_writes(history, since=since)
     attempts = [op for op in history.operations if op.invoked >= since and not unread.keys().isdisjoint(_reads(op))]
-    attempted = {key for op in attempts for key in _reads(op)}
-    missing = unread_writes(history) | {key: count for key, count in unread.items() if key in attempted}
+    attempted_keys = {key for op in attempts for key in _reads(op)}
+    never_read = unread_writes(history)
+    final_read_failed = {key: count for key, count in unread.items() if key in attempted_keys}
+    missing = never_read | final_read_failed
     if missing:
         remedy = (
             f"The final reads failed with {_commonest_error(attempts)}: check that some node serves them after healing."
@@ -123,18 +125,22 @@ def _nodes_reached(recording: Recording, run: RunOutline) -> Iterator[CoverageNo
     if by_node.keys() <= {None}:  # a plug-in's client need not name its node
         return
     running = {str(poll.get("node")) for poll in recording.statuses if poll.get("role") not in (None, "unavailable")}
-    idle = [node for node in run.client_nodes if not any(map(is_served, by_node[node]))]
+    served = {node: by_node[node] for node in run.client_nodes if any(map(is_served, by_node[node]))}
+    # A node that served nothing was never reached, was never used, or rejected every request.
+    idle = [node for node in run.client_nodes if node not in served]
     unreached = [node for node in idle if not _answers(by_node[node], node in running)]
+    unused = [node for node in idle if not by_node[node] and node not in unreached]
     if unreached:
         yield _unreached_gap(unreached, by_node, run)
-    if unused := [node for node in idle if not by_node[node] and node not in unreached]:
+    if unused:
         yield Gap("unused-nodes", f"No client used {', '.join(unused)}. Raise --concurrency.", count=len(unused))
-    lapsed = [*_lapsed_nodes(recording, run, {node: by_node[node] for node in run.client_nodes if node not in idle})]
+    lapsed = [*_lapsed_nodes(recording, run, served)]
     yield from lapsed
     if run.client_nodes and not unreached and not unused and not lapsed:
         errors = ", ".join(dict.fromkeys(_commonest_error(by_node[node]) for node in idle))
         rejecting = f"; {', '.join(idle)} served no request ({errors})" if idle else ""
-        yield f"Clients reached every node{rejecting}."
+        has_other_nodes = not running <= {*run.client_nodes}
+        yield f"Clients reached every node{' that serves them' if has_other_nodes else ''}{rejecting}."
 
 
 def _unreached_gap(unreached: Sequence[str], by_node: Mapping[str | None, list[Operation]], run: RunOutline) -> Gap:
@@ -175,7 +181,8 @@ def _lapsed_nodes(recording: Recording, run: RunOutline, served: Mapping[str, Se
 
 def _answers(operations: Sequence[Operation], running: bool) -> bool:
     """A published port accepts connections even if nothing listens behind it, so only a definite error is an answer."""
-    requests = [*filter(is_write, operations)] or operations  # a read fails whatever its error
+    # Every unsuccessful read is recorded as FAIL, so only writes show whether an error was definite.
+    requests = [*filter(is_write, operations)] or operations
     errors = {_error_code(op) for op in requests if op.outcome is EventType.FAIL} - {*NOT_CONNECTED}
     return any(_error_code(op) == NOT_LEADER for op in operations) or (running and (bool(errors) or not operations))
 
@@ -213,14 +220,18 @@ def _single_leader_changes(
 ) -> Iterator[CoverageNote]:
     if len(group.usual_leaders) > 1:
         yield Gap("undeclared-groups", f"{len(group.usual_leaders)} nodes led without any fault. {DECLARE_GROUPS}")
-    if disturbed and _changed_leader(group, run):
+    if not disturbed:
+        return
+    held = {(each.node, each.term) for each in _during_main(group.leaderships, run)}
+    if _changed_leader(group, run):
         yield "Faults caused a change of leader."
-    elif disturbed and len(held := {(each.node, each.term) for each in _during_main(group.leaderships, run)}) == 1:
-        node, (begin, end) = held.pop()[0], run.main
+    elif len(held) == 1:
+        node, _ = held.pop()
+        begin, end = run.main
         deposed = any(begin <= each.time <= end and each.role != LEADER for each in group.timelines[node].states)
         led = f"No node but {node} was seen to lead before healing" if deposed else f"{node} stayed leader throughout"
         yield Gap("undisturbed-leader", f"{led}, so no failover was tested. {advice}")
-    elif disturbed and len({node for node, _ in held}) == 1:
+    elif len({node for node, _ in held}) == 1:
         yield f"{held.pop()[0]} was elected again, and no other node was seen to lead."
 
 

@@ -126,10 +126,14 @@ class Session(ABC):
             units = [unit for unit in ("seconds", "runs") if done[f"of_{unit}"] is not None]
             yield "interrupted: " + " and ".join(f"{done[unit]:.0f} of {done[f'of_{unit}']:g} {unit}" for unit in units)
         named = [word for name, value in self._named_code().items() for word in (f"--{name}", value)]
+        named += self._job_limit()
         if first := self._to_shrink():
             yield f"shrink: {shlex.join(['raftstorm', 'shrink', str(first), *named])}"
         options = ["--keep-going", *named] if self.explorer.keep_going else named  # a search does not store this flag
         yield f"resume: {shlex.join(['raftstorm', 'explore', '--resume', str(self.store.folder), *options])}"
+
+    def _job_limit(self) -> list[str]:
+        return []
 
     def _entries(self) -> list[BugEntry]:
         totals = self.explorer.totals
@@ -332,6 +336,10 @@ class RealSession(Session):
         path = self._first_stored(outcomes)
         where = f" ({path})" if path else ""
         return f"{when}in {plural(len(outcomes), 'run')}{where}"
+
+    def _job_limit(self) -> list[str]:
+        """The number of clusters decides how busy the machine gets, so further commands keep the user's limit."""
+        return [] if self.jobs is None else ["--jobs", str(self.jobs)]
 
     def _warnings(self) -> list[str]:
         return [] if self.verdict is Verdict.INVALID else [*warnings(self.explorer.totals.real, self.space)]

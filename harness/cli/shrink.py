@@ -228,7 +228,7 @@ def shrink_real(
             progress.begin("storing")
             for path in shrunk.example.path.iterdir():
                 path.replace(folder.path / path.name)
-            keep_as_test(folder, shrunk.example, shrunk.rate)
+            keep_as_test(folder, shrunk.example, shrunk.rate, shrinker.caveat)
             verdict = check_run(folder)  # the verdict and the report contain the run's path
     if shrunk is None:
         could_not_run = bool(shrinker.errors) and len(shrinker.errors) == len(shrinker.trials)

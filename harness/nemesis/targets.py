@@ -96,7 +96,7 @@ def choose_nodes(target: str, view: ClusterView, rng: Random) -> tuple[str, ...]
 def known_leader(view: ClusterView) -> str:
     """Returns the leader, or raises NoTarget if none is known."""
     if view.leader is None:
-        raise NoTarget("there is no known leader")
+        raise NoTarget("no node is ready for clients" if view.leaderless else "there is no known leader")
     return view.leader
 
 

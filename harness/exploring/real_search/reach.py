@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.cluster.fault_intervals import FORCED
 from raftstorm.checkers.cluster.node_timelines import NodeTimeline
 from raftstorm.checkers.crash_points import REMOVED, crash_point_of
 from raftstorm.checkers.events import EventType
@@ -110,6 +111,8 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Each role that was seen to have a connection to another, with that other role."""
     hits: dict[str, tuple[str, ...]] = {}
     """The faults that took effect on each role and connection, if the cluster has several roles."""
+    forced: tuple[str, ...] = ()
+    """The nodes that ignored a stop signal, and were killed."""
     armed: tuple[tuple[str, str], ...] = ()
     """The event and action of every trigger that waited for one particular event."""
     interrupted: tuple[tuple[str, str], ...] = ()
@@ -167,6 +170,9 @@ def measure(
         event_roles=_event_roles(occurrences, {*events}, run.roles),
         connections=tuple(connections),
         hits=_hits(faults, run.roles, connections),
+        forced=tuple(
+            node for fault in faults for node in fault.names("targets") if fault.evidence_on(node).get(FORCED)
+        ),
         armed=tuple(pair for trigger in triggers for pair in awaited_by(trigger.details)),
         interrupted=tuple(pair for trigger in triggers for pair in _fired(trigger)),
     )

@@ -198,6 +198,11 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
         return
     if failure := calibration_failure(observed(outcomes)):
         yield failure
+    if forced := sorted({node for each in outcomes if each.reach for node in each.reach.forced}):
+        yield (
+            f"{', '.join(forced)} did not exit at a stop signal and had to be killed. To test a graceful stop, "
+            "check that the signal reaches the server, or raise the grace period."
+        )
     if SNAPSHOT not in reached.events_seen and reached.has_leader:
         varied = f", beside {', '.join(space.settings)}" if space.settings else ""
         yield (

@@ -77,7 +77,7 @@ class Trial(NamedTuple):
         return f"trial {self.number} ({self.schedule.description}): {result}"
 
 
-def keep_as_test(folder: RunFolder, trial: Trial, rate: object) -> None:
+def keep_as_test(folder: RunFolder, trial: Trial, rate: object, caveat: str | None = None) -> None:
     """Gives `folder`, which has the files of a failing trial, an experiment file that needs none of the others."""
     run, script, failure = folder.run(), trial.schedule.script, trial.reproductions[0].group
     options = msgspec.to_builtins(parse_options(run))
@@ -91,6 +91,7 @@ def keep_as_test(folder: RunFolder, trial: Trial, rate: object) -> None:
         lines.append(f"nemesis = {toml(NONE)}\n")
     head = [
         f"Reproduces: {failure.title}. Trigger: {trial.schedule.recipe}. It {rate}.",
+        *([f"It may not be minimal: {caveat}."] if caveat else []),
         "To keep it as a regression test, copy this file, and pass it to `raftstorm run`.",
     ]
     comment, _, tables = write_script(script, head=head).partition("\n\n")

@@ -31,6 +31,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
 )
 from raftstorm.results.analysis.cause.disruptions import REPLICATION_NS, cited_faults, victims
 from raftstorm.results.analysis.cause.evidence import Evidence, writes
+from raftstorm.results.analysis.cause.formatting import is_delete
 from raftstorm.results.analysis.cause.interrupted_requests import follow_request, is_application
 from raftstorm.results.analysis.cause.missed_writes import Miss, disappearance, find_miss, shows
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_failures
@@ -87,7 +88,7 @@ def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Eviden
     is_failover = circumstance in _FAILOVERS or _has_election(faults, lost, end_ns, evidence)
     if is_failover and circumstance != LOST_IN_POWER_LOSS:
         after.add(triggers.FAILOVER)
-    deleted = {triggers.MISSED_DELETE: True} if miss and _is_delete(miss.write) else {}
+    deleted = {triggers.MISSED_DELETE: True} if miss and is_delete(miss.write) else {}
     return {triggers.AFTER: sorted(after), triggers.SUSPECT: suspect, **deleted}
 
 
@@ -151,15 +152,11 @@ def _missed_delete(operations: Sequence[Operation], evidence: Evidence) -> Miss 
         """A write of another value says nothing about the read, unless it is known to have taken effect."""
         if writes(update, reader.value):
             return update.invoked < reader.returned
-        may_have_deleted = _is_delete(update) and update.outcome is EventType.INFO
+        may_have_deleted = is_delete(update) and update.outcome is EventType.INFO
         return update.invoked < reader.invoked and (update.outcome is EventType.OK or may_have_deleted)
 
     updates = [each for each in evidence.on_key(reader.key) if each.f not in READS and may_decide(each)]
-    return Miss(updates[-1], reader) if updates and _is_delete(updates[-1]) else None
-
-
-def _is_delete(operation: Operation) -> bool:
-    return operation.f == "write" and operation.invoke.value is None
+    return Miss(updates[-1], reader) if updates and is_delete(updates[-1]) else None
 
 
 def _failed_by(kind: str, operations: Sequence[Operation], faults: Sequence[Fault], evidence: Evidence) -> list[Fault]:

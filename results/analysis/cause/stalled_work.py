@@ -66,10 +66,16 @@ def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Ca
     if fault is None:
         return cause(UNKNOWN, [Claim(text="not known: no fault preceded it", fact=NOT_KNOWN)], [position])
     event = fault_event(fault, replica or main_victim(fault, ()), evidence)
+    claims = [replace(event, text=event.as_sentence())]
+    # Work had no chance to resume before a crash that outlasted the first fault, so either may be to blame.
+    for other in evidence.during(fault.until_ns, fault.until_ns):
+        if other is not fault and other.id and other.effective and crash_effect(other) and not replica:
+            event = fault_event(other, main_victim(other, ()), evidence)
+            claims.append(replace(event, text=f", and {event.node} {event.text} {event.moment}"))
     until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
     # A worker may do a last job between the error that dooms it and its end.
     since_ns = fault.from_ns if stopped_ns < fault.until_ns + IN_PROGRESS_NS else stopped_ns - IN_PROGRESS_NS
-    claims = [replace(event, text=event.as_sentence()), *logged_reason(since_ns, until_ns, replica, evidence)]
+    claims += logged_reason(since_ns, until_ns, replica, evidence)
     return replace(cause(UNKNOWN, claims, [position]), circumstance=STALLED)
 
 

@@ -88,6 +88,7 @@ def test_the_leader_is_hit_in_about_half_of_the_draws(target: str) -> None:
     ("target", "view", "reason"),
     [
         ("leader", ClusterView(FIVE), "there is no known leader"),
+        ("leader", ClusterView(FIVE, leaderless=True), "no node is ready for clients"),
         ("followers", ClusterView(FIVE), "there is no known leader"),
         ("deposed", ClusterView(FIVE, "n1"), "no former leader is running"),
         ("deposed", ClusterView(FIVE, "n1", frozenset({"n2"}), deposed="n2"), "no former leader is running"),
