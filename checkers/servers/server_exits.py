@@ -16,7 +16,15 @@ import msgspec
 from raftstorm.checkers.cluster.fault_intervals import FORCED, HEAL, KILLED, FaultInterval, fault_intervals
 from raftstorm.checkers.cluster.version_changes import version_changes
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
-from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects, declaration_advice, declared_effects, effects_of
+from raftstorm.checkers.fault_effects import (
+    CHILD,
+    CRASHES,
+    Effect,
+    Effects,
+    declaration_advice,
+    declared_effects,
+    effects_of,
+)
 from raftstorm.checkers.servers.stack_traces import Crash, bounded, last_crash
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -112,11 +120,13 @@ class Downtime:
     end: int | None = None
     heal_failed: bool = False
     graceful: bool = False
+    kills_child: bool = False
+    """A parent may then shut down its other children, which takes a while, and exit."""
 
     def covers(self, exited: ServerExit) -> bool:
         if exited.node not in self.targets or exited.time < self.begin:
             return False
-        delay_ns = QUIT_DELAY_NS if self.effects & MAKES_SERVERS_QUIT else 0
+        delay_ns = QUIT_DELAY_NS if self.effects & MAKES_SERVERS_QUIT or self.kills_child else 0
         return self.end is None or exited.earliest <= self.end + delay_ns
 
     def caused(self, exited: ServerExit) -> bool:
@@ -179,6 +189,7 @@ def _downtime(fault: FaultInterval, never_healed: bool) -> Downtime:
         end=None if heal_failed and heals[-1].type is not EventType.OK else end,
         heal_failed=heal_failed,
         graceful=any(map(_stops, fault.recorded)),
+        kills_child=bool(fault.details.get(CHILD)),
     )
 
 

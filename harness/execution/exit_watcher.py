@@ -122,13 +122,14 @@ class ExitWatcher:
     def _is_left_by_fault(self, exited: ServerExit) -> bool:
         """Returns whether a fault should have started this server again, but was verified as healed too early.
 
-        A server may exit over an impaired disk after its repair, and a start may fail just after it has responded."""
+        A server may exit over an impaired disk or a dead child after healing, and a start may fail just after it has
+        responded."""
         if self._is_failed_restart(exited):
             return True
-        disk_faults = [period for period in self._downtimes if Effect.IMPAIRS_DISK in period.effects]
+        delayed = [each for each in self._downtimes if Effect.IMPAIRS_DISK in each.effects or each.kills_child]
         return any(
             period.healing is not None and period.covers(exited) and exited.started <= period.healing
-            for period in disk_faults
+            for period in delayed
         )
 
     def _is_failed_restart(self, exited: ServerExit) -> bool:

@@ -139,6 +139,11 @@ REPAIRED_DISK = [
 ]
 
 
+CHILD_KILL = [
+    msgspec.structs.replace(event, value=event.value | {"child": True}) for event in fault("kill", 10, 20, 30)
+]
+
+
 def after_failed_healing(*effects):
     return [msgspec.structs.replace(event, effects=list(effects)) for event in UNHEALED]
 
@@ -163,6 +168,9 @@ def after_failed_healing(*effects):
         (UNHEALED, 1, 21, 22, "invalid"),
         (UNHEALED, 137, 0, 11, "valid"),
         (fault("restart", 10, 20, 30), 1, 14, 15, "valid"),  # an entrypoint script whose child died first
+        (CHILD_KILL, 1, 0, 32, "valid"),  # the parent first shut down its other children
+        (CHILD_KILL, 1, 0, 50, "invalid"),
+        (fault("kill", 10, 20, 30), 1, 0, 32, "invalid"),
         (fault("power", 10, 20, 30), 134, 0, 11, "valid"),
         (fault("memory", 10, 20, 30), 137, 0, 11, "valid"),
         (fault("disk", 10, 20, 30), 74, 12, 13, "valid"),
