@@ -41,6 +41,7 @@ RULES = {
             "harness/backends/": {"membership", "packets", "power"},
             "harness/plugins/": {"membership", "power"},
             "harness/systems/custom/system.py": {"membership"},
+            "harness/exploring/real_search/summary.py": {"packets"},
             # A feature of a simulated Raft implementation:
             "checkers/raft_invariants.py": {"membership"},
             "harness/simulation/bundled/": {"membership"},

@@ -20,7 +20,7 @@ import msgspec
 
 from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.results.analysis import triggers
-from raftstorm.results.analysis.failure_signature import Failure, FailureGroup
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, harm_of, severity
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 
 CARRIED_OVER: Final = -1
@@ -144,7 +144,7 @@ def _reduced_bugs(reductions: Sequence[Reduction]) -> dict[Key, Bug]:
 
 def rank(failure: Failure, schedule: ShortSchedule | None) -> tuple[object, ...]:
     is_exotic = bool(schedule and (schedule.needs_strict_power or schedule.needs_silent_drop))
-    return schedule is None, triggers.rank(failure, failure.trigger, is_exotic=is_exotic)
+    return schedule is None, severity(failure, failure.trigger, is_exotic=is_exotic)
 
 
 def _unreliability(reduction: Reduction) -> tuple[float, int, str]:
@@ -197,7 +197,7 @@ def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Redu
     places_by_key: dict[Key, set[tuple[int, int | None]]] = defaultdict(set)
     for source in sources:
         places_by_key[source.key].add(source.place)
-    harms = Counter(triggers.harm_of(each.failure) for each in reductions)
+    harms = Counter(harm_of(each.failure) for each in reductions)
 
     def is_eligible(occurrence: Occurrence) -> bool:
         return occurrence.place not in reduced_places and len(places_by_key[occurrence.key]) < MAX_ATTEMPTS
@@ -205,7 +205,7 @@ def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Redu
     def urgency(occurrence: Occurrence) -> _Urgency:
         return _Urgency(
             was_tried=was_tried(occurrence.failure, reductions),
-            reductions_of_same_harm=harms[triggers.harm_of(occurrence.failure)],
+            reductions_of_same_harm=harms[harm_of(occurrence.failure)],
             has_known_class=occurrence.key.trigger != triggers.UNKNOWN,
         )
 

@@ -11,11 +11,14 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from enum import IntEnum
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.cluster.progress import STALLED
+from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.servers.stack_traces import innermost, short_error
 from raftstorm.results.analysis.cause.direct_violations import (
@@ -27,9 +30,10 @@ from raftstorm.results.analysis.cause.direct_violations import (
     crash_error,
     first_words,
 )
-from raftstorm.results.analysis.triggers import CLASSES, NETWORK_OR_PROCESS, UNKNOWN
+from raftstorm.results.analysis.triggers import CLASSES, NETWORK_OR_PROCESS, RARITY, UNKNOWN
 from raftstorm.results.storage.claims import Cause, Claim
 from raftstorm.results.storage.stored_verdict import (
+    AVAILABILITY,
     AnyVerdict,
     StoredAnomaly,
     StoredVerdict,
@@ -112,6 +116,26 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     def __str__(self) -> str:
         what = f"{invariant_title(self.rule)} ({self.kind})" if self.rule else self.kind
         return f"{what}, {self.workload or self.checker}"
+
+
+class Harm(IntEnum):
+    WRONG_DATA = 0
+    CANNOT_RESTART = 1
+    CRASH = 2
+    UNAVAILABILITY = 3
+
+
+def harm_of(failure: Failure) -> Harm:
+    if failure.rule == CRASH or failure.kind == NODE_FAILED:
+        return Harm.CANNOT_RESTART if failure.cannot_restart else Harm.CRASH
+    if failure.checker == AVAILABILITY or failure.kind in (STUCK_NODE, NO_RECOVERY, STALLED):
+        return Harm.UNAVAILABILITY
+    return Harm.WRONG_DATA
+
+
+def severity(failure: Failure, circumstance: str = "", *, is_exotic: bool = False) -> tuple[bool, Harm, int]:
+    """Returns a sort key that puts the worst failure first. One that needs an exotic fault comes last."""
+    return is_exotic, harm_of(failure), RARITY.get(circumstance, RARITY[NETWORK_OR_PROCESS])
 
 
 def _agree(one: str, other: str) -> bool:

@@ -1,4 +1,4 @@
-"""What an anomaly came after, and how failures rank: by their harm, and then by how ordinary their trigger is.
+"""What an anomaly came after, and the class of its trigger.
 
 An anomaly's circumstances are the kinds of fault that may have caused it, such as "kill", and general terms, such as
 "failover". cause/expected.py records them. Four of the general terms are CLASSES, of which a trigger has exactly one.
@@ -7,17 +7,10 @@ An anomaly's circumstances are the kinds of fault that may have caused it, such 
 from __future__ import annotations
 
 from collections.abc import Collection
-from enum import IntEnum
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from raftstorm.checkers.cluster.progress import STALLED
-from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
-from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED
-from raftstorm.results.storage.stored_verdict import AVAILABILITY, StoredAnomaly
+from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import listing, plain
-
-if TYPE_CHECKING:
-    from raftstorm.results.analysis.failure_signature import Failure
 
 AFTER: Final = "after"
 SUSPECT: Final = "suspect"
@@ -37,27 +30,7 @@ CLASSES: Final = (DISK_FAULT, POWER_FAILURE, NO_FAULT, NETWORK_OR_PROCESS)
 _GENERAL: Final = (DISK_FAULT, POWER_FAILURE, FAILOVER, RESTART)
 """Where several of these apply, the first says most."""
 _WITH_ARTICLE: Final = frozenset({*_GENERAL, NETWORK_OR_PROCESS, FAULT})
-_RARITY: Final = {NO_FAULT: 0, NETWORK_OR_PROCESS: 1, POWER_FAILURE: 2, DISK_FAULT: 3}
-
-
-class Harm(IntEnum):
-    WRONG_DATA = 0
-    CANNOT_RESTART = 1
-    CRASH = 2
-    UNAVAILABILITY = 3
-
-
-def harm_of(failure: Failure) -> Harm:
-    if failure.rule == CRASH or failure.kind == NODE_FAILED:
-        return Harm.CANNOT_RESTART if failure.cannot_restart else Harm.CRASH
-    if failure.checker == AVAILABILITY or failure.kind in (STUCK_NODE, NO_RECOVERY, STALLED):
-        return Harm.UNAVAILABILITY
-    return Harm.WRONG_DATA
-
-
-def rank(failure: Failure, circumstance: str = "", *, is_exotic: bool = False) -> tuple[bool, Harm, int]:
-    """Returns a sort key that puts the worst failure first. One that needs an exotic fault comes last."""
-    return is_exotic, harm_of(failure), _RARITY.get(circumstance, _RARITY[NETWORK_OR_PROCESS])
+RARITY: Final = {NO_FAULT: 0, NETWORK_OR_PROCESS: 1, POWER_FAILURE: 2, DISK_FAULT: 3}
 
 
 def circumstances_of(anomaly: StoredAnomaly) -> tuple[str, ...]:

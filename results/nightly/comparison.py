@@ -19,8 +19,9 @@ from raftstorm.results.analysis.failure_signature import (
     is_stall,
     merge_groups,
     restore_groups,
+    severity,
 )
-from raftstorm.results.analysis.triggers import NO_FAULT, rank
+from raftstorm.results.analysis.triggers import NO_FAULT
 from raftstorm.results.nightly.fix_detection import FailurePeriod, distinct_runs, latest_period
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.reader import NightlyResult
@@ -93,7 +94,7 @@ class CurrentFailure(msgspec.Struct, frozen=True, kw_only=True):
         """Its most ordinary circumstance counts."""
         circumstances = self.circumstances or [""]
         is_exotic = self.needs_strict_power or self.needs_silent_drop
-        return min(rank(self.failure, each, is_exotic=is_exotic) for each in circumstances)
+        return min(severity(self.failure, each, is_exotic=is_exotic) for each in circumstances)
 
     @property
     def group(self) -> FailureGroup:

@@ -45,7 +45,7 @@ from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.results.analysis import triggers
-from raftstorm.results.analysis.failure_signature import signatures
+from raftstorm.results.analysis.failure_signature import Failure, Harm, harm_of, signatures
 from raftstorm.results.nightly.artifacts import REPRODUCER
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.errors import StoreError
@@ -189,7 +189,7 @@ class Reducer:
             recording,
             due.target,
             replace(self.progress, budget_s=self.progress.now_s() + due.seconds),
-            trial_s=WRONG_DATA_TRIAL_S if triggers.harm_of(occurrence.failure) is triggers.Harm.WRONG_DATA else TRIAL_S,
+            trial_s=WRONG_DATA_TRIAL_S if harm_of(occurrence.failure) is Harm.WRONG_DATA else TRIAL_S,
             short_enough_s=SHORT_ENOUGH_S,
             measured_runs=MEASURED_RUNS,
             overheads_s=[overhead_s],
@@ -234,7 +234,7 @@ class Reducer:
         has_crash_point = any(fault.pinned_steps for fault in recording.faults)
         if occurrence.failure.cannot_restart and not has_crash_point:
             variant = TORN_ON_ONE
-        elif triggers.harm_of(occurrence.failure) is triggers.Harm.WRONG_DATA and triggers.RESTART in occurrence.after:
+        elif harm_of(occurrence.failure) is Harm.WRONG_DATA and triggers.RESTART in occurrence.after:
             variant = ALL
         else:
             return {}
@@ -242,25 +242,28 @@ class Reducer:
         return {name: variant for name in occurrence.after if name in kinds and variant in kinds[name].variants}
 
 
+def _common_circumstances(shrunk: Shrunk) -> set[str]:
+    """Returns the circumstances that all failures of the usual class have in common."""
+    reproductions = [each for trial in shrunk.trials for each in trial.reproductions]
+    known = [each for each in reproductions if each.key.trigger != triggers.UNKNOWN] or reproductions
+    usual_class = mode(each.key.trigger for each in known)
+    return set.intersection(*(set(each.after) for each in known if each.key.trigger == usual_class))
+
+
+def _symptom_shares(shrunk: Shrunk, trigger: str) -> dict[Failure, float]:
+    """Returns the share of the trials that show each symptom of this class. A single trial shows no rate."""
+    outcomes = [trial.outcome for trial in shrunk.trials] if len(shrunk.trials) > 1 else []
+    shown = [each for each in occurrences_in(outcomes) if each.key.trigger in (trigger, triggers.UNKNOWN)]
+    sightings = {(each.key.symptom, each.outcome.number) for each in shown}
+    runs = Counter(symptom for symptom, _ in sightings)
+    return {each.failure: round(runs[each.key.symptom] / len(outcomes), 2) for each in shown}
+
+
 def _short_schedule(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
     """Describes a schedule by what its trials have shown, which may be less than the original run showed."""
     example = shrunk.example.reproductions[0]
     names = list(dict.fromkeys(each.kind for each in shrunk.schedule.episodes))
-
-    # The circumstances that all failures of the usual class have in common.
-    reproductions = [each for trial in shrunk.trials for each in trial.reproductions]
-    known = [each for each in reproductions if each.key.trigger != triggers.UNKNOWN] or reproductions
-    usual_class = mode(each.key.trigger for each in known)
-    common = set.intersection(*(set(each.after) for each in known if each.key.trigger == usual_class))
-
-    # The share of the trials that show each symptom. A single trial shows no rate.
-    classes = (triggers.harshest_class(common), triggers.UNKNOWN)
-    outcomes = [trial.outcome for trial in shrunk.trials] if len(shrunk.trials) > 1 else []
-    shown = [each for each in occurrences_in(outcomes) if each.key.trigger in classes]
-    sightings = {(each.key.symptom, each.outcome.number) for each in shown}
-    runs = Counter(symptom for symptom, _ in sightings)
-    shares = {each.failure: round(runs[each.key.symptom] / len(outcomes), 2) for each in shown}
-
+    common = _common_circumstances(shrunk)
     played = source.outcome.reach.episodes if source.outcome.reach else ()
     labels = next((each.labels for each in played if each.name in names), source.suspect if names else {})
     return ShortSchedule(
@@ -273,7 +276,7 @@ def _short_schedule(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
         recipe=shrunk.schedule.recipe,
         episodes=tuple(names),
         circumstances=tuple(sorted(common)),
-        symptoms=tuple(shares.items()),
+        symptoms=tuple(_symptom_shares(shrunk, triggers.harshest_class(common)).items()),
         labels=dict(labels) if example.finding.hides_others else {},
         needs_strict_power=shrunk.needs_strict_power,
         needs_silent_drop=any((fault.exact or {}).get(SILENT) for fault in shrunk.schedule.script.faults),

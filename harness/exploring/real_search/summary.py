@@ -203,7 +203,7 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
             f"{', '.join(forced)} did not exit at a stop signal and had to be killed. To test a graceful stop, "
             "check that the signal reaches the server, or raise the grace period."
         )
-    if SNAPSHOT not in reached.events_seen and reached.has_leader:
+    if SNAPSHOT not in reached.events_seen and (reached.has_leader or not space.keeps_data_elsewhere):
         varied = f", beside {', '.join(space.settings)}" if space.settings else ""
         yield (
             "no snapshot was seen in the servers' logs. If they take snapshots, lower the threshold: declare it in the "
@@ -221,6 +221,10 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
         yield "the servers logged nothing during the faults, so triggers had no line to wait for. Raise the log level."
     elif space.kinds and not space.actions:
         yield "no trigger was used: they need kill, power, pause or partition faults on local or container nodes."
+    yield from _untried(outcomes, space)
+
+
+def _untried(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
     tried = {name for outcome in outcomes for name in outcome.choices["workload"]}
     if untried := [name for name in space.workloads if name not in tried]:
         yield f"these workloads were not tried: {', '.join(untried)}. Resume the search, or name them with --workload."

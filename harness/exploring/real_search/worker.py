@@ -42,7 +42,7 @@ from raftstorm.harness.run.progress import Progress
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.observed_conditions import scripted_id
 from raftstorm.results.analysis import triggers
-from raftstorm.results.analysis.failure_signature import signatures
+from raftstorm.results.analysis.failure_signature import Harm, harm_of, signatures
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, create, write_atomically
 from raftstorm.results.storage.stored_verdict import decode_verdict
@@ -227,7 +227,7 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
             finding,
             after=tuple(dict.fromkeys(map(triggers.circumstances_of, anomalies))),
             episode=min((each for each in suspects if each is not None), default=None),
-            hides_others=lasts or is_undecided or triggers.harm_of(finding.failure) is not triggers.Harm.WRONG_DATA,
+            hides_others=lasts or is_undecided or harm_of(finding.failure) is not Harm.WRONG_DATA,
         )
         findings.append(located)
         if anomalies and all(each.details.get(triggers.MISSED_DELETE) for each in anomalies):

@@ -27,7 +27,8 @@ POLL_INTERVAL_S: Final = 0.1
 REREAD_AFTER_NS: Final = NS
 MAX_FRESH_REQUESTS: Final = 3
 """A front end may refuse the first, on a connection that a fault has broken."""
-CATCH_UP_S: Final = 10.0
+CATCH_UP_ROUNDS: Final = 5
+CATCH_UP_ROUND_S: Final = 2.0
 RESPONSE_TIMEOUT_S: Final = 5.0
 FIRST_FRESH_ELEMENT: Final = 1_000_001
 """The workload numbers the elements of each set from 0."""
@@ -89,11 +90,21 @@ class ProgressWait:
 
     async def _catch_up(self) -> None:
         """Keeps a burst from adding to the backlog of the last. It waits once per fault, and so not in the burst."""
-        if self._caught_up_after_ns != self.backlog.quiet.since_ns:
-            self._caught_up_after_ns = self.backlog.quiet.since_ns
-            await self._wait_while(
-                lambda: self.backlog.is_behind(self._world.now()) and not self.has_stalled, CATCH_UP_S
-            )
+        if self._caught_up_after_ns == self.backlog.quiet.since_ns:
+            return
+        self._caught_up_after_ns = self.backlog.quiet.since_ns
+        for _ in range(CATCH_UP_ROUNDS):
+            before = self._count_waiting()
+            await self._wait_while(self._is_behind, CATCH_UP_ROUND_S)
+            # Under too much load, waiting only adds to the backlog.
+            if not self._is_behind() or self._count_waiting() >= before:
+                return
+
+    def _is_behind(self) -> bool:
+        return self.backlog.is_behind(self._world.now()) and not self.has_stalled
+
+    def _count_waiting(self) -> int:
+        return sum(map(len, self.backlog.waiting().values()))
 
     async def for_replicas(self) -> bool:
         """Waits until each lagging replica has advanced. Returns False if one has stalled."""

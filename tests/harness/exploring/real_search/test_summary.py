@@ -152,6 +152,7 @@ def test_a_search_warns_of_what_it_has_not_tested(reach, fields, limits, subject
 
 
 @pytest.mark.parametrize(("elections", "is_warned"), [(0, False), (1, True)])
-def test_an_application_without_elections_need_not_take_snapshots(elections, is_warned):
+def test_an_application_without_elections_need_not_take_snapshots(elections, is_warned, monkeypatch):
+    monkeypatch.setattr(summary.SearchSpace, "keeps_data_elsewhere", True)
     warnings = summary.warnings([outcome({"elections": elections})], context_of("kill").space)
     assert any("snapshot" in text for text in warnings) is is_warned

@@ -49,6 +49,7 @@ def system(recovery_s):
         startup_timeout_s = 3
 
         def status(self):
+            socket.create_connection((self.host, self.port)).close()  # a dead node must not answer
             return "leader" if self.node.name == "n1" else "follower"
 
         def read(self, key):
