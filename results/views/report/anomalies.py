@@ -102,18 +102,19 @@ def causes_of(data: RunData) -> Sequence[Cause]:
 
 
 def describe_anomalies(data: RunData, context: DiagramContext, causes: Sequence[Cause] = ()) -> list[AnomalyView]:
-    """Returns the first anomalies of verdict.json. Among them, the clearest one of each cause has a diagram."""
-    listed = decode_verdict(data.verdict).anomalies[:MAX_LISTED]
-    drawn = {*range(MAX_DRAWN), *(position for cause in causes for position in cause.anomalies[:1])}
+    """Returns the first anomalies of verdict.json, and the clearest one of each cause, wherever that is in the list."""
+    clearest = {position for cause in causes for position in cause.anomalies[:1]}
     return [
-        _describe(position + 1, anomaly, data.model, context, position in drawn)
-        for position, anomaly in enumerate(listed)
+        _describe(position + 1, anomaly, data.model, context, drawn=position < MAX_DRAWN or position in clearest)
+        for position, anomaly in enumerate(decode_verdict(data.verdict).anomalies)
+        if position < MAX_LISTED or position in clearest
     ]
 
 
 def group_by_cause(views: Sequence[AnomalyView], causes: Sequence[Cause]) -> list[Group]:
     """Groups anomalies by cause. Unexplained ones come last, grouped by checker and kind."""
-    groups, remaining = [], dict(enumerate(views))
+    groups = []
+    remaining = {view.number - 1: view for view in views}
     kinds: dict[tuple[str, str], list[AnomalyView]] = defaultdict(list)
     for cause in causes:
         positions = [position for position in cause.anomalies if position in remaining]

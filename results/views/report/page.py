@@ -54,7 +54,6 @@ from raftstorm.results.views.isolation_text import isolation_lines
 from raftstorm.results.views.report import timeline_tracks
 from raftstorm.results.views.report.anomalies import (
     MAX_DRAWN,
-    MAX_LISTED,
     AnomalyView,
     causes_of,
     describe_anomalies,
@@ -176,7 +175,7 @@ def _context(data: RunData) -> dict[str, Any]:
         "headline": headline(verdict, groups[0].clearest.number - 1, causes) if groups else None,
         "messages": messages,
         "messages_json": None if messages is None else embed_json(_messages(messages, context, views)),
-        "unlisted": max(0, len(verdict.anomalies) - MAX_LISTED),
+        "unlisted": len(verdict.anomalies) - len(views),
         "modes": modes(verdict),
         "isolation": isolation_lines(verdict),
         "faults": faults,

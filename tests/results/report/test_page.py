@@ -12,6 +12,7 @@ import pytest
 
 from raftstorm.checkers.history import HistoryError, decode
 from raftstorm.results.views.report import render
+from raftstorm.results.views.report.anomalies import MAX_LISTED
 from raftstorm.results.views.summary import summary
 from tests.results.fake_runs import NODES, make, write_hostile, write_json, write_lines
 
@@ -336,3 +337,24 @@ def test_a_system_without_traces_leads_with_the_anomaly(tmp_path: Path) -> None:
     text = Page(render(folder)).text.partition("Skip to the verdict")[2]
     assert 0 < text.index("Stale read on r0:") < text.index("Cause: ")
     assert "This report is incomplete" not in text
+
+
+def test_a_cause_beyond_the_listed_anomalies_has_a_group(tmp_path: Path) -> None:
+    folder = make(tmp_path / "run", operations=50, seconds=10)
+    anomalies = [{"kind": "stale-read", "text": "an old value"}] * (MAX_LISTED + 1)
+    anomalies += [{"kind": "node-failed", "text": "n2 exited"}] * 2
+
+    def cause(rule: str, text: str, positions: range) -> dict[str, Any]:
+        return {"rule": rule, "text": text, "claims": [{"text": text}], "anomalies": [*positions]}
+
+    verdict = json.loads((folder / "verdict.json").read_bytes()) | {
+        "verdict": "invalid",
+        "anomalies": anomalies,
+        "cause": cause("reads-are-confirmed", "n1 was deposed", range(MAX_LISTED + 1)),
+        "other_causes": [cause("nodes-keep-running", "n2 lost a file", range(MAX_LISTED + 1, MAX_LISTED + 3))],
+    }
+    write_json(folder / "verdict.json", verdict)
+    page = Page(render(folder))
+    assert "Cause: n2 lost a file" in page.text
+    assert f"anomaly-{MAX_LISTED + 2}" in page.ids
+    assert "verdict.json lists 2 more anomalies" in page.text
